@@ -32,8 +32,12 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network routes awake shipping idle"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network routes awake shipping idle peers"
 	@packaging/bench $(PARTS)
+
+.PHONY: figures
+figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
+	@packaging/figures $(SECTIONS)
 
 leftovers-before: ## note the state of this machine
 	@packaging/leftovers before
@@ -79,7 +83,7 @@ stacks: ## clustered software on three hosts loses one; STACKS="redis postgres r
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
-	WHERRY_CUTS=20 WHERRY_SWARM_CUTS=6 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 \
+	WHERRY_CUTS=20 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 \
 	  WHERRY_ENGINE_STOPS=5 WHERRY_SERVICES=20 WHERRY_UPDATES=20 WHERRY_KILLS=10 WHERRY_BAD_DAYS=1 \
 	  packaging/test --profile long -E 'binary(docker) & test(/^(hosts|tutorial)::/)'
 
@@ -129,7 +133,7 @@ power-cuts: ## servers lose their power CUTS=200 times under a writer, and are k
 sim: ## 10 000 simulated clusters with faults, 2 000 groups of servers and 2 000 clusters with data; a seed is a bug report
 	cargo run -p tests --bin sim -- --seeds 10000
 
-fuzz: ## 10 000 000 strange inputs for each parser; TARGET=dns for one, COUNT=1000000 for fewer
+fuzz: ## 10 000 000 fuzzed inputs for each parser; TARGET=dns for one, COUNT=1000000 for fewer
 	@packaging/fuzz $(TARGET)
 
 mutants: ## break one rule of the engines at a time: the simulator must notice each

@@ -88,6 +88,24 @@ build_release() {
   printf '%s\n' "$dir/$2"
 }
 
+# Exports WHERRY_PROGRAM as the tests expect it, with links for the program's other names. It builds `wherry` with the
+# profile of `make dist`, unless the variable already names one.
+prepare_measured_program() {
+  local dir name
+  dir=$(realpath -m "$target/measured")
+  if [[ -z ${WHERRY_PROGRAM:-} ]]; then
+    (cd "$root" && cargo build --profile dist --locked --workspace --bin wherry)
+    WHERRY_PROGRAM=$target/dist/wherry
+  fi
+  [[ -f $WHERRY_PROGRAM && -x $WHERRY_PROGRAM ]] ||
+    die "WHERRY_PROGRAM: $WHERRY_PROGRAM is not a program" "name a built wherry, or unset it"
+  [[ $WHERRY_PROGRAM -ef $dir/wherry ]] || install -D "$WHERRY_PROGRAM" "$dir/wherry"
+  for name in ctl orchestrator agent; do
+    ln -f "$dir/wherry" "$dir/$name"
+  done
+  export WHERRY_PROGRAM=$dir/wherry
+}
+
 # The Debian packages this machine lacks, one per line.
 missing_packages() {
   have cc || printf '%s\n' gcc

@@ -10,7 +10,7 @@ use crate::identity::Join;
 use crate::link::ServerAddress;
 use crate::watchdog::Watchdog;
 
-/// Runs containers on this host as a Wherry cluster assigns them.
+/// Runs the containers that a Wherry cluster assigns to this host.
 #[derive(Debug, Parser)]
 #[command(
     name = "agent",
@@ -20,17 +20,17 @@ use crate::watchdog::Watchdog;
   agent --join 10.0.0.1:7421 --token-file /root/token    on another host
   agent --data-dir ./node --server-socket ./agents.sock --label disk=ssd
 
-Containers keep running when the agent ends; the next one adopts them.
-When systemd shuts the host down, or on SIGUSR1, it first hands its tasks over to other nodes."
+Containers keep running when the agent exits, and the agent manages them again when it restarts.
+When systemd shuts the host down, or on SIGUSR1, the agent first moves its tasks to other nodes."
 )]
 pub struct Args {
-    /// Directory for what survives a restart (0700); one agent at a time
+    /// Directory for the agent's persistent state (mode 0700); only one agent can use it at a time
     #[arg(long, value_name = "DIR", env = "WHERRY_DATA_DIR", default_value = "/var/lib/wherry/agent")]
     pub data_dir: PathBuf,
-    /// Unix socket on which the server accepts agents, on the server's own host
+    /// Unix socket for connecting to a server that runs on the same host
     #[arg(long, value_name = "PATH", env = "WHERRY_SERVER_SOCKET", required_unless_present = "join")]
     pub server_socket: Option<PathBuf>,
-    /// Servers on other hosts, separated by commas; once the node is known, the token is not read again
+    /// Addresses of servers on other hosts, separated by commas; the join token is only read until the node has joined
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -42,28 +42,28 @@ pub struct Args {
     /// File with the join token that `ctl token create agent` printed [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", env = "WHERRY_TOKEN_FILE", requires = "join")]
     pub token_file: Option<PathBuf>,
-    /// The Docker Engine
+    /// Address of the Docker Engine
     #[arg(long, value_name = "URL", env = "DOCKER_HOST", default_value = "unix:///var/run/docker.sock")]
     pub docker: String,
-    /// A label of this node, for placement; may be repeated
+    /// Set a label on this node for use in placement rules; can be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
-    /// What containers on this node may ask for, separated by commas: privileged, devices, capabilities, net-raw,
+    /// Permissions that containers on this node can use, separated by commas: privileged, devices, capabilities, net-raw,
     /// security-opt, host-paths, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
-    /// host-network, build, host-logins; or cluster, for whatever the cluster's admin grants to a project; by default
-    /// nothing
+    /// host-network, build, host-logins. The value `cluster` allows every permission that the cluster's admin grants
+    /// to a project. By default, no permissions are allowed
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',', value_parser = Permission::of_node)]
     pub allow: Vec<Permission>,
-    /// What they never get on this node, even if it is granted
+    /// Permissions that containers never get on this node, even if an admin has granted them
     #[arg(long, value_name = "WORDS", env = "WHERRY_DENY", value_delimiter = ',', value_parser = Permission::of_denial)]
     pub deny: Vec<Permission>,
-    /// The name of this node [default: the host's name, with a suffix if that is taken]
+    /// The name of this node [default: the hostname, with a suffix if that name is already in use]
     #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
     pub name: Option<String>,
-    /// The address at which other nodes reach this one [default: the one that leads to the servers]
+    /// The address at which other nodes reach this node [default: the local address used to reach the servers]
     #[arg(long, value_name = "IP")]
     pub advertise_ip: Option<std::net::Ipv4Addr>,
-    /// Encrypt this node's tunnels on a private network too
+    /// Encrypt this node's tunnels to other nodes, even on a private network
     #[arg(long)]
     pub encrypt: bool,
     /// The UDP port of encrypted tunnels [default: 51877]
@@ -101,7 +101,7 @@ impl From<Args> for Config {
 fn key_value(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((key, value)) if !key.is_empty() => Ok((key.into(), value.into())),
-        _ => Err("write KEY=VALUE".into()),
+        _ => Err("expected the format KEY=VALUE".into()),
     }
 }
 

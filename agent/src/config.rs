@@ -51,6 +51,9 @@ pub enum AgentError {
     UnsupportedHost(String),
     #[error("cannot control the node's data plane")]
     Dataplane(#[source] std::io::Error),
-    #[error("the agent's task `{0}` ended unexpectedly; this is a bug. Containers keep running; start the agent again")]
+    #[error(
+        "the agent's internal task `{0}` stopped unexpectedly; this is a bug. Containers keep running; start the \
+     agent again"
+    )]
     TaskEnded(&'static str),
 }

@@ -63,7 +63,7 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, sets: Sets, inventories: wa
     while watcher.sets.wait_for(Option::is_some).await.is_ok() && watcher.sets.has_changed().is_ok() {
         // The worker reports an engine that does not answer.
         if let Err(error) = watcher.follow().await {
-            tracing::debug!(%error, "cannot take the inventory of volumes");
+            tracing::debug!(%error, "cannot list the volumes on this node");
         }
         sleep(RETRY_AFTER).await;
     }
@@ -101,7 +101,9 @@ impl Watcher {
         if self.has_holders || !request.hold.is_empty() {
             let held = self.runtime.hold_volumes(&request.identity, &request.hold).await;
             self.has_holders = held.is_err() || !request.hold.is_empty();
-            held.unwrap_or_else(|error| tracing::warn!(%error, "idle volumes may not be protected from pruning"));
+            held.unwrap_or_else(
+                |error| tracing::warn!(%error, "unused volumes may not be protected from Docker's prune commands"),
+            );
         }
     }
 

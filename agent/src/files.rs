@@ -51,7 +51,7 @@ pub trait BlobSource: Send + Sync + Debug + 'static {
 
     /// Returns once the artifact is in this node's store.
     async fn fetch_artifact(&self, _: &ProjectName, _id: &str) -> Result<(), String> {
-        Err("no node has it".to_owned())
+        Err("no node has a copy".to_owned())
     }
 
     /// What this node may use to pull an image of the project. A public image needs nothing, and so no server.
@@ -88,7 +88,7 @@ impl Files {
         make_dir(&secret)?;
         let no_tmpfs = mount_tmpfs(&secret).err().map(|e| e.to_string());
         if let Some(cause) = &no_tmpfs {
-            tracing::warn!(cause, "cannot mount a tmpfs; tasks with secrets will be refused");
+            tracing::warn!(cause, "cannot mount a tmpfs, so containers that use secrets cannot start on this node");
         }
         Ok(Files { plain, secret, no_tmpfs, source })
     }

@@ -107,8 +107,8 @@ async fn stop(
                 runtime.inspect(&id).await
             {
                 tracing::warn!(
-                    "{} had not ended {} s after its stop signal and was killed: write `init: true`, let it handle the signal, \
-                     or give it a longer `stop_grace_period`",
+                    "{} was killed because it had not exited {} s after its stop signal: set `init: true`, handle \
+                     the signal in the application, or increase `stop_grace_period`",
                     container.name,
                     grace_ms / 1_000
                 );

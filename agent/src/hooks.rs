@@ -62,7 +62,7 @@ fn failure(
         Ok(outcome) => {
             let said = outcome.output.trim();
             let said = if said.is_empty() { String::new() } else { format!(": {said}") };
-            Ok(Some(format!("{key} `{command}` ended with code {}{said}", outcome.exit_code)))
+            Ok(Some(format!("{key} `{command}` exited with code {}{said}", outcome.exit_code)))
         }
         Err(error @ RuntimeError::CommandTimeout { .. }) => Ok(Some(format!("{key} `{command}`: {error}"))),
         Err(error) => Err(error),
@@ -81,8 +81,8 @@ mod tests {
             failure("post_start", &hook, Ok(ExecOutcome { exit_code, output: output.to_owned() }))
         };
         assert_eq!(ended(0, "fine"), Ok(None));
-        assert_eq!(ended(3, ""), Ok(Some("post_start `/warm up` ended with code 3".to_owned())));
-        assert_eq!(ended(1, "no db\n"), Ok(Some("post_start `/warm up` ended with code 1: no db".to_owned())));
+        assert_eq!(ended(3, ""), Ok(Some("post_start `/warm up` exited with code 3".to_owned())));
+        assert_eq!(ended(1, "no db\n"), Ok(Some("post_start `/warm up` exited with code 1: no db".to_owned())));
         let late = RuntimeError::CommandTimeout { after_ms: 5, output: String::new() };
         assert!(failure("post_start", &hook, Err(late)).is_ok_and(|why| why.is_some()));
         let gone = RuntimeError::NotFound { what: "container `a`".to_owned() };

@@ -55,7 +55,12 @@ pub(crate) fn disk_problem(dir: &Path, was_full: bool) -> Option<String> {
     let disk = rustix::fs::statvfs(dir).ok()?;
     let needed = FREE_MIN_BYTES.min(disk.f_blocks * disk.f_frsize / 100) << u8::from(was_full);
     let is_full = disk.f_bavail * disk.f_frsize < needed || disk.f_files > 0 && disk.f_favail == 0;
-    is_full.then(|| format!("no space left on the disk of {}; free some (`docker system df`)", dir.display()))
+    is_full.then(|| {
+        format!(
+            "no space left on the disk of {}; free some space (`docker system df` shows Docker's disk usage)",
+            dir.display()
+        )
+    })
 }
 
 /// Set below a tenth of free space or inodes, and cleared above an eighth.
@@ -64,8 +69,13 @@ fn disk_warning(dir: &Path, was_filling: bool) -> Option<String> {
     let part = if was_filling { 8 } else { 10 };
     let lacks_space = disk.f_bavail * disk.f_frsize < (disk.f_blocks * disk.f_frsize).min(AMPLE_BYTES * 10) / part;
     let what = if lacks_space { "space" } else { "inodes" };
-    (lacks_space || disk.f_favail < disk.f_files / part)
-        .then(|| format!("the disk of {} is running out of {what}; free some (`docker system df`)", dir.display()))
+    (lacks_space || disk.f_favail < disk.f_files / part).then(|| {
+        format!(
+            "the disk of {} is running out of {what}; remove unused data (`docker system df` shows Docker's disk \
+         usage)",
+            dir.display()
+        )
+    })
 }
 
 /// Certificates are renewed at half of their life, so with a quarter left that has failed for a long time.
@@ -73,7 +83,7 @@ fn certificate_problem(from_ms: u64, until_ms: u64, now_ms: u64) -> Option<Strin
     let left_ms = until_ms.saturating_sub(now_ms);
     let days = left_ms.div_ceil(DAY_MS);
     (left_ms < until_ms.saturating_sub(from_ms) / 4)
-        .then(|| format!("its certificate expires within {days}d and has not been renewed; see its agent's log"))
+        .then(|| format!("the node's certificate expires within {days}d and has not been renewed; see the agent's log"))
 }
 
 #[cfg(test)]

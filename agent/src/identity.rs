@@ -38,10 +38,11 @@ pub enum IdentityError {
     #[error(transparent)]
     Key(#[from] KeyError),
     #[error(
-        "this node has not joined a cluster yet and has no join token: name a file with --token-file, or set {TOKEN_VARIABLE}; `ctl token create agent` makes one"
+        "this node has not joined a cluster yet and has no join token: pass a token file with --token-file, or \
+         set {TOKEN_VARIABLE}; `ctl token create agent` creates a token"
     )]
     NoToken,
-    #[error("this node has not joined a cluster yet: name its servers with --join HOST:PORT")]
+    #[error("this node has not joined a cluster yet: specify the cluster's servers with --join HOST:PORT")]
     NoServers,
     #[error("the join token in {path} cannot be read: {cause}")]
     TokenFile { path: PathBuf, cause: std::io::Error },
@@ -50,7 +51,9 @@ pub enum IdentityError {
     #[error("cannot join: {0}")]
     Enrol(#[from] EnrolError),
     /// The identity file on disk is unusable.
-    #[error("the identity in {dir} cannot be used: {cause}; a fresh join token repairs it")]
+    #[error(
+        "the node's identity in {dir} cannot be used: {cause}; to repair it, start the agent with a fresh join token"
+    )]
     StoredIdentity { dir: PathBuf, cause: IdentityFileError },
     #[error("the agent was stopped before it joined the cluster")]
     Stopped,
@@ -130,7 +133,7 @@ pub async fn join_others(host: Arc<Host>, ledger: Arc<Ledger>, node: NodeId, sto
         known = match join_by_token(&join, &offer.token, &ledger, node, &stop).await {
             Ok(known) => Some(known),
             Err(error) => {
-                tracing::warn!(%error, "cannot join the other servers; this node depends on the local server");
+                tracing::warn!(%error, "cannot join the other servers; this node can connect only to the server on its own host");
                 None
             }
         };
@@ -274,7 +277,7 @@ impl NodeIdentity {
         };
         self.remote.show(renewed.credentials().map_err(unusable)?);
         self.stored = renewed;
-        tracing::info!("this node's certificate is renewed");
+        tracing::info!("this node's certificate was renewed");
         Ok(())
     }
 }

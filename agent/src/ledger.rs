@@ -30,11 +30,14 @@ const MAGIC: &str = "wherry-agent-ledger";
 pub enum LedgerError {
     #[error("cannot {what} {path}: {cause}")]
     Disk { what: &'static str, path: PathBuf, cause: io::Error },
-    #[error("another agent uses {dir}; stop it, or give this one a directory of its own with --data-dir")]
+    #[error("another agent uses {dir}; stop that agent, or give this agent its own directory with --data-dir")]
     InUse { dir: PathBuf },
-    #[error("{path} is of version {version}, this agent reads up to {VERSION}; upgrade the agent")]
+    #[error(
+        "{path} has format version {version}, but this agent only supports versions up to {VERSION}; upgrade the \
+     agent"
+    )]
     Newer { path: PathBuf, version: u32 },
-    #[error("{path} does not hold a node id; restore it, or remove the whole directory to join as a new node")]
+    #[error("{path} does not contain a node id; restore the file, or remove the whole directory to join as a new node")]
     NoIdentity { path: PathBuf },
     #[error("cannot write {path}: {cause}")]
     Encode { path: PathBuf, cause: serde_json::Error },
@@ -220,7 +223,7 @@ impl Ledger {
             Parsed::Damaged(cause) => {
                 tracing::error!(path = %path.display(), cause, "a state file is corrupt; moving it aside");
                 let aside = self.dir.join(format!("{name}.damaged"));
-                fs::rename(&path, &aside).map_err(disk("put aside", &path))?;
+                fs::rename(&path, &aside).map_err(disk("move aside", &path))?;
                 Ok(StoredFile::Lost)
             }
         }

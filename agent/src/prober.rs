@@ -98,10 +98,10 @@ async fn grpc(address: SocketAddr, service: &str) -> Result<(), String> {
     let answer = client.check(HealthCheckRequest { service: service.to_owned() }).await;
     match answer.map(|answer| answer.into_inner().status()) {
         Ok(ServingStatus::Serving) => Ok(()),
-        Ok(other) => Err(format!("its gRPC health status is {}", other.as_str_name())),
+        Ok(other) => Err(format!("the container's gRPC health status is {}", other.as_str_name())),
         Err(status) => Err(match status.code() {
-            Code::NotFound => format!("its gRPC health service does not know `{service}`"),
-            Code::Unimplemented => "it does not serve grpc.health.v1.Health".to_owned(),
+            Code::NotFound => format!("the container's gRPC health service does not recognize the service `{service}`"),
+            Code::Unimplemented => "the container does not serve grpc.health.v1.Health".to_owned(),
             _ => format!("gRPC on port {}: {}", address.port(), proto::peer::explain_status(&status)),
         }),
     }
@@ -153,8 +153,8 @@ async fn http(address: SocketAddr, path: &str) -> Result<(), String> {
         String::from_utf8_lossy(answer.split(|b| *b == b'\r' || *b == b'\n').next().unwrap_or_default()).into_owned();
     match status_code(&line) {
         Some(200..=399) => Ok(()),
-        Some(_) => Err(format!("GET {path} answered {line}")),
-        None => Err(format!("GET {path} did not return HTTP: {line}")),
+        Some(_) => Err(format!("GET {path} returned {line}")),
+        None => Err(format!("GET {path} did not return an HTTP response: {line}")),
     }
 }
 

@@ -28,7 +28,7 @@ pub struct Shutdown {
 impl Shutdown {
     /// Returns when the agent may exit.
     pub async fn hand_over(&self) {
-        tracing::info!("the host is shutting down; handing tasks over to other nodes");
+        tracing::info!("the host is shutting down; moving its tasks to other nodes");
         self.begun.send_replace(true);
         let mut left = self.tasks_left.subscribe();
         if timeout(ANSWER_WITHIN, left.wait_for(Option::is_some)).await.is_err() {
@@ -44,8 +44,11 @@ impl Shutdown {
             }
         };
         match timeout(HAND_OVER_WITHIN, moved).await {
-            Ok(()) => tracing::info!("all tasks that can move have moved"),
-            Err(_) => tracing::warn!(left = *self.tasks_left.borrow(), "not all tasks have moved in time"),
+            Ok(()) => tracing::info!("all tasks that can run on other nodes have been moved"),
+            Err(_) => tracing::warn!(
+                left = *self.tasks_left.borrow(),
+                "some tasks were not moved to other nodes in time for the shutdown"
+            ),
         }
     }
 }

@@ -58,7 +58,7 @@ fn append(tar: &mut Builder<impl Write>, path: &Path, name: &Path, keep_owners: 
     }
     let mut content = io::BufReader::with_capacity(proto::streams::CHUNK_BYTES, File::open(path)?).take(metadata.len());
     tar.append_data(&mut header, name, &mut content)?;
-    if content.limit() == 0 { Ok(()) } else { Err(io::Error::other("it shrank while it was read")) }
+    if content.limit() == 0 { Ok(()) } else { Err(io::Error::other("the file shrank while it was being read")) }
 }
 
 fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
@@ -108,7 +108,7 @@ impl Drop for Staging {
 pub fn merge(from: &Path, to: &Path) -> io::Result<()> {
     let (new, old) = (fs::symlink_metadata(from)?, fs::symlink_metadata(to).ok());
     if old.as_ref().is_some_and(|old| !(old.is_file() || old.is_dir() || old.is_symlink())) {
-        return Err(at(to)(io::Error::other("a device, pipe or socket is not replaced")));
+        return Err(at(to)(io::Error::other("cannot overwrite a device, pipe or socket")));
     }
     if !new.is_dir() {
         return fs::rename(from, to).map_err(at(to));

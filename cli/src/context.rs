@@ -80,7 +80,9 @@ impl Contexts {
         let key = match &earlier {
             Some(kept) if kept.cluster().map_err(|e| unusable(name, &e))? != token.cluster => {
                 return Err(Failure::refused(format!("context {name} belongs to a different cluster than the token"))
-                    .hint(format!("choose another name, or remove it first: `ctl context remove {name}`")));
+                    .hint(format!(
+                        "choose another name, or first remove the context with `ctl context remove {name}`"
+                    )));
             }
             Some(kept) => kept.key().map_err(|e| unusable(name, &e))?,
             None => self.pending_key(&pending)?,
@@ -134,8 +136,11 @@ impl Contexts {
         let now = now_ms();
         if kept.is_over(now) {
             return Err(Failure::refused(format!("the certificate of context {name} has expired"))
-                .hint("ask an admin for a fresh token: `ctl token create operator`")
-                .hint(format!("then `ctl context add {name} --server {} --token-file FILE`", kept.servers.join(","))));
+                .hint("ask an admin to create a new token with `ctl token create operator`")
+                .hint(format!(
+                    "then run `ctl context add {name} --server {} --token-file FILE`",
+                    kept.servers.join(",")
+                )));
         }
         let remote = kept.remote().map_err(|e| unusable(name, &e))?;
         // The old certificate is still valid, and the command's own call will report any connection error.
@@ -210,7 +215,7 @@ impl Contexts {
 fn check(name: &str) -> Result<(), Failure> {
     let wrong = |e: proto::id::IdError| {
         let message = e.to_string().replace("project ", "");
-        Failure::usage(format!("`{name}` cannot be the name of a context: {message}"))
+        Failure::usage(format!("`{name}` is not a valid context name: {message}"))
     };
     name.parse::<proto::id::ProjectName>().map(|_| ()).map_err(wrong)
 }
@@ -218,14 +223,14 @@ fn check(name: &str) -> Result<(), Failure> {
 fn absent(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no context `{name}`"));
     match others {
-        [] => failure.hint(format!("add it with `ctl context add {name} --server HOST --token-file FILE`")),
+        [] => failure.hint(format!("add the context with `ctl context add {name} --server HOST --token-file FILE`")),
         others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
 
 fn unusable(name: &str, error: &IdentityFileError) -> Failure {
     Failure::refused(format!("context {name} cannot be used: {error}"))
-        .hint(format!("remove it with `ctl context remove {name}` and add it again"))
+        .hint(format!("remove the context with `ctl context remove {name}`, and add it again"))
 }
 
 fn cannot(verb: &str, path: &Path, error: &io::Error) -> Failure {

@@ -99,8 +99,8 @@ impl Failure {
     /// For what runs a server or an agent, on a system that has only the client.
     #[cfg(not(target_os = "linux"))]
     pub fn needs_linux() -> Failure {
-        Failure::refused("this command runs a server or an agent, and those run on Linux only")
-            .hint("run it on a Linux host, or in a Linux virtual machine")
+        Failure::refused("this command starts a server or an agent, which run on Linux only")
+            .hint("run the command on a Linux host, or in a Linux virtual machine")
     }
 
     /// Adds a hint on what to do.

@@ -65,10 +65,12 @@ pub fn move_behind_verb(
     {
         let typed = Vec::from_iter((verb_at..rest_at).filter_map(word)).join(" ");
         let hint = match takes(verb, "project") {
-            true => format!("it asks the cluster, not a file; name the project: `ctl {typed} -p PROJECT`"),
+            true => {
+                format!("this command does not read a Compose file; select the project with `ctl {typed} -p PROJECT`")
+            }
             false => format!("see `ctl {typed} --help`"),
         };
-        return Err(Failure::usage(format!("`ctl {typed}` takes no --{name}")).hint(hint));
+        return Err(Failure::usage(format!("`ctl {typed}` does not accept --{name}")).hint(hint));
     }
     let options = Vec::from_iter(options.iter().map(|(name, value)| OsString::from(format!("--{name}={value}"))));
     Ok([&words[..1], &words[verb_at..rest_at], &options[..], &words[rest_at..]].concat())

@@ -207,7 +207,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Init(_) => {
-                Err(Failure::needs_linux().hint("`ctl cluster init USER@HOST` sets a host up over SSH"))
+                Err(Failure::needs_linux().hint("to set up a host over SSH, run `ctl cluster init USER@HOST`"))
             }
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Join(_)

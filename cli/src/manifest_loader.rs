@@ -25,8 +25,8 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
     let env = environment(session, args);
     let files = if args.file.is_empty() { compose::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
     if files.is_empty() {
-        return Err(Failure::usage("there is no Compose file in this directory nor above it")
-            .hint("name one with `-f FILE`, or go where compose.yaml is"));
+        return Err(Failure::usage("there is no Compose file in this directory or its parent directories")
+            .hint("specify a file with `-f FILE`, or change to the directory that contains compose.yaml"));
     }
     let input = |path: PathBuf| match path == Path::new("-") {
         true => Ok(Input::Text { name: "-".to_owned(), bytes: stdin()? }),
@@ -70,7 +70,8 @@ fn stdin() -> Result<Vec<u8>, Failure> {
 /// A failure that lists all of a manifest's errors.
 pub fn refuse(problems: &[compose::Problem]) -> Failure {
     let count = problems.len();
-    let message = format!("the manifest has {count} problem{}; nothing was sent", plural(count as u64));
+    let message =
+        format!("the Compose file has {count} problem{}; nothing was sent to the cluster", plural(count as u64));
     Failure::refused(message).with_problems(problems.to_vec())
 }
 

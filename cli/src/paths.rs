@@ -81,7 +81,7 @@ pub fn check_name(name: &str) -> Result<(), Failure> {
     match name.parse::<proto::id::ProjectName>() {
         Ok(_) => Ok(()),
         Err(e) => Err(Failure::usage(format!(
-            "`{name}` cannot be the name of a dev cluster: {}",
+            "`{name}` is not a valid dev cluster name: {}",
             e.to_string().replace("project ", "")
         ))),
     }
@@ -98,21 +98,21 @@ pub fn alive(path: &Path) -> bool {
 fn no_such(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no dev cluster `{name}`"));
     match others {
-        [] => failure.hint(format!("start it with `ctl dev --name {name}`")),
+        [] => failure.hint(format!("start the cluster with `ctl dev --name {name}`")),
         others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
 
 fn nothing_runs(stopped: &[String]) -> Failure {
     if !cfg!(target_os = "linux") {
-        return Failure::new(Exit::Unreachable, "no cluster is chosen")
-            .hint("add one with `ctl context add NAME --server HOST --token-file FILE`")
-            .hint("or choose one with `ctl context use NAME`");
+        return Failure::new(Exit::Unreachable, "no cluster is selected")
+            .hint("add a cluster with `ctl context add NAME --server HOST --token-file FILE`")
+            .hint("or select an existing context with `ctl context use NAME`");
     }
-    let failure = Failure::new(Exit::Unreachable, "no server runs on this machine");
+    let failure = Failure::new(Exit::Unreachable, "no server is running on this machine");
     let failure = match stopped {
         [one] if one != DEFAULT_DEV => failure.hint(format!("start your dev cluster with `ctl dev --name {one}`")),
-        _ => failure.hint("start one with `ctl dev`"),
+        _ => failure.hint("start a local cluster with `ctl dev`"),
     };
     if environment::is_root() {
         return failure;
@@ -122,9 +122,9 @@ fn nothing_runs(stopped: &[String]) -> Failure {
 
 fn several_run(names: &[&String]) -> Failure {
     let list: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
-    let message = format!("several dev clusters run: {}", list.join(", "));
+    let message = format!("several dev clusters are running: {}", list.join(", "));
     Failure::usage(message)
-        .hint(format!("choose one with --cluster NAME or WHERRY_DEV, such as `ctl --cluster {} ps`", list[0]))
+        .hint(format!("select a cluster with --cluster NAME or WHERRY_DEV, such as `ctl --cluster {} ps`", list[0]))
 }
 
 #[cfg(test)]

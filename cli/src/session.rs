@@ -66,7 +66,7 @@ impl Session {
             return if is_same {
                 Ok(None)
             } else {
-                Err(failure.hint("`ctl token create program --role deployer` makes one"))
+                Err(failure.hint("create an API token with `ctl token create program --role deployer`"))
             };
         };
         let token =
@@ -75,7 +75,7 @@ impl Session {
             let unusable = |why: &dyn std::fmt::Display| Failure::usage(format!("WHERRY_CA: {file} {why}"));
             let pem = std::fs::read(self.dir.join(file)).map_err(|e| unusable(&format_args!("cannot be read: {e}")))?;
             if !proto::peer::certificates_in(&pem).any(|certificate| token.pins(&certificate)) {
-                return Err(unusable(&"is not the certificate of the token's cluster"));
+                return Err(unusable(&"is not the CA certificate of the cluster that issued the token"));
             }
         }
         let remote = Remote::new(servers, token.cluster, Trust::Pin(token.pin), None);

@@ -7,7 +7,7 @@ pub use proto::peer::now_ms;
 
 /// Parses a duration such as `500ms`, `30s`, `5m`, `1h30m` or `2d`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let wrong = || format!("`{text}` is not a duration; for example 500ms, 30s, 5m or 1h30m");
+    let wrong = || format!("`{text}` is not a duration; use a value such as 500ms, 30s, 5m or 1h30m");
     let mut total_ms: u64 = 0;
     let mut rest = text;
     while !rest.is_empty() {

@@ -70,14 +70,14 @@ fn bounded(from: impl Read, shown: &str) -> Result<String, Failure> {
     from.take(limit + 1).read_to_string(&mut text).map_err(|e| unreadable(shown, &e))?;
     if text.len() > JOIN_TOKEN_MAX_BYTES {
         return Err(Failure::refused(format!("the text {shown} is longer than a join token: {limit} bytes at most"))
-            .hint("name the file that `ctl token create` wrote"));
+            .hint("specify a file that contains the output of `ctl token create`"));
     }
     Ok(text)
 }
 
 fn unreadable(shown: &str, error: &io::Error) -> Failure {
     Failure::refused(format!("the join token {shown} cannot be read: {error}"))
-        .hint(format!("name another with --token-file, `{STDIN}` for standard input, or set {VARIABLE}"))
+        .hint(format!("specify another file with --token-file (`{STDIN}` for standard input), or set {VARIABLE}"))
 }
 
 #[cfg(test)]

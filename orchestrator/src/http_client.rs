@@ -43,13 +43,13 @@ pub async fn send(
     within: Duration,
 ) -> Result<Response<Bytes>, Failure> {
     let answer = tokio::time::timeout(within, Box::pin(connect_and_send(tls, request))).await;
-    answer.unwrap_or_else(|_| Err(format!("no answer within {} s", within.as_secs()).into()))
+    answer.unwrap_or_else(|_| Err(format!("no response within {} s", within.as_secs()).into()))
 }
 
 async fn connect_and_send(tls: Option<TlsConnector>, request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
     let (mut head, body) = request.into_parts();
-    let authority = head.uri.authority().ok_or("it names no host")?.clone();
-    head.uri = head.uri.path_and_query().ok_or("it has no path")?.clone().into();
+    let authority = head.uri.authority().ok_or("the URL has no host name")?.clone();
+    head.uri = head.uri.path_and_query().ok_or("the URL has no path")?.clone().into();
     head.headers.insert(HOST, authority.as_str().parse()?);
     head.headers.insert(USER_AGENT, format!("wherry/{}", proto::hello::VERSION).parse()?);
     let (host, request) = (authority.host().trim_matches(['[', ']']), Request::from_parts(head, Full::new(body)));

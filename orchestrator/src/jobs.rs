@@ -30,7 +30,7 @@ async fn lead(raft: &RaftHandle, clock: &dyn Clock) {
         if !steps.is_empty()
             && let Err(status) = leading::commit(raft, Command::StepJobs { steps }).await
         {
-            tracing::debug!(cause = status.message(), "the steps of jobs were not recorded");
+            tracing::debug!(cause = status.message(), "cannot save the progress of jobs in the cluster state");
         }
         sleep(pause).await;
         tokio::select! {

@@ -26,7 +26,7 @@ pub async fn commit(raft: &RaftHandle, command: Command) -> Result<(), Status> {
         Outcome::Rejected(rejection) => Err(Status::failed_precondition(rejection.to_string())),
         Outcome::Done { revision, .. } => {
             let shown = raft.state().wait_for(|state| state.revision() >= revision).await.map(drop);
-            shown.map_err(|_| Status::aborted("the server is going down"))
+            shown.map_err(|_| Status::aborted("the server is shutting down"))
         }
         _ => Ok(()),
     }

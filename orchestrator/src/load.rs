@@ -55,7 +55,10 @@ impl LoadControl {
             if !steps.is_empty()
                 && let Err(status) = leading::commit(&self.raft, Command::StepLoad { steps }).await
             {
-                tracing::debug!(cause = status.message(), "the decisions about load were not recorded");
+                tracing::debug!(
+                    cause = status.message(),
+                    "cannot save the autoscaling and canary decisions in the cluster state"
+                );
             }
             let is_idle = self.observer().is_idle();
             let next = async {

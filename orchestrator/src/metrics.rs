@@ -53,10 +53,15 @@ pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
     let number = |n: u64| n as f64;
     let seconds = |us: u64| us as f64 / 1e6;
     let metrics = [
-        Metric("wherry_server_leads", "Whether this server leads.", Gauge, number(u64::from(leads))),
-        Metric("wherry_server_votes", "1 if a voter.", Gauge, number(u64::from(raft.voters.contains(&raft.id)))),
+        Metric("wherry_server_leads", "1 if this server is the leader.", Gauge, number(u64::from(leads))),
+        Metric(
+            "wherry_server_votes",
+            "1 if this server votes in leader elections.",
+            Gauge,
+            number(u64::from(raft.voters.contains(&raft.id))),
+        ),
         Metric("wherry_leader_known", "1 if a leader is known.", Gauge, number(u64::from(raft.leader.is_some()))),
-        Metric("wherry_voters", "Servers that vote.", Gauge, raft.voters.len() as f64),
+        Metric("wherry_voters", "Number of voting servers.", Gauge, raft.voters.len() as f64),
         Metric("wherry_raft_term", "The current Raft term.", Counter, number(raft.term)),
         Metric(
             "wherry_raft_last_log_index",
@@ -66,39 +71,44 @@ pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
         ),
         Metric(
             "wherry_raft_applied_index",
-            "The last entry applied: committed, and in State.",
+            "Index of the last committed log entry that was applied to the cluster state.",
             Gauge,
             number(raft.applied.unwrap_or(0)),
         ),
         Metric(
             "wherry_state_mismatches",
-            "Servers whose State differs from this one's.",
+            "Number of servers whose cluster state differs from this server's state.",
             Gauge,
             number(raft.state_mismatches),
         ),
-        Metric("wherry_state_revision", "Commands applied.", Counter, number(revision)),
+        Metric("wherry_state_revision", "Number of commands applied to the cluster state.", Counter, number(revision)),
         Metric(
             "wherry_commands_passed_on_total",
-            "Operator commands forwarded to a leader and answered.",
+            "Number of operator commands that were forwarded to the leader and got a response.",
             Counter,
             number(raft.passed_on),
         ),
-        Metric("wherry_raft_syncs_total", "Syncs of the log since the start.", Counter, number(raft.sync.count)),
+        Metric(
+            "wherry_raft_syncs_total",
+            "Number of times the Raft log was synced to disk since startup.",
+            Counter,
+            number(raft.sync.count),
+        ),
         Metric(
             "wherry_raft_sync_median_seconds",
-            "Median duration of the last 256 syncs.",
+            "Median duration of the last 256 disk syncs.",
             Gauge,
             seconds(raft.sync.p50_us),
         ),
         Metric(
             "wherry_raft_sync_p99_seconds",
-            "99th percentile of the duration of the last 256 syncs.",
+            "99th percentile of the duration of the last 256 disk syncs.",
             Gauge,
             seconds(raft.sync.p99_us),
         ),
     ];
     let of_leader = raft.quorum_ack_age_ms.filter(|_| leads).map(|ms| {
-        let help = "Since a majority last answered this leader.";
+        let help = "Time since a majority of the servers last responded to this leader.";
         Metric("wherry_raft_majority_answered_seconds", help, Gauge, ms as f64 / 1e3)
     });
     let (mut page, labels) = (Page::default(), Labels::of("server", raft.id));

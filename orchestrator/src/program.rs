@@ -26,29 +26,29 @@ use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
     name = "orchestrator",
     version,
     after_help = "Examples:
-  orchestrator --bootstrap    start with the data in /var/lib/wherry/server, or make a new cluster there
-  orchestrator                start with the data that are there; refused when there are none
+  orchestrator --bootstrap    start with the data in /var/lib/wherry/server, or create a new cluster there
+  orchestrator                start with the existing data; fails if the data directory has no cluster
   orchestrator --listen 10.0.0.1
-                              the same, and let agents and operators of other hosts in
+                              also accept connections from agents and operators on other hosts
   orchestrator --listen 10.0.0.2 --join 10.0.0.1:7421 --token-file FILE
-                              become a server of the cluster there; `ctl token create server` makes the token"
+                              join that cluster as a server; create the token with `ctl token create server`"
 )]
 struct Arguments {
     #[command(subcommand)]
     preparation: Option<Preparation>,
-    /// Where the log, snapshots and the server's id live
+    /// Directory that stores the Raft log, the snapshots and the server's ID
     #[arg(long, value_name = "DIR", default_value = "/var/lib/wherry/server", env = "WHERRY_DATA_DIR")]
     data_dir: PathBuf,
-    /// Directory of the sockets
+    /// Directory for the server's Unix sockets
     #[arg(long, value_name = "DIR", default_value = "/run/wherry")]
     run_dir: PathBuf,
-    /// The sealing key: a file outside the data directory
+    /// File with the sealing key, which encrypts secrets; keep the file outside the data directory
     #[arg(long, value_name = "PATH", default_value = "/etc/wherry/seal.key")]
     seal_key: PathBuf,
-    /// Make a new cluster when the data directory holds none
+    /// Create a new cluster if the data directory does not contain a cluster
     #[arg(long)]
     bootstrap: bool,
-    /// Join the cluster of these servers, HOST:PORT each, when the data directory holds nothing
+    /// Join an existing cluster through these servers (HOST:PORT) if the data directory is empty
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -58,10 +58,10 @@ struct Arguments {
         env = "WHERRY_JOIN"
     )]
     join: Vec<String>,
-    /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
+    /// File with the join token, or `-` for standard input [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", requires = "join")]
     token_file: Option<PathBuf>,
-    /// Container range of a new cluster, such as 10.210.0.0/16
+    /// IP address range for the containers of a new cluster, such as 10.210.0.0/16
     #[arg(long, value_name = "CIDR", env = "WHERRY_RANGE")]
     range: Option<Cidr>,
     /// Write this server's metrics to this file every ten seconds, for Prometheus' node exporter
@@ -70,10 +70,10 @@ struct Arguments {
     /// Listen for other hosts on this address: operators on port 7420, agents on 7421, with TLS only
     #[arg(long, value_name = "IP", env = "WHERRY_LISTEN")]
     listen: Option<IpAddr>,
-    /// The address that other hosts use to reach this server [default: that of --listen]
+    /// The address that other hosts use to reach this server [default: the --listen address]
     #[arg(long, value_name = "IP", env = "WHERRY_ADVERTISE", requires = "listen")]
     advertise: Option<IpAddr>,
-    /// Further DNS names or addresses under which programs reach this server, for its certificate
+    /// Additional DNS names or IP addresses that clients use for this server, to include in its TLS certificate
     #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WHERRY_TLS_NAMES", value_parser = tls_name)]
     tls_name: Vec<String>,
     /// Take a snapshot after this many bytes of log; for tests
@@ -85,7 +85,7 @@ const CERTIFICATE_LIFE: Duration = Duration::from_secs(30 * 86_400);
 
 fn tls_name(text: &str) -> Result<String, &'static str> {
     let is_valid = rustls::pki_types::ServerName::try_from(text).is_ok();
-    is_valid.then(|| text.to_owned()).ok_or("write a DNS name or an IP address, without a port")
+    is_valid.then(|| text.to_owned()).ok_or("specify a DNS name or an IP address, without a port")
 }
 
 /// The TCP settings from `--listen` and `--advertise`.
@@ -94,7 +94,8 @@ fn tcp(listen: Option<IpAddr>, advertise: Option<IpAddr>, tls_names: Vec<String>
     let advertise = advertise.unwrap_or(listen);
     anyhow::ensure!(
         !advertise.is_unspecified(),
-        "--listen {listen} is every address of this host: use --advertise IP to name the one that other hosts reach"
+        "--listen {listen} listens on every address of this host; use --advertise IP to specify the address that \
+         other hosts connect to"
     );
     Ok(Some(Tcp {
         listen,
@@ -147,7 +148,8 @@ fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
             .with_context(|| format!("the join token in {} cannot be read", path.display()))?,
         None => std::env::var("WHERRY_TOKEN").map_err(|_| {
             anyhow::anyhow!(
-                "no join token: name a file with --token-file, or set WHERRY_TOKEN; `ctl token create server` makes one"
+                "no join token was given; create a token with `ctl token create server`, then pass it with \
+                 --token-file or WHERRY_TOKEN"
             )
         })?,
     };

@@ -37,7 +37,9 @@ impl RegistryLogins<'_> {
         let note = self.call.note(self.project.as_str(), format!("registry/{registry}"), detail);
         let noted = self.raft.propose_by(self.call.asker(), None, Command::NoteAccess { note }).await;
         if !matches!(noted, Ok(Applied { outcome: Outcome::Done { .. }, .. })) {
-            return Err(Status::unavailable("a login is sent only after the audit log has it, and that failed"));
+            return Err(Status::unavailable(
+                "the registry credentials were not sent, because the access could not be recorded in the audit log",
+            ));
         }
         let blob = self.raft.state().borrow().blob(&stored.password).cloned();
         let blob = blob.ok_or_else(|| Status::not_found(format!("the login for {registry} has been removed")))?;

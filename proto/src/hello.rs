@@ -17,8 +17,8 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloProblem {
     #[error(
-        "no common protocol: this side (version {my_version}) speaks {mine}, the other (version {their_version}) {theirs}; \
-         upgrade the older one"
+        "no common protocol: this program (version {my_version}) supports protocol {mine}, but its peer \
+         (version {their_version}) supports {theirs}; upgrade the older program"
     )]
     NoCommonProtocol {
         /// This side's protocol versions, such as `1 to 2`.
@@ -30,11 +30,15 @@ pub enum HelloProblem {
     },
     #[error("`{text}` is not a cluster id (16 hexadecimal digits)")]
     BadCluster { text: String },
-    #[error("this side belongs to cluster {mine}, the other to {theirs}; check the address it connects to")]
+    #[error(
+        "this program belongs to cluster {mine}, but its peer belongs to cluster {theirs}; check the server \
+         address"
+    )]
     AnotherCluster { mine: ClusterId, theirs: ClusterId },
     /// The server's state is from before a restore or recovery that its client has already seen.
     #[error(
-        "the server is in epoch {server}, its client has seen epoch {client}: the server's state is from before a restore; remove that server"
+        "the server's state is from before a restore of the cluster (its restore counter is {server}, but \
+         the client has seen {client}); remove that server"
     )]
     OlderEpoch {
         server: u32,

@@ -19,7 +19,8 @@ def test_a_link_works_once_without_a_cookie_until_sign_out(who, local_links, pub
     assert tab.context.storage_state() == {"cookies": [], "origins": []}
 
     late = open_tab(link)
-    late.expect_signed_out("this link was used already")
+    used = "has already been used" if who == "operator/ada" else "was used already"
+    late.expect_signed_out(f"this link {used}")
     assert late.barriers() == []
 
     api = tab.api()

@@ -37,7 +37,7 @@ set_up() {
   # Everything is slow without hardware support.
   ctl cluster settings --lost-after 60s
   has '172.28.0.0/16 containers' ctl version
-  refuses '--yes runs the commands' ctl cluster add ada@host2 --from "$tarball"
+  refuses 'add --yes to let ctl run the commands' ctl cluster add ada@host2 --from "$tarball"
   ctl cluster add ada@host2 --from "$tarball" --yes --encrypt --label 'place=rack 1, 100% "$HOME"'
 }
 
@@ -94,7 +94,7 @@ reboot_under_load() {
   until_booted "$1"
   within 600 "all tasks are ready" is_whole
   stop_load "reboot of host$1"
-  has 'all tasks that can move have moved' on "$1" 'journalctl -b -1 -u wherry-agent'
+  has 'all tasks that can run on other nodes have been moved' on "$1" 'journalctl -b -1 -u wherry-agent'
   # A node that is back shows its last statuses until its Docker has listed the containers, which takes a while here.
   within 600 "the data is back" has ping ctl exec app/echo ls /data/implied
 }

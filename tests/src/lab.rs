@@ -40,14 +40,7 @@ fn ip(words: &[&str]) {
 
 /// The program under test: WHERRY_ORCHESTRATOR, else the one beside this program.
 pub fn orchestrator() -> PathBuf {
-    std::env::var_os("WHERRY_ORCHESTRATOR").map_or_else(|| beside("orchestrator"), PathBuf::from)
-}
-
-/// The program of that name that was built with this one.
-pub fn beside(name: &str) -> PathBuf {
-    let own = std::env::current_exe().expect("a program");
-    let dir = own.ancestors().find(|dir| dir.join(name).is_file());
-    dir.expect("`cargo build --workspace` made the programs").join(name)
+    std::env::var_os("WHERRY_ORCHESTRATOR").map_or_else(|| crate::programs::path("orchestrator"), PathBuf::from)
 }
 
 // === impl Lab ===

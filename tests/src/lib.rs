@@ -1,4 +1,4 @@
-//! The harness of the tests that cross rooms.
+//! The harness of the tests that span crates.
 //!
 //! `scenario`: scripts against the orchestrator's engine, with transcripts that are compared byte for byte.
 //! `sim`: the simulator, from `tests/simulator`.
@@ -8,7 +8,7 @@
 //! `many_services`: the endpoints of thousands of services. `own_process`: for a test that changes its whole process.
 //! `council`: several servers in this process.
 //! `scratch`: a temporary directory that agents may mount in.
-//! `site`: a server with TCP doors, and who joins it.
+//! `site`: a server with TCP listeners, and who joins it. `programs`: where the programs under test are.
 //! `docker`: the real `ctl` on the real engine; the tests that use it are in `tests/docker`, one file per promise.
 
 pub mod council;
@@ -18,6 +18,7 @@ pub mod docker;
 pub mod lab;
 pub mod many_services;
 pub mod own_process;
+pub mod programs;
 pub mod scenario;
 pub mod scratch;
 pub mod site;

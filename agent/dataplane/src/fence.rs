@@ -64,7 +64,8 @@ impl Fence {
     pub fn renew(self, ends: LeaseEnds) {
         let write = move || self.write(LEASES_FILE, &serde_json::to_vec(&(fs::read_to_string(BOOT_ID)?, ends))?);
         tokio::task::spawn_blocking(move || {
-            write().inspect_err(|error| tracing::error!(%error, "cannot save the leases; fenced tasks will be killed"))
+            write().inspect_err(|error| tracing::error!(%error, "cannot save the leases that allow containers with `on_lost: fence` to run, so those containers \
+             will be killed"))
         });
     }
 
@@ -99,7 +100,11 @@ impl Fence {
         let containers: Vec<String> =
             expired.filter_map(|(_, file)| fs::read_to_string(file).ok()).filter(|id| id.len() == 64).collect();
         if !containers.is_empty() && kill_processes_of(&containers) > 0 {
-            tracing::warn!(?containers, "killed fenced containers: no server renewed their lease");
+            tracing::warn!(
+                ?containers,
+                "killed the containers with `on_lost: fence`, because no server renewed the lease that allows \
+             them to run"
+            );
         }
         if watched.is_empty() { IDLE_LOOK_EVERY } else { LOOK_EVERY }
     }

@@ -156,7 +156,8 @@ impl Ingress {
             Some(port) if !matches!(port, Port::Failed { look_at, .. } if now >= look_at) => port,
             _ if gives_way && self.holder_mark(number).exists() => failed(
                 format!(
-                    "port {number} is left to {UNNAMED} that has used it; to take it: `ctl gateway settings labels=on`"
+                    "port {number} is left to {UNNAMED}, which used the port earlier; to let the gateway use the \
+                     port, run `ctl gateway settings labels=on`"
                 ),
                 true,
             ),
@@ -259,5 +260,8 @@ fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> Strin
         return format!("port {number} cannot be bound: {error}");
     }
     let setting = if entrypoint == Entrypoint::Http { "http-port" } else { "https-port" };
-    format!("port {number} is used by {UNNAMED}; stop that, or move the gateway: `ctl gateway settings {setting}=PORT`")
+    format!(
+        "port {number} is used by {UNNAMED}; stop that program, or move the gateway to another port with `ctl gateway \
+     settings {setting}=PORT`"
+    )
 }

@@ -38,17 +38,17 @@ const SAVE_EVERY: Duration = Duration::from_millis(200);
 /// How often the process checks that its directory still exists.
 const ORPHANED_EVERY: Duration = Duration::from_secs(1);
 
-/// Answers names, forwards published ports and keeps the network rules of this node, also while its agent is away.
+/// Serves DNS, forwards published ports and maintains this node's network rules, even while the agent is stopped.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM_NAME, version, after_help = "The agent starts it if nothing else has.")]
+#[command(name = PROGRAM_NAME, version, after_help = "The agent starts the data plane automatically if it is not already running.")]
 struct DataplaneArgs {
     /// The agent's data directory
     #[arg(long, value_name = "DIR", env = "WHERRY_DATA_DIR", default_value = "/var/lib/wherry/agent")]
     data_dir: PathBuf,
-    /// End the running data plane and remove its rules and routes; stop the agent first
+    /// Stop the running data plane and remove its rules and routes; stop the agent first
     #[arg(long)]
     remove: bool,
-    /// Be the user-space WireGuard of this device instead
+    /// Run user-space WireGuard for this device instead of the data plane
     #[arg(long, value_name = "DEVICE", hide = true)]
     wireguard: Option<String>,
     /// Started by `reparent`
@@ -92,7 +92,7 @@ async fn reparent(data_dir: &Path) -> anyhow::Result<()> {
     let pid = format!("{}\n", successor.id().unwrap_or_default());
     while !std::fs::read_to_string(dir.file("pid")).is_ok_and(|written| written == pid) {
         if let Ok(status) = tokio::time::timeout(SAVE_EVERY, successor.wait()).await {
-            anyhow::bail!("the successor ended ({})", status?);
+            anyhow::bail!("the new data plane process exited ({})", status?);
         }
     }
     // An exit before the predecessor has the confirmation would look to it like a failure.
@@ -162,9 +162,13 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     // There may be no service manager, and the file is only for people.
     let _ = sd_notify::notify(&[NotifyState::MainPid(std::process::id()), NotifyState::Ready]);
     let _ = std::fs::write(dir.file("pid"), format!("{}\n", std::process::id()));
-    predecessor.as_ref().map(handover::confirm).transpose().context("the running data plane gave up waiting")?;
+    predecessor
+        .as_ref()
+        .map(handover::confirm)
+        .transpose()
+        .context("the running data plane timed out while waiting for the new process to take over")?;
     dir.handle.unlock()?;
-    tracing::info!(took_over = predecessor.is_some(), "the data plane serves");
+    tracing::info!(took_over = predecessor.is_some(), "the data plane is ready");
 
     let dataplane =
         Arc::new(Dataplane { dir, plan, status, sockets, gateway, demand, stop, frozen: Default::default() });
@@ -203,7 +207,8 @@ impl Dataplane {
                 if let Err(error) = dataplane.answer(BufReader::new(stream)).await
                     && error.kind() != io::ErrorKind::ConnectionReset
                 {
-                    tracing::warn!(%error, "a control connection failed; serving on with the last plan");
+                    tracing::warn!(%error, "a control connection failed; the data plane keeps running with its last network \
+                     configuration");
                 }
             });
         }
@@ -245,9 +250,9 @@ impl Dataplane {
     async fn upgrade_to(&self, program: &Path) {
         let id = |path: &Path| std::fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
         if id(program).is_some_and(|wanted| Some(wanted) != id(Path::new("/proc/self/exe"))) {
-            tracing::info!(program = %program.display(), "the agent is another build; starting that as successor");
+            tracing::info!(program = %program.display(), "the agent runs a different build of Wherry; starting a new data plane process from that build");
             let ended = self.dir.command(program).status().await;
-            tracing::error!(?ended, "the successor did not take over; this build serves on");
+            tracing::error!(?ended, "the new data plane process did not take over; the current process keeps running");
         }
     }
 
@@ -289,7 +294,7 @@ impl Dataplane {
         let (plan, sockets) = (self.plan.borrow().clone(), self.sockets.for_successor()?);
         let successor = successor.into_std()?;
         tokio::task::spawn_blocking(move || handover::give(successor, plan.as_deref(), &sockets)).await??;
-        tracing::info!("a successor has taken over; ending with the last open connection");
+        tracing::info!("a new data plane process has taken over; this process exits when its last connection closes");
         self.sockets.handed_over.cancel();
         Ok(())
     }
@@ -316,7 +321,8 @@ impl Dataplane {
             std::fs::write(&beside, line(&plan)?).and_then(|()| std::fs::rename(&beside, &path))
         };
         if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
-            tracing::error!(%error, "cannot save the plan; after a restart, names and ports would wait for the agent");
+            tracing::error!(%error, "cannot save the network configuration; if the data plane restarts, DNS and published ports will not \
+             work until the agent connects");
         }
     }
 
@@ -325,6 +331,6 @@ impl Dataplane {
         while self.dir.socket().exists() {
             tokio::time::sleep(ORPHANED_EVERY).await;
         }
-        tracing::warn!("the control socket was deleted; ending");
+        tracing::warn!("the control socket was deleted; the data plane is exiting");
     }
 }

@@ -153,7 +153,8 @@ impl Rules {
         if !done.repaired.is_empty() {
             self.repairs += 1;
             let (what, count) = (done.repaired.join(" and "), self.repairs);
-            self.status.repair = format!("another program changed the node's {what}; restored them (repair {count})");
+            self.status.repair =
+                format!("another program changed the node's {what}; Wherry restored them (repair {count})");
             tracing::warn!("{}", self.status.repair);
         }
         if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {

@@ -54,14 +54,14 @@ pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
     if !caller.view.services.keys().any(|key| key.project.as_str() == project) {
         return Ok(error(
             "NamespaceNotFound",
-            &format!("a namespace is a project that this task reaches, such as `{own}`"),
+            &format!("the namespace must be the name of a project that this task can reach, such as `{own}`"),
         ));
     }
     let name = if project == own { query.service_name.clone() } else { qualified(&query.service_name, project) };
     let Some(instances) = caller.instances(DiscoveryApi::CloudMap, &name) else {
         return Ok(error(
             "ServiceNotFound",
-            "no service of that name has a TCP port and shares a network with this task",
+            "no service with that name both has a TCP port and shares a network with this task",
         ));
     };
     let list =

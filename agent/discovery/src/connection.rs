@@ -83,7 +83,9 @@ impl Connection {
         let caller = caller.filter(|caller| caller.may_use(api)).ok_or_else(|| forbidden(api))?;
         let (project, task) = (caller.project().clone(), caller.id);
         let place = shared.connections.take(&project, task, 1);
-        let _place = place.ok_or_else(|| Refusal::too_many("too many open connections to discovery; close some"))?;
+        let _place = place.ok_or_else(|| {
+            Refusal::too_many("too many connections to service discovery are open; close unused connections")
+        })?;
         let (turn, unsent) = (shared.turns.of(task), OnceLock::new());
         Ok(Connection { shared: Arc::clone(shared), api, address, project, task, turn, watched, _place, unsent })
     }
@@ -131,7 +133,9 @@ impl Connection {
             let (known, deadline) = *waiting.get_or_insert((hash, Instant::now() + answer.wait.unwrap_or_default()));
             if hash != known || Instant::now() >= deadline || self.shared.closing.is_cancelled() {
                 let share = self.shared.unsent.take(&self.project, self.task, answer.body.len());
-                let share = share.ok_or_else(|| Refusal::too_many("too many answers are unread; retry later"))?;
+                let share = share.ok_or_else(|| {
+                    Refusal::too_many("too many responses are still waiting for clients to read them; retry later")
+                })?;
                 self.unsent.get_or_init(|| share);
                 return Ok((answer, index));
             }
@@ -180,8 +184,12 @@ fn forbidden(api: DiscoveryApi) -> Refusal {
 }
 
 async fn read(request: http::Request<Incoming>) -> Result<Request, Refusal> {
-    let too_large =
-        || Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, format!("a body may have at most {REQUEST_MAX_BYTES} bytes"));
+    let too_large = || {
+        Refusal::new(
+            StatusCode::PAYLOAD_TOO_LARGE,
+            format!("the request body must not exceed {REQUEST_MAX_BYTES} bytes"),
+        )
+    };
     let (head, body) = request.into_parts();
     if body.size_hint().lower() > REQUEST_MAX_BYTES as u64 {
         return Err(too_large());
@@ -194,8 +202,8 @@ async fn read(request: http::Request<Incoming>) -> Result<Request, Refusal> {
             Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
             Ok(None) => return Ok(Request::new(&head, bytes.into(), RandomState::new().hash_one(0) as usize)),
             Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
-            Ok(Some(Err(_))) => return Err(Refusal::invalid("the body is malformed or incomplete")),
-            Err(_) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time")),
+            Ok(Some(Err(_))) => return Err(Refusal::invalid("the request body is malformed or incomplete")),
+            Err(_) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time")),
         }
     }
 }

@@ -88,7 +88,8 @@ impl Registry {
         check_size(&entries)?;
         if bytes_of(&entries) > bytes_of(before) + room {
             return Err(Refusal::invalid(
-                "this node has no room for more of this project's registrations; use fewer tags and less metadata",
+                "this node has reached its size limit for this project's service registrations; use fewer tags \
+                 and less metadata",
             ));
         }
         // A task that shuts down must be able to leave, and each removal needs a registration first.
@@ -127,12 +128,14 @@ fn bytes_of(entries: &[Entry]) -> usize {
 fn check_name(name: &str) -> Result<(), Refusal> {
     if name.is_empty() || name.len() > NAME_MAX_BYTES || name.contains(|c: char| c.is_control() || c == '/') {
         return Err(Refusal::invalid(format!(
-            "a service name must have 1 to {NAME_MAX_BYTES} bytes, and neither `/` nor control characters"
+            "a service name must be 1 to {NAME_MAX_BYTES} bytes long, and must not contain `/` or control \
+             characters"
         )));
     }
     if name.to_ascii_lowercase().ends_with(QUALIFIED_SUFFIX) {
         return Err(Refusal::invalid(format!(
-            "names that end in `{QUALIFIED_SUFFIX}` are those of other projects' services; choose another"
+            "names that end in `{QUALIFIED_SUFFIX}` are reserved for the services of other projects; choose \
+             another name"
         )));
     }
     Ok(())
@@ -143,7 +146,8 @@ fn check_size(entries: &[Entry]) -> Result<(), Refusal> {
         return Ok(());
     }
     Err(Refusal::invalid(format!(
-        "a task may have {REGISTRATIONS_PER_TASK_MAX} registrations, of {REGISTRATION_BYTES_PER_TASK_MAX} bytes \
-         together; deregister one, or use fewer tags and less metadata"
+        "a task can have at most {REGISTRATIONS_PER_TASK_MAX} registrations, with at most \
+         {REGISTRATION_BYTES_PER_TASK_MAX} bytes in total; deregister a service, or use fewer tags and less \
+         metadata"
     )))
 }

@@ -126,7 +126,8 @@ async fn lock(store: &Store) -> Option<File> {
             Ok(file) => return Some(file),
             Err(TryLockError::WouldBlock) => sleep(LOCK_EVERY).await,
             Err(TryLockError::Error(error)) => {
-                tracing::warn!(%error, "cannot lock the file of registrations; an upgrade could lose the latest");
+                tracing::warn!(%error, "cannot lock the file that stores service registrations; an upgrade could lose the most recent \
+                 registrations");
                 return None;
             }
         }

@@ -80,7 +80,8 @@ impl State {
         if sources.owns_store
             && let Err(error) = self.store.save(self.cluster, &sources.registry)
         {
-            tracing::error!(%error, "cannot save registrations; a restart of the data plane would lose the latest");
+            tracing::error!(%error, "cannot save service registrations; a restart of the data plane would lose the most recent \
+             registrations");
         }
     }
 

@@ -26,27 +26,29 @@ pub fn verify(checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
 
 fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     let (what, title) = (describe(&check.name), &check.title);
-    let promote = check.has_standby.then(|| format!("continue on its standby copy: `ctl volume promote {title}`"));
-    let empty = format!("start without its data: `ctl volume use {title} --empty`");
+    let promote = check.has_standby.then(|| format!("switch to the standby copy: `ctl volume promote {title}`"));
+    let empty = format!("start the service without the data: `ctl volume use {title} --empty`");
     let Some(found) = now.found.get(&check.name) else {
-        let hint = format!("bring it back, or {}", promote.unwrap_or(empty));
-        return check.must_exist.then(|| format!("{what} is gone from its node; {hint}"));
+        let hint = format!("restore it, or {}", promote.unwrap_or(empty));
+        return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
     };
     if found.is_empty_in_place_of(check.directory_id) {
-        let hint = format!("mount its disk or bring it back, or {empty}");
-        return Some(format!("{what} is empty, and is not the directory that had the data; {hint}"));
+        let hint = format!("mount its disk, restore the directory, or {empty}");
+        return Some(format!("{what} is empty, and is not the directory that previously held the data; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
-        let hint = promote.unwrap_or_else(|| format!("restore it, or {empty}"));
-        return Some(format!("{what} was deleted, and an empty one has taken its place; {hint}"));
+        let hint = promote.unwrap_or_else(|| format!("restore the data, or {empty}"));
+        return Some(format!("{what} was deleted and replaced by an empty volume; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled {
-        let hint = promote.unwrap_or_else(|| format!("restore it, or accept it: `ctl volume use {title}`"));
-        return Some(format!("{what} was deleted, and created again by something else; {hint}"));
+        let hint =
+            promote.unwrap_or_else(|| format!("restore the data, or accept the new volume: `ctl volume use {title}`"));
+        return Some(format!("{what} was deleted and then recreated outside Wherry; {hint}"));
     }
     let container = found.foreign_writer(&check.allowed_writers).filter(|_| check.exclusive)?;
     Some(format!(
-        "the container `{container}` can write to {what}; stop it, or allow it: `ctl volume allow-writer {title} {container}`"
+        "the container `{container}` can write to {what}; stop that container, or allow it to write: `ctl volume \
+         allow-writer {title} {container}`"
     ))
 }
 

@@ -77,7 +77,7 @@ pub fn list(files: &LogFiles) -> io::Result<Vec<Segment>> {
             return opened;
         }
     }
-    Err(io::Error::other("it rotates too fast; raise its max-size"))
+    Err(io::Error::other("the log rotates too fast; raise the logging option `max-size`"))
 }
 
 /// Path and inode by the number in the name.

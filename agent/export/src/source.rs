@@ -82,7 +82,12 @@ impl LogFiles {
             "awslogs" | "fluentd" | "gcplogs" | "gelf" | "splunk" | "syslog" if !is_uncached => {
                 ("container-cached.log".to_owned(), Format::Local, count("cache-max-file", 5))
             }
-            _ => return Err(format!("its log driver is {driver:.60}; use json-file or local, or exclude the service")),
+            _ => {
+                return Err(format!(
+                    "the container's log driver is {driver:.60}; use json-file or local, or exclude the service from the \
+             export"
+                ));
+            }
         };
         let all = dir.parent().unwrap_or(dir);
         std::fs::read_dir(all).map_err(|error| format!("{}: {error}", all.display()))?;

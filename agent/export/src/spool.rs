@@ -30,7 +30,7 @@ pub fn save(files: &LogFiles, position: Position, dir: &Path, room: u64, deadlin
     let mut save_all = || {
         let segments = segment::list(files)?;
         if segments.is_empty() {
-            return Err(io::Error::other("its log was gone"));
+            return Err(io::Error::other("the log file no longer existed"));
         }
         let current = segment::find(&segments, position);
         for (index, segment) in segments.iter().enumerate().skip(current.unwrap_or(0)).rev() {
@@ -54,7 +54,11 @@ fn save_segment(segment: &Segment, offset: u64, dir: &Path, room: u64, deadline:
     let (length, target) = (segment.file.metadata()?.len(), dir.join(segment.path.file_name().unwrap_or_default()));
     let (head, unsent) = (segment.start.head.bytes.min(offset), length.saturating_sub(offset));
     if head + unsent > room.min(free) {
-        return Err(io::Error::other(if free < room { "the disk was nearly full" } else { "the spool was full" }));
+        return Err(io::Error::other(if free < room {
+            "the disk was nearly full"
+        } else {
+            "the export's disk buffer was full"
+        }));
     }
     let is_worth_a_link = length <= room.min(free) && (offset == 0 || unsent > COPY_STEP_BYTES);
     if is_worth_a_link && fs::hard_link(&segment.path, &target).is_ok() {
@@ -76,7 +80,7 @@ fn copy_part(mut from: &File, mut to: &File, part: Range<u64>, deadline: Instant
     to.seek(SeekFrom::Start(part.start))?;
     for at in part.clone().step_by(COPY_STEP_BYTES as usize) {
         if at > part.start && Instant::now() > deadline {
-            return Err(io::Error::other("copying it to the spool took too long"));
+            return Err(io::Error::other("copying the log to the export's disk buffer took too long"));
         }
         io::copy(&mut from.take(COPY_STEP_BYTES.min(part.end - at)), &mut to)?;
     }

@@ -21,7 +21,7 @@ use crate::rate_limit::RateLimiter;
 const CREDENTIALS_MAX_BYTES: usize = 512;
 const ATTEMPTS: RateLimit = RateLimit { average: 2, period_ms: 1_000, burst: 20 };
 const TURN_WITHIN: Duration = Duration::from_secs(10);
-const UNAUTHORIZED: ErrorPage = ErrorPage(StatusCode::UNAUTHORIZED, "A user and password are needed.");
+const UNAUTHORIZED: ErrorPage = ErrorPage(StatusCode::UNAUTHORIZED, "A username and password are required.");
 
 static HASHING: Semaphore = Semaphore::const_new(1);
 
@@ -38,7 +38,7 @@ pub struct PasswordCheck {
 impl PasswordCheck {
     pub fn new(auth: BasicAuth) -> Result<PasswordCheck, String> {
         let key = hmac::Key::generate(hmac::HMAC_SHA256, &ring::rand::SystemRandom::new())
-            .map_err(|_| "no random numbers")?;
+            .map_err(|_| "cannot generate random numbers")?;
         let attempts = RateLimiter::new(&ATTEMPTS, Instant::now());
         Ok(PasswordCheck { challenge: auth.challenge()?, auth, attempts, key, correct: Mutex::default() })
     }

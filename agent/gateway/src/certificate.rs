@@ -10,12 +10,14 @@ use crate::config::CertificatePem;
 
 /// The error never quotes the PEM.
 pub fn certified_key(CertificatePem(pem): &CertificatePem) -> Result<CertifiedKey, String> {
-    let chain: Vec<_> =
-        CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().map_err(|_| "it is not PEM")?;
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "it has no unencrypted private key")?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|_| "the certificate is not in PEM format")?;
+    let key =
+        PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "the PEM data has no unencrypted private key")?;
     CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => "the key belongs to another certificate".to_owned(),
-        rustls::Error::NoCertificatesPresented => "it has only a key".to_owned(),
+        rustls::Error::NoCertificatesPresented => "the PEM data has only a key and no certificate".to_owned(),
         other => other.to_string(),
     })
 }

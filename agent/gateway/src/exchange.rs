@@ -130,7 +130,10 @@ pub fn choose_route<'t>(
     }
     let route = found.ok_or(ErrorPage::NO_ROUTE)?;
     if origin.is_https && route.config.route.scheme == RouteScheme::Passthrough {
-        return Err(ErrorPage(StatusCode::MISDIRECTED_REQUEST, "This host needs a connection of its own."));
+        return Err(ErrorPage(
+            StatusCode::MISDIRECTED_REQUEST,
+            "Requests for this hostname must use a separate connection.",
+        ));
     }
     Ok(route)
 }

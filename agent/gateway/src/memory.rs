@@ -103,7 +103,7 @@ impl MemoryBudget {
         self.closed.fetch_add(closed.len() as u64, Relaxed);
         if let Some(first) = closed.first().filter(|_| !was_pressed) {
             let (client, mib) = (first.owner.0, resident >> 20);
-            tracing::warn!(%client, mib, "the gateway is over its setting `memory`, and closes the busiest clients' connections");
+            tracing::warn!(%client, mib, "the gateway has exceeded its `memory` setting and is closing the connections of the busiest clients");
         }
         MEASURE_EVERY_MIN
     }

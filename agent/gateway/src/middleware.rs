@@ -110,7 +110,9 @@ impl Step {
             }
             Middleware::Cors(rules) => Step::Cors(rules),
             Middleware::Compress(bytes) => Step::Compress(bytes),
-            Middleware::Named(name) => return Err(format!("the servers did not resolve the middleware `{name}`")),
+            Middleware::Named(name) => {
+                return Err(format!("the Wherry servers did not send the definition of the middleware `{name}`"));
+            }
         })
     }
 
@@ -255,7 +257,7 @@ impl AuthService {
         };
         let answer = forward::send(&how, &question, RequestBody::default()).await;
         let answer =
-            answer.map_err(|page| ErrorPage(page.0, "The service that forward auth names does not answer."))?;
+            answer.map_err(|page| ErrorPage(page.0, "The authentication service (forward auth) is not responding."))?;
         if !answer.status().is_success() {
             return if answer.status().is_informational() { Err(ErrorPage::BAD_ANSWER) } else { Ok(Some(answer)) };
         }

@@ -28,7 +28,7 @@ pub fn text(status: StatusCode, text: String) -> Response<Content> {
 /// The client repeats its method and body there.
 pub fn redirect(location: String, permanent: bool) -> Response<Content> {
     let status = if permanent { StatusCode::PERMANENT_REDIRECT } else { StatusCode::TEMPORARY_REDIRECT };
-    with_header(ErrorPage(status, "This page is elsewhere."), (header::LOCATION, header_value(location)))
+    with_header(ErrorPage(status, "This page has moved."), (header::LOCATION, header_value(location)))
 }
 
 pub fn too_many_requests(wait: Duration) -> Response<Content> {

@@ -24,7 +24,7 @@ const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto")
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 /// What a trusted proxy may say about the URL that its client asked for.
 const OF_URL: [&str; 3] = ["x-forwarded-host", "x-forwarded-port", "x-forwarded-prefix"];
-const BAD_HOST: ErrorPage = ErrorPage(StatusCode::BAD_REQUEST, "The request needs exactly one valid Host.");
+const BAD_HOST: ErrorPage = ErrorPage(StatusCode::BAD_REQUEST, "The request needs exactly one valid Host header.");
 
 /// Leaves one `Host`, a target that is a path, and no hop-by-hop header but those of an upgrade and `TE: trailers`.
 /// Returns the host in lower case, without its port.

@@ -140,7 +140,7 @@ impl Index {
     }
 
     pub fn entry(&self, id: Id) -> Result<&Entry> {
-        self.entries.get(&id).map(|entry| &**entry).ok_or_else(|| invalid("a path has no entry"))
+        self.entries.get(&id).map(|entry| &**entry).ok_or_else(|| invalid("a path has no entry in the file index"))
     }
 
     pub fn at(&self, path: &[u8]) -> Option<&Entry> {
@@ -189,15 +189,15 @@ impl Index {
         for (path, id) in &self.paths {
             let is_dir = self.entry(*id)?.kind().is_dir();
             let parent = split(path).0;
-            ensure(if parent.is_empty() { is_dir } else { self.has_dir(parent) }, "a path is in no directory")?;
+            ensure(if parent.is_empty() { is_dir } else { self.has_dir(parent) }, "a path has no parent directory")?;
             let count = links.entry(*id).or_default();
             *count += 1;
             if *count > MAX_LINKS {
-                let text = format!("it has more than {MAX_LINKS} hard links; remove some");
+                let text = format!("the file has more than {MAX_LINKS} hard links; remove some of the links");
                 return Err(Error::other(text)).cannot("copy", as_path(path));
             }
         }
-        ensure(links.len() == self.entries.len(), "an entry has no path")
+        ensure(links.len() == self.entries.len(), "an entry in the file index has no path")
     }
 }
 

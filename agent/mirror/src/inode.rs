@@ -110,7 +110,7 @@ impl Inode {
 
     pub fn open(&self, access: OFlags) -> Result<File> {
         let kind = self.stat()?.attributes.kind();
-        ensure(kind.is_file() || kind.is_dir(), "a special file is in the place of a regular one")?;
+        ensure(kind.is_file() || kind.is_dir(), "expected a regular file, but found a special file")?;
         let open = |flags| sys::open(self.proc_path(), access | OFlags::CLOEXEC | flags, Mode::empty());
         // NFS refuses `O_NOATIME` to a root that it squashes.
         Ok(open(OFlags::NOATIME).or_else(|_| open(OFlags::empty()))?.into())
@@ -136,7 +136,7 @@ impl Inode {
             };
             if bytes > MAX_XATTR_BYTES {
                 return Err(Error::other(format!(
-                    "its extended attributes exceed {MAX_XATTR_BYTES} bytes; remove some"
+                    "the file's extended attributes exceed {MAX_XATTR_BYTES} bytes; remove some attributes"
                 )));
             }
             xattrs.push((name.to_vec(), value.to_vec()));

@@ -68,7 +68,7 @@ impl<'a> Change<'a> {
             2 => Self::Forget(id),
             3 => Self::Link(id, d.string()?),
             4 => Self::Unlink(id, d.string()?),
-            _ => return Err(invalid("a change is unknown")),
+            _ => return Err(invalid("a change has an unknown type")),
         })
     }
 }
@@ -91,7 +91,8 @@ impl<'a> Link<'a> {
         link.write(GREETING)?;
         link.read(&mut greeting)?;
         if greeting != *GREETING {
-            let text = "the other node copies volumes with another protocol; run the same version of Wherry on both";
+            let text = "the other node uses a different protocol to copy volumes; run the same version of Wherry on both \
+             nodes";
             return Err(Error::new(ErrorKind::Unsupported, text));
         }
         Ok(link)
@@ -128,10 +129,11 @@ impl<'a> Link<'a> {
         self.read(&mut header)?;
         let [tag, len @ ..] = header;
         let len = u32::from_le_bytes(len) as usize;
-        ensure(len <= MAX_FRAME_BYTES, "a frame is too large")?;
+        ensure(len <= MAX_FRAME_BYTES, "a message between the nodes is too large")?;
         let mut body = vec![0; len];
         self.read(&mut body)?;
-        let body = zstd::bulk::decompress(&body, MAX_FRAME_BYTES).map_err(|_| invalid("a frame is damaged"))?;
+        let body = zstd::bulk::decompress(&body, MAX_FRAME_BYTES)
+            .map_err(|_| invalid("a message between the nodes is damaged"))?;
         if tag == FAILED {
             return Err(Error::other(format!("the receiving node failed: {}", String::from_utf8_lossy(&body))));
         }
@@ -140,7 +142,7 @@ impl<'a> Link<'a> {
 
     pub fn expect(&self, expected: u8) -> Result<Vec<u8>> {
         let (tag, body) = self.next()?;
-        ensure(tag == expected, "a frame is out of order").map(|()| body)
+        ensure(tag == expected, "a message from the other node arrived out of order").map(|()| body)
     }
 
     /// Tells the sender why the pass failed, if it still listens.
@@ -171,10 +173,10 @@ impl<'a> Link<'a> {
     fn progress(&self, result: Result<usize>) -> Result<usize> {
         poll(self.cancel)?;
         match result {
-            Ok(0) => Err(Error::new(ErrorKind::UnexpectedEof, "the link closed before the copy was complete")),
+            Ok(0) => Err(Error::new(ErrorKind::UnexpectedEof, "the connection closed before the copy was complete")),
             Ok(bytes) => Ok(bytes),
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(0),
-            Err(e) => Err(Error::new(e.kind(), format!("the link broke before the copy was complete: {e}"))),
+            Err(e) => Err(Error::new(e.kind(), format!("the connection failed before the copy was complete: {e}"))),
         }
     }
 }

@@ -73,7 +73,9 @@ fn check_count(count: usize) -> Result<()> {
     if count < MAX_PATHS {
         return Ok(());
     }
-    Err(Error::other(format!("a copy holds at most {MAX_PATHS} files; remove some, or use shared storage")))
+    Err(Error::other(format!(
+        "a volume copy can contain at most {MAX_PATHS} files; remove some files, or use shared storage"
+    )))
 }
 
 fn check_path(path: &[u8], depth: usize) -> Result<()> {

@@ -31,7 +31,11 @@ pub async fn remove(data_dir: &Path, engine: &Engine, unused: &[v1::ArtifactKey]
             if engine.untag(&local_name(&store.project, &key.id)).await.is_ok()
                 && store.remove_manifest(&key.id).is_ok()
             {
-                tracing::info!(project = key.project, id = key.id, "removed an artifact that no release uses");
+                tracing::info!(
+                    project = key.project,
+                    id = key.id,
+                    "removed a stored image or upload that no release uses"
+                );
             }
         }
         if let Err(error) = store.remove_unlisted(GRACE) {

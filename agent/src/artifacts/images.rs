@@ -12,7 +12,7 @@ use super::store::Store;
 /// Leaves out the layers that the engine has from the project's earlier images. If that fails, it loads all of them.
 pub(super) async fn load(engine: &Engine, store: &Store, manifest: &Manifest) -> Result<(), String> {
     let arch = engine.facts().await.map_err(|error| error.to_string())?.arch;
-    let image = manifest.image_for(&arch).or(manifest.images.first()).ok_or("it is no image")?;
+    let image = manifest.image_for(&arch).or(manifest.images.first()).ok_or("the stored data is not an image")?;
     let name = local_name(&store.project, &manifest.id);
     let load = async |known| {
         let (image, tag, store) = (image.clone(), name.clone(), store.clone());
@@ -31,7 +31,7 @@ pub(super) async fn load(engine: &Engine, store: &Store, manifest: &Manifest) ->
     // A layer that has rotted on disk is removed by this, and fetched again with the next try.
     let (store, manifest) = (store.clone(), manifest.clone());
     let checked = blocking(move || manifest.layers().into_iter().try_for_each(|layer| store.verify(layer))).await;
-    Err(checked.err().map_or_else(|| format!("the engine cannot load it: {error}"), |damage| damage.to_string()))
+    Err(checked.err().map_or_else(|| format!("Docker cannot load the image: {error}"), |damage| damage.to_string()))
 }
 
 /// How many of the image's lowest layers the engine has, from an image that was loaded the same way.

@@ -52,13 +52,13 @@ impl Artifacts {
         if store.whole(id).is_none() {
             self.source.fetch_artifact(project, id).await?;
         }
-        let manifest = store.whole(id).ok_or("it has not arrived whole")?;
+        let manifest = store.whole(id).ok_or("the download is incomplete")?;
         Ok((store, manifest))
     }
 
     /// Loads a shipped image into the engine, as `artifact::local_name`.
     pub async fn load_image(&self, project: &ProjectName, id: &str) -> Result<(), String> {
-        let engine = self.runtime.engine().ok_or("no node has it")?;
+        let engine = self.runtime.engine().ok_or("no node has a copy")?;
         let name = proto::artifact::local_name(project, id);
         let _turn = self.turn(&name).await;
         if engine.image(&name).await.is_ok_and(|image| image.is_some()) {

@@ -122,9 +122,9 @@ impl Artifacts {
         let (_unpacked, content) = self
             .unpack(volume.project, volume.seed, scratch)
             .await
-            .map_err(|why| format!("it {}: {why}", proto::cause::NOT_SHIPPED))?;
+            .map_err(|why| format!("the upload {}: {why}", proto::cause::NOT_SHIPPED))?;
         if !content.is_dir() {
-            return Err("it is no directory".into());
+            return Err("the upload is not a directory".into());
         }
         let markers = marker.parent().unwrap_or(marker);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(markers)?;

@@ -110,7 +110,8 @@ impl Frozen {
         }
         let ms = max_pause.as_millis();
         Err(io::Error::other(format!(
-            "the volume's writers did not pause within {ms} ms; check the disk, or raise `max_pause`"
+            "the containers that write to the volume did not pause within {ms} ms; check the disk, or raise \
+             `max_pause`"
         )))
     }
 
@@ -144,7 +145,10 @@ fn start_guard(freezers: &[Freezer], limit: Duration) -> io::Result<Child> {
         return Ok(guard);
     }
     guard.wait()?;
-    Err(io::Error::other("cannot start the process that limits a pause; check that the node has `timeout` and `cat`"))
+    Err(io::Error::other(
+        "cannot start the process that limits how long containers are paused; check that the node has the commands \
+     `timeout` and `cat`",
+    ))
 }
 
 /// Ends the pause of an earlier agent, if it has left one.

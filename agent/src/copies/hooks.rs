@@ -20,7 +20,7 @@ pub async fn run(context: &StepContext, key: &str, hook: &v1::TaskHook, cancel: 
     let (task, Some(hook)) = (TaskId(hook.task), &hook.hook) else { return Ok(()) };
     let failed = |why: String| problem(format!("the `{key}` hook in service `{}` failed: {why}", hook.service));
     let found = context.views.borrow().containers.get(&task).cloned();
-    let (container, _) = found.ok_or_else(|| failed("its container is gone".to_owned()))?;
+    let (container, _) = found.ok_or_else(|| failed("the container no longer exists".to_owned()))?;
     let access = context.access()?;
     let was_paused = |ran: &Result<()>| ran.as_ref().is_err_and(|error| is_refusal(&error.to_string()));
     let ran = access.pauses().repeat(|| exec(access, &container, hook, cancel), was_paused).await;
@@ -39,8 +39,8 @@ async fn exec(
     let exited = timeout(Duration::from_millis(limit_ms), follow(&mut process, &mut tail));
     let why = match unless_cancelled(cancel, exited).await {
         Ok(Ok(Ok(0))) => return Ok(()),
-        Ok(Ok(Ok(code))) => format!("it exited with code {code}"),
-        Ok(Err(_)) => format!("it did not exit within {}", proto::duration::age(limit_ms)),
+        Ok(Ok(Ok(code))) => format!("the command exited with code {code}"),
+        Ok(Err(_)) => format!("the command did not exit within {}", proto::duration::age(limit_ms)),
         Ok(Ok(Err(error))) | Err(error) => error.to_string(),
     };
     process.control.hang_up().await;

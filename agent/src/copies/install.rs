@@ -142,7 +142,7 @@ pub(super) async fn resume(
     if journal.is_some_and(|journal| journal.generation == mark.generation) && mark.failure.is_none() {
         marks.check_covered(&step.volumes).map_err(problem)?;
         let previous = attempt(volumes, marks, node, mirror, &step, Caller::Agent).await?;
-        tracing::info!(?previous, "an interrupted replacement of volumes is finished");
+        tracing::info!(?previous, "finished replacing volumes after an interruption");
     }
     Ok(())
 }
@@ -161,7 +161,7 @@ fn check_names(targets: &[TargetVolume]) -> Result<()> {
     for TargetVolume { from, docker_name, .. } in targets {
         check_file_name(from).and(check_file_name(docker_name))?;
         if !sources.insert(from) || !names.insert(docker_name) {
-            return Err(problem(format!("`{from}` or `{docker_name}` is named twice; name each volume once")));
+            return Err(problem(format!("`{from}` or `{docker_name}` is listed twice; list each volume only once")));
         }
     }
     Ok(())
@@ -177,8 +177,9 @@ impl Install<'_> {
             Some(planned) if has_begun => planned.clone(),
             Some(planned) => Move { old, ..planned.clone() },
             None => {
-                let original = DirectoryId::of(&self.journal.dir.join(from))
-                    .ok_or_else(|| problem(format!("this node's copy lacks volume `{from}`; make a new copy")))?;
+                let original = DirectoryId::of(&self.journal.dir.join(from)).ok_or_else(|| {
+                    problem(format!("this node's copy does not contain volume `{from}`; make a new copy"))
+                })?;
                 Move { original, new: original, old, previous: self.unused_previous_name(name).await? }
             }
         };
@@ -212,7 +213,7 @@ impl Install<'_> {
         let source = self.journal.dir.join(from);
         if DirectoryId::of(&source) != Some(planned.original) {
             return Err(problem(format!(
-                "this node's copy is used up, and is not in volume `{name}`; make a new copy"
+                "this node's copy has already been used, but its data is not in volume `{name}`; make a new copy"
             )));
         }
         match swap::put_in_place(self.volumes, &source, name, labels, &planned.previous).await {
@@ -226,14 +227,17 @@ impl Install<'_> {
     /// The volumes of one service must not be from different moments.
     async fn undo_all(&self, targets: &[TargetVolume], cause: &CopyError) -> Result<()> {
         for target in targets {
-            self.undo(target).await.map_err(|error| problem(format!("{cause}; undoing that has failed: {error}")))?;
+            self.undo(target)
+                .await
+                .map_err(|error| problem(format!("{cause}; rolling back the volumes also failed: {error}")))?;
         }
         Ok(())
     }
 
     async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {
         let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
-        let changed = || problem(format!("volume `{name}` or its previous content has changed meanwhile"));
+        let changed =
+            || problem(format!("volume `{name}` or its previous content changed while the volume was being replaced"));
         let present = self.volumes.find(name).await?.and_then(|dir| DirectoryId::of(&dir));
         if present == planned.old {
             return Ok(());
@@ -265,7 +269,10 @@ impl Install<'_> {
         let copied = cp.arg("-aT").args([source, &incoming.dir]).env("LC_ALL", "C").kill_on_drop(true).output().await?;
         let new = DirectoryId::of(&incoming.dir).filter(|_| copied.status.success()).ok_or_else(|| {
             let said = String::from_utf8_lossy(&copied.stderr);
-            problem(format!("cannot fill volume `{name}`: {}", said.lines().next().unwrap_or("cp was killed")))
+            problem(format!(
+                "cannot copy the data into volume `{name}`: {}",
+                said.lines().next().unwrap_or("the `cp` process was killed")
+            ))
         })?;
         swap::sync(incoming.dir.clone()).await?;
         self.journal.moves.insert(from.clone(), Move { new, ..planned.clone() });

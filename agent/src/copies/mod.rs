@@ -67,7 +67,7 @@ impl Copies {
             let mirror = storage.open(&name, purpose, cancel).await?;
             mirror.claim(&owner).await.map(|()| mirror)
         };
-        match step.ok_or_else(|| problem("the node's agent is too old for this; upgrade it"))? {
+        match step.ok_or_else(|| problem("the node's agent is too old for this operation; upgrade the agent"))? {
             Step::Capture(step) => capture::capture(&context, &claim().await?, &step).await,
             Step::Send(step) => capture::send(&context, &claim().await?, step, leader).await,
             Step::Receive(_) => capture::receive(&context, &claim().await?, leader).await,

@@ -86,7 +86,9 @@ impl Storage {
     /// Waits until earlier steps have ended.
     pub async fn open(&self, name: &str, purpose: Purpose, cancel: &CancellationToken) -> Result<Mirror> {
         if !is_mirror_name(name) {
-            return Err(problem(format!("`{name}` is not a mirror's name; use lower-case letters, digits and `-`")));
+            return Err(problem(format!(
+                "`{name}` is not a valid name for a volume copy; use lower-case letters, digits and `-`"
+            )));
         }
         let turn = {
             let mut queues = self.queues();
@@ -197,16 +199,18 @@ impl Mirror {
 
     pub async fn whole_copy(&self, at_least: u64) -> Result<WholeCopy> {
         if self.install_journal().try_exists()? {
-            return Err(problem("this node's copy has already become a volume; make a new copy"));
+            return Err(problem("this node's copy has already been converted into a volume; make a new copy"));
         }
         if let Some(generation) = load(self.restored_mark()).await? {
             return WholeCopy { dir: self.restored(), generation }.at_least(at_least);
         }
         let root = self.root();
         let stamp = blocking(move || if root.try_exists()? { agent_mirror::settle(&root) } else { Ok(None) }).await?;
-        let stamp = stamp.ok_or_else(|| problem("this node has no whole copy; make a new copy"))?;
+        let stamp = stamp.ok_or_else(|| problem("this node has no complete copy of the volume; make a new copy"))?;
         if !stamp.is_consistent {
-            return Err(problem("this node's copy was made without a pause and is inconsistent; make a new copy"));
+            return Err(problem(
+                "this node's copy is inconsistent because it was made without pausing the containers; make a new copy",
+            ));
         }
         WholeCopy { dir: agent_mirror::data_dir(&self.root()), generation: stamp.generation }.at_least(at_least)
     }
@@ -217,7 +221,8 @@ impl Drop for Mirror {
         let Some(storage) = self.temporary_in.take() else { return };
         let (dir, turn) = (self.dir.clone(), self.turn.take());
         tokio::task::spawn_blocking(move || {
-            remove_tree(&dir).unwrap_or_else(|error| tracing::warn!(%error, "a temporary copy is left"));
+            remove_tree(&dir)
+                .unwrap_or_else(|error| tracing::warn!(%error, "cannot remove a temporary copy of a volume"));
             drop(turn);
             storage.remove_if_empty();
         });
@@ -228,7 +233,10 @@ impl WholeCopy {
     pub fn at_least(self, wanted: u64) -> Result<WholeCopy> {
         match self.generation {
             has if has >= wanted => Ok(self),
-            has => Err(problem(format!("this node's copy is too old (number {has}, not {wanted}); make a new copy"))),
+            has => Err(problem(format!(
+                "this node's copy is too old (it is copy number {has}, but number {wanted} is required); make a new \
+             copy"
+            ))),
         }
     }
 }

@@ -33,7 +33,9 @@ impl Transport {
     pub async fn connect(to: &MirrorListener, leader: LeaderStream) -> Result<Transport> {
         match direct::connect(to, CONNECT_WITHIN).await {
             Ok(connection) => return Ok(Transport::Direct(connection)),
-            Err(error) => tracing::debug!(%error, to.address, "sending a copy through the leader"),
+            Err(error) => {
+                tracing::debug!(%error, to.address, "sending a volume copy to the other node through the leader server")
+            }
         }
         leader.send(Output::Data(RELAY.into())).await?;
         Ok(Transport::Relayed(leader))

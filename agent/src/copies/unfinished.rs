@@ -56,12 +56,12 @@ impl UnfinishedInstalls {
         let Some(mark) = found else { return Ok(()) };
         let names = Vec::from_iter(mark.volumes.keys().map(|name| format!("`{name}`"))).join(", ");
         let (state, content) = match &mark.failure {
-            Some(cause) => (format!("has failed and was undone: {cause};"), "their previous content"),
-            None => ("is not finished; if that lasts,".to_owned(), "a mix of old and new data"),
+            Some(cause) => (format!("failed and was rolled back: {cause};"), "their previous content"),
+            None => ("is not finished; if this persists,".to_owned(), "a mix of old and new data"),
         };
         Err(format!(
-            "the replacement of {names} {state} restore all of them by one `ctl backup restore`, or accept {content} \
-             by deleting {} on the node",
+            "the replacement of {names} {state} restore all of these volumes with a single `ctl backup restore`, \
+             or accept {content} by deleting {} on the node",
             self.file(mark).display()
         ))
     }

@@ -60,7 +60,7 @@ impl Sources {
 
     pub async fn check_again(&self, context: &StepContext) -> Result<()> {
         let is_same = Sources::find(context, &self.checks).await? == *self;
-        is_same.then_some(()).ok_or_else(|| problem("a volume was replaced while it was copied; try again"))
+        is_same.then_some(()).ok_or_else(|| problem("a volume was replaced while it was being copied; try again"))
     }
 
     pub fn list(&self) -> Vec<Source> {
@@ -94,7 +94,9 @@ impl<'a> ContainerWriters<'a> {
         let volumes = Vec::from_iter(self.sources.list().into_iter().map(|source| (source.name, source.dir)));
         let users = self.wait(self.context.access()?.volume_users(&volumes))??;
         match users.iter().find(|user| self.max_pause.is_none() && user.pid.is_some()) {
-            Some(user) => Err(problem(format!("container {:.12} runs with the volume; stop that first", user.id))),
+            Some(user) => {
+                Err(problem(format!("container {:.12} is using the volume; stop that container first", user.id)))
+            }
             None => Ok(users.into_iter().filter(|user| user.can_write).collect()),
         }
     }
@@ -142,7 +144,7 @@ impl Writers for ContainerWriters<'_> {
 fn freezer_of(pid: i64, container: &str) -> io::Result<Freezer> {
     Freezer::of(Path::new("/"), pid, container).ok_or_else(|| {
         io::Error::other(format!(
-            "cannot pause container {container:.12}; check that the agent sees its cgroup in /sys/fs/cgroup"
+            "cannot pause container {container:.12}; check that its cgroup is visible to the agent in /sys/fs/cgroup"
         ))
     })
 }

@@ -91,14 +91,14 @@ fn docker(engine: Result<&EngineInfo, &String>) -> Finding {
         Ok(engine) => error(format!("Docker {} is too old", engine.version)).remedy("install Docker 20.10 or later"),
         Err(_) if !is_installed("dockerd") => with_package(error("Docker is not installed".to_owned()), "docker.io"),
         Err(cause) => error(format!("Docker does not answer: {cause}"))
-            .remedy("start it, or name its socket with --docker unix:///PATH")
+            .remedy("start Docker, or specify its socket with --docker unix:///PATH")
             .command(if Path::new("/run/systemd/system").is_dir() { "systemctl enable --now docker" } else { "" }),
     }
 }
 
 async fn nftables() -> Finding {
     match tokio::task::spawn_blocking(kernel::check_host).await.unwrap_or_else(|error| Err(error.to_string())) {
-        Ok(()) => Finding::new("nftables", Level::Ok, "the kernel accepts Wherry's rules"),
+        Ok(()) => Finding::new("nftables", Level::Ok, "the kernel accepts Wherry's nftables rules"),
         Err(_) if !is_installed("nft") => {
             with_package(Finding::new("nftables", Level::Error, "nft is not installed"), "nftables")
         }
@@ -123,12 +123,17 @@ fn ports(plan: &HostPlan<'_>) -> Vec<Finding> {
         Finding::new("ports", level, format!("port {port}/{protocol} is in use, and {needed_by}"))
             .remedy(format!("stop the program that `ss -lnp sport = :{port}` shows"))
     };
-    let servers =
-        plan.tcp_ports().into_iter().filter(tcp).map(|port| taken(Level::Error, "tcp", port, "a server needs it"));
+    let servers = plan
+        .tcp_ports()
+        .into_iter()
+        .filter(tcp)
+        .map(|port| taken(Level::Error, "tcp", port, "a Wherry server needs it"));
     let tunnels = [VXLAN_PORT, plan.wireguard_port()].into_iter().filter(udp);
     let tunnels = tunnels.map(|port| taken(Level::Warning, "udp", port, "tunnels to other hosts need it"));
-    let routes =
-        [80, 443].into_iter().filter(tcp).map(|port| taken(Level::Warning, "tcp", port, "routes will need it"));
+    let routes = [80, 443]
+        .into_iter()
+        .filter(tcp)
+        .map(|port| taken(Level::Warning, "tcp", port, "the gateway will need it for HTTP routes"));
     let findings: Vec<Finding> = servers.chain(tunnels).chain(routes).collect();
     if findings.is_empty() { vec![Finding::new("ports", Level::Ok, "Wherry's ports are free")] } else { findings }
 }

@@ -136,7 +136,7 @@ impl Exporter {
             if !wanted.iter().any(|it| dir.file_name() == *it.name && it.export.signals.contains(&Signal::Logs))
                 && let Err(error) = tokio::fs::remove_dir_all(dir.path()).await
             {
-                tracing::warn!(dir = %dir.path().display(), %error, "cannot delete the spool of a removed export");
+                tracing::warn!(dir = %dir.path().display(), %error, "cannot delete the disk buffer of a removed export");
             }
         }
     }
@@ -147,7 +147,7 @@ impl Exporter {
             let Some(status) = pace.next(health.status(now), now) else { continue };
             if self.statuses.borrow().get(name) != Some(&status) {
                 let ExportStatus { problem, lost_records, gaps, last_loss, .. } = &status;
-                tracing::warn!(export = %name, problem, lost_records, gaps, last_loss, "an export fails or has lost data");
+                tracing::warn!(export = %name, problem, lost_records, gaps, last_loss, "an export is failing or has lost data");
             }
             statuses.insert(name.clone(), status);
         }

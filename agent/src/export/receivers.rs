@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::files::BlobSource;
 
-pub const NOT_FETCHED: &str = "the agent has not got the receiver's settings from a server yet";
+pub const NOT_FETCHED: &str = "the agent has not received the OTLP receiver's settings from a server yet";
 
 pub type Clients = BTreeMap<BlobDigest, Result<Client, String>>;
 
@@ -40,7 +40,7 @@ pub async fn fetch(
                     clients.send_modify(|all| _ = all.insert(export.receiver.clone(), client));
                     fetched.insert(export.receiver.clone(), json);
                 }
-                Err(error) => tracing::debug!(error, "cannot fetch the receiver of an export"),
+                Err(error) => tracing::debug!(error, "cannot fetch the OTLP receiver settings of an export"),
             }
         }
         let has_failed = exports.values().any(|export| is_missing(&export.receiver));
@@ -54,5 +54,8 @@ pub async fn fetch(
 
 fn client(json: &[u8]) -> Result<Client, String> {
     // The parser's error could quote a secret.
-    Client::new(&serde_json::from_slice(json).map_err(|_| "the agent cannot read the receiver's settings; upgrade it")?)
+    Client::new(
+        &serde_json::from_slice(json)
+            .map_err(|_| "the agent cannot read the OTLP receiver's settings; upgrade the agent")?,
+    )
 }

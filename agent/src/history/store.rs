@@ -99,7 +99,7 @@ impl HistoryStore {
         }
         database.flush()?;
         match database.size_on_disk() {
-            Ok(size) if size > DISK_MAX_BYTES => Err(io::Error::other("its files have grown too large")),
+            Ok(size) if size > DISK_MAX_BYTES => Err(io::Error::other("the history files have grown too large")),
             _ => Ok(()),
         }
     }
@@ -117,12 +117,13 @@ impl HistoryStore {
     /// Says so if records from `at_ms` on were lost, for a day.
     pub fn loss_since(&self, at_ms: u64) -> Option<String> {
         let age_ms = proto::peer::now_ms().saturating_sub(self.lost_at_ms.filter(|lost| *lost > at_ms)?);
-        (age_ms < DAY_MS)
-            .then(|| format!("lost its history {} ago; nothing else is affected", proto::duration::age(age_ms)))
+        (age_ms < DAY_MS).then(|| {
+            format!("lost its usage and log history {} ago; nothing else is affected", proto::duration::age(age_ms))
+        })
     }
 
     pub fn discard(&mut self, cause: &io::Error) {
-        tracing::warn!(%cause, "discarding this node's history of usage and old logs; nothing else is affected");
+        tracing::warn!(%cause, "discarding this node's resource usage history and old logs; nothing else is affected");
         (self.open, self.lost_at_ms) = (None, Some(proto::peer::now_ms()));
         let _ = fs::remove_dir_all(&self.dir);
     }

@@ -150,7 +150,7 @@ fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {
         let sample = v1::UsageSample { memory_limit_bytes: limit.unwrap_or(0), ..sample };
         Some(v1::UsageSeries { service: Some((&task.service).into()), slot: task.slot.0, task: id.0, ..series(sample) })
     });
-    let problem = view.pids.is_none().then(|| "cannot ask its Docker Engine which containers run".to_owned());
+    let problem = view.pids.is_none().then(|| "cannot get the list of running containers from Docker".to_owned());
     Frame {
         series: kernel::of_node(root).map(series).into_iter().chain(tasks).collect(),
         problems: Vec::from_iter(problem),

@@ -31,7 +31,7 @@ async fn get(address: SocketAddr, path: &str) -> Result<String, AnyError> {
     let request = hyper::Request::get(path).header("host", address.to_string()).header("user-agent", "wherry-scale");
     let response = sender.send_request(request.body(String::new())?).await?;
     if !response.status().is_success() {
-        return Err(format!("it answered {}", response.status()).into());
+        return Err(format!("the metric endpoint returned {}", response.status()).into());
     }
     let body = Limited::new(response.into_body(), ANSWER_MAX_BYTES).collect().await?;
     Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
@@ -41,11 +41,17 @@ async fn get(address: SocketAddr, path: &str) -> Result<String, AnyError> {
 fn parse(body: &str, name: Option<&str>) -> Result<u64, String> {
     let number = |text: &str| text.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
     let value = match name {
-        None => number(body).ok_or("the answer is not a number from 0 on; for Prometheus' format, write `name`")?,
+        None => number(body).ok_or(
+            "the response is not a non-negative number; if the response is in Prometheus format, set `name` to the \
+         metric's name",
+        )?,
         Some(name) => {
             let mut values = body.lines().filter_map(|line| value_of(line, name)).peekable();
-            values.peek().ok_or_else(|| format!("the answer has no metric `{name}`"))?;
-            values.map(number).sum::<Option<f64>>().ok_or_else(|| format!("`{name}` is not a number from 0 on"))?
+            values.peek().ok_or_else(|| format!("the response has no metric `{name}`"))?;
+            values
+                .map(number)
+                .sum::<Option<f64>>()
+                .ok_or_else(|| format!("the metric `{name}` is not a non-negative number"))?
         }
     };
     Ok((value * 1000.0) as u64)

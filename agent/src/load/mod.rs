@@ -42,7 +42,7 @@ impl LoadReporter {
         let has_load = |status: &Option<DataplaneStatus>| status.as_ref().is_some_and(|status| status.has_load);
         while dataplane.wait_for(has_load).await.is_ok() {
             tokio::select! {
-                ended = self.relay() => tracing::debug!(?ended, "the data plane's load reports have ended"),
+                ended = self.relay() => tracing::debug!(?ended, "the data plane stopped sending load reports"),
                 _ = dataplane.wait_for(|status| !has_load(status)) => {}
             }
             tokio::time::sleep(RECONNECT_AFTER).await;

@@ -126,7 +126,7 @@ async fn run_with(
     node.start_image_collection(&config, &mut tasks);
     let (inventory_tx, inventory) = watch::channel(None);
     tasks.spawn("data watch", crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), inventory_tx));
-    let (status_tx, status) = watch::channel("it is connecting".to_owned());
+    let (status_tx, status) = watch::channel("the agent is connecting".to_owned());
     tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
     let advertised = node.advertise_copies(network.advertised, &mut tasks).await;
     let session = Session {

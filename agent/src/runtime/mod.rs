@@ -193,10 +193,10 @@ pub enum RuntimeError {
     #[error("{lack}")]
     Lacking { lack: Lack },
     /// A name, address or port is taken.
-    #[error("{what} is taken: {cause}")]
+    #[error("{what} is in use: {cause}")]
     Conflict { what: String, cause: String },
     /// An exec timed out and was killed. Docker itself is responsive.
-    #[error("the command did not end within {after_ms} ms and was killed")]
+    #[error("the command did not finish within {after_ms} ms and was killed")]
     CommandTimeout {
         after_ms: u64,
         /// The last 4 KiB of the command's output.
@@ -205,7 +205,7 @@ pub enum RuntimeError {
     #[error("the Docker Engine refused `{call}`: {cause}")]
     Refused { call: &'static str, cause: String },
     /// Docker's response could not be parsed, so the outcome is unknown.
-    #[error("the Docker Engine's answer to `{call}` cannot be understood: {cause}")]
+    #[error("the Docker Engine's response to `{call}` cannot be parsed: {cause}")]
     Nonsense { call: &'static str, cause: String },
 }
 

@@ -83,7 +83,7 @@ impl Intake {
         match tokio::task::spawn_blocking(move || ledger.keep_assignments(&kept)).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
-                tracing::error!(%error, "cannot save new assignments to disk; keeping the previous ones");
+                tracing::error!(%error, "cannot save this node's new list of tasks to disk; keeping the previous list");
                 false
             }
             Err(_) => false,
@@ -97,7 +97,7 @@ impl Intake {
             let ledger = Arc::clone(ledger);
             let written = tokio::task::spawn_blocking(move || ledger.keep_servers(&servers)).await;
             if let Ok(Err(error)) = written {
-                tracing::warn!(%error, "cannot save the server addresses; a restart will lose them");
+                tracing::warn!(%error, "cannot save the server addresses; they will be lost if the agent restarts");
             }
         }
     }
@@ -110,7 +110,7 @@ async fn keep_tables(mut tables: watch::Receiver<Arc<EndpointTable>>, ledger: &A
         let (ledger, table) = (Arc::clone(ledger), Arc::clone(&tables.borrow_and_update()));
         let kept = tokio::task::spawn_blocking(move || ledger.keep_endpoints(&table)).await;
         if let Ok(Err(error)) = kept {
-            tracing::error!(%error, "cannot save the endpoint table to disk");
+            tracing::error!(%error, "cannot save the table of container addresses to disk");
         }
     }
 }

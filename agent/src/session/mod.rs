@@ -75,7 +75,7 @@ pub enum SessionError {
     /// The cluster was restored, and has not adopted this node yet.
     #[error("{cause}")]
     Held { cause: String, must_report: bool },
-    #[error("the session ended: {cause}")]
+    #[error("the session with the server ended: {cause}")]
     Ended { cause: String },
 }
 
@@ -210,7 +210,7 @@ impl Session {
                 let takes_inventory = has_feature(welcome.hello.as_ref(), proto::hello::VOLUMES);
                 accept(&mine, &welcome.hello.unwrap_or_default())?;
                 self.deregistrations.send_replace(keeps_track.then(Deregistrations::new));
-                tracing::info!(session = welcome.session, "session begun");
+                tracing::info!(session = welcome.session, "connected to a server");
                 publish(&self.status, CONNECTED.to_owned());
                 Ok((incoming, takes_inventory))
             }
@@ -225,7 +225,10 @@ impl Session {
         let Some(current) = intake.newest() else { return tracing::error!(remedy = self.join_again(), "{cause}") };
         let nothing = nothing_of(&current);
         if *current != nothing && at >= (current.epoch, current.revision) {
-            tracing::error!(remedy = self.join_again(), "{cause}; its containers stop, its volumes stay on this host");
+            tracing::error!(
+                remedy = self.join_again(),
+                "{cause}; this node's containers are being stopped, but its volumes stay on this host"
+            );
             intake.take(nothing);
         }
     }
@@ -236,7 +239,7 @@ impl Session {
             Link::Remote(_) => "join again with a fresh join token: `ctl token create agent`".to_owned(),
             Link::Unix(_) | Link::Host(_) => {
                 let dir = self.ledger.dir().display();
-                format!("stop this agent, remove {dir}, and start it again: it joins as a new node")
+                format!("stop this agent, remove {dir}, and start the agent again to join as a new node")
             }
         }
     }
@@ -276,14 +279,14 @@ fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> S
 /// May this set replace the current one?
 pub fn acceptable(set: &AssignmentSet, node: NodeId, current: Option<&AssignmentSet>) -> Result<(), &'static str> {
     if set.node != node {
-        return Err("it is for another node");
+        return Err("the task list is for another node");
     }
     let Some(current) = current else { return Ok(()) };
     if set.cluster != current.cluster {
-        return Err("it comes from another cluster");
+        return Err("the task list comes from another cluster");
     }
     if (set.epoch, set.revision) < (current.epoch, current.revision) {
-        return Err("it is older than the accepted one");
+        return Err("the task list is older than the list that this node already has");
     }
     Ok(())
 }
@@ -373,7 +376,7 @@ impl<'a> Connection<'a> {
                 _ = heartbeat.tick() => self.beat().await,
                 changed = self.session.conditions.changed() => match changed {
                     Ok(()) => self.conditions().await,
-                    Err(_) => return ended("the agent stops".into()),
+                    Err(_) => return ended("the agent is stopping".into()),
                 },
                 Ok(()) = self.session.inventory.changed(), if self.takes_inventory => self.inventory().await,
                 Ok(()) = self.session.dataplane.changed() => self.confirm_endpoints().await,
@@ -462,7 +465,9 @@ impl<'a> Connection<'a> {
         match got.message {
             Some(Message::Assignments(set)) => match AssignmentSet::try_from(set) {
                 Ok(set) => self.take_set(set),
-                Err(error) => tracing::error!(%error, "rejected assignments that cannot be decoded"),
+                Err(error) => {
+                    tracing::error!(%error, "rejected a task list from the server because it cannot be decoded")
+                }
             },
             Some(Message::Endpoints(table)) => self.take_table(table.try_into()),
             Some(Message::EndpointChanges(changes)) => {
@@ -502,7 +507,7 @@ impl<'a> Connection<'a> {
                 self.intake.take(set);
                 self.renew_leases();
             }
-            Err(reason) => tracing::warn!(reason, revision = set.revision.0, "rejected an assignment set"),
+            Err(reason) => tracing::warn!(reason, revision = set.revision.0, "rejected a task list from the server"),
         }
     }
 
@@ -532,7 +537,7 @@ impl<'a> Connection<'a> {
     /// Publishes the endpoint table, unless it is older than the current one.
     fn take_table(&mut self, table: Result<EndpointTable, proto::convert::ConvertError>) {
         self.table =
-            table.inspect_err(|error| tracing::error!(%error, "rejected endpoints that cannot be decoded")).ok();
+            table.inspect_err(|error| tracing::error!(%error, "rejected container addresses from the server because they cannot be decoded")).ok();
         self.pace.got_table();
         let Some(table) = self.table.clone() else { return };
         self.session.endpoints.send_if_modified(|now| {

@@ -95,7 +95,7 @@ impl Streams {
     ) -> Result<(), StreamError> {
         let features = self.runtime.info().await?.features;
         if !NodePolicy(&features).allows(Permission::Build, &[Permission::Build].into()) {
-            return Err(problem("the node allows no builds; start its agent with --allow build"));
+            return Err(problem("the node does not allow builds; start its agent with --allow build"));
         }
         let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;

@@ -22,7 +22,7 @@ pub(super) async fn read(
 ) -> Result<(), StreamError> {
     let (path, kind) = resolve(target, &copy.path, copy.follow_link).await?;
     if kind == PathKind::Missing {
-        return Err(problem(format!("{} has no `{path}`", target.name)));
+        return Err(problem(format!("{} has no file or directory `{path}`", target.name)));
     }
     let mut tar = target.access.read_archive(&target.container, &path).await?;
     outputs.send(Output::Ready(target.ready())).await?;
@@ -49,7 +49,11 @@ pub(super) async fn write(
             match (unless_stalled(inputs.next()).await??, &sender) {
                 (Input::Data(data), Some(sender)) => drop(unless_stalled(sender.send(Ok(data))).await?),
                 (Input::Eof(_), _) => sender = None,
-                _ => return Err(problem("a copy takes only data, and then its end")),
+                _ => {
+                    return Err(problem(
+                        "unexpected message during a file copy: only data and an end-of-file message are allowed",
+                    ));
+                }
             }
         }
     };
@@ -94,7 +98,8 @@ fn refuse_tmpfs(target: &StreamTarget<'_>, path: &Path) -> Result<(), StreamErro
     let mounts = spec.mounts.iter().map(|m| (m.target.as_str(), matches!(m.source, MountSource::Tmpfs { .. })));
     match hidden.chain(mounts).filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len()) {
         Some((at, true)) => Err(problem(format!(
-            "`{at}` is a file system in memory, which Docker cannot copy to or from; pipe it through `ctl exec {} tar`",
+            "`{at}` is an in-memory file system, which Docker cannot copy to or from; pipe the files through `ctl \
+             exec {} tar`",
             target.name
         ))),
         _ => Ok(()),

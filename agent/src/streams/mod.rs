@@ -196,7 +196,7 @@ impl Streams {
             Some(Action::Import(import)) => outputs.while_open(self.import(import, outputs)).await?,
             Some(Action::Pull(pull)) => outputs.while_open(self.pull(pull)).await?,
             Some(Action::Build(build)) => outputs.while_open(self.build(build, inputs, outputs)).await?,
-            None => return Err(problem("the node's agent is too old for this; upgrade it")),
+            None => return Err(problem("the node's agent is too old for this operation; upgrade the agent")),
         }
         Ok(0)
     }

@@ -21,7 +21,7 @@ pub(super) async fn relay(
     inputs: &mut Inputs,
     outputs: &Outputs,
 ) -> Result<(), StreamError> {
-    let port = u16::try_from(port).map_err(|_| problem(format!("{port} is not a port")))?;
+    let port = u16::try_from(port).map_err(|_| problem(format!("{port} is not a valid port number")))?;
     if port == 0 {
         return outputs.send(Output::Ready(target.ready())).await;
     }

@@ -72,7 +72,10 @@ async fn shell(target: &StreamTarget<'_>) -> Result<&'static str, StreamError> {
             return Ok(shell);
         }
     }
-    let text = format!("the image of {} has no shell; name a program that it has, or use `ctl cp`", target.name);
+    let text = format!(
+        "the image of {} has no shell; specify a program that exists in the image, or use `ctl cp`",
+        target.name
+    );
     Err(StreamError::NotStarted(text, 127))
 }
 
@@ -119,7 +122,7 @@ async fn pass_input(
             Input::Eof(_) => drop(stdin.shutdown().await),
             Input::Resize(size) => drop(control.resize(size).await),
             Input::Signal(number) => drop(control.signal(number).await),
-            Input::Open(_) => return Err(problem("the stream is open already")),
+            Input::Open(_) => return Err(problem("the stream is already open")),
         }
     }
 }

@@ -30,7 +30,9 @@ pub(super) async fn step(
         }
         TakeOverStep::Restore => access.restore_compose(&action.project).await?,
         TakeOverStep::CheckRestore => {}
-        TakeOverStep::Unspecified => return Err(problem("the node's agent is too old for this; upgrade it")),
+        TakeOverStep::Unspecified => {
+            return Err(problem("the node's agent is too old for this operation; upgrade the agent"));
+        }
     }
     Ok(())
 }
@@ -50,8 +52,8 @@ async fn pull(
     if spec.pull == PullPolicy::Never {
         let image = &spec.image;
         return Err(problem(format!(
-            "image `{image}` is not on this node and cannot be pulled; push it to a registry, or keep its service on \
-             Compose's host with a placement constraint"
+            "image `{image}` is not on this node and cannot be pulled; push the image to a registry, or use \
+             a placement constraint to keep the service on its current host"
         )));
     }
     Ok(runtime.pull(&reference, platform, access).await?)

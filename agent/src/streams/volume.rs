@@ -128,7 +128,9 @@ async fn finish(mut tar: Child) -> Result<(), StreamError> {
         }
     }
     match (tar.wait().await?, lost) {
-        (_, Some(line)) => Err(problem(format!("{line}; the agent needs CAP_SETFCAP, which its unit has since 0.3.0"))),
+        (_, Some(line)) => Err(problem(format!(
+            "{line}; the agent needs CAP_SETFCAP, which its systemd unit grants since version 0.3.0"
+        ))),
         (status, None) if status.success() => Ok(()),
         (status, None) => Err(problem(format!("{said} ({status})"))),
     }

@@ -52,7 +52,7 @@ fn verify_checksum(mut archive: impl Read) -> io::Result<()> {
     match tail == end_mark(hash) {
         true => Ok(()),
         false if tail.starts_with(b"wherry-volume-end") => Err(io::Error::other("the archive's checksum is wrong")),
-        false => Err(io::Error::other(format!("{CUT}: its end mark is missing"))),
+        false => Err(io::Error::other(format!("{CUT}: the end marker is missing"))),
     }
 }
 
@@ -65,9 +65,11 @@ fn verify_structure(archive: impl Read) -> io::Result<()> {
     archive.into_inner().take(PADDING_MAX_BYTES as u64 + 1).read_to_end(&mut rest)?;
     Err(io::Error::other(match rest.len() {
         _ if entries == 0 => "the archive has no files".to_owned(),
-        ..BLOCK_BYTES => format!("{CUT}: tar's end mark is missing"),
+        ..BLOCK_BYTES => format!("{CUT}: the tar end-of-archive marker is missing"),
         _ if rest.iter().any(|byte| *byte != 0) => "the archive is damaged: there is data after its end".to_owned(),
-        length if length > PADDING_MAX_BYTES => format!("{CUT}: it ends in far more zeros than tar writes"),
+        length if length > PADDING_MAX_BYTES => {
+            format!("{CUT}: the file ends with far more zero bytes than a normal tar archive")
+        }
         _ => return Ok(()),
     }))
 }

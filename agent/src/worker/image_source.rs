@@ -63,7 +63,7 @@ impl ImageSource {
             self.pull(task, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
         } else {
             let _turn = self.turns.acquire().await;
-            let remedy = "`ctl apply` sends it again from a machine that has it";
+            let remedy = "to upload the image again, run `ctl apply` on a machine that has the image";
             let lacking = |why| StepFailure::Fetch(format!("image `{}` {NOT_SHIPPED}: {why}; {remedy}", spec.image));
             self.artifacts.load_image(project, &spec.image_id).await.map_err(lacking)?;
         }

@@ -166,7 +166,9 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
     worker.cancels.values().for_each(CancellationToken::cancel);
     worker.making.close();
     if tokio::time::timeout(END_WITHIN, worker.making.wait()).await.is_err() {
-        tracing::warn!("exiting with Docker calls in flight; their results are checked at the next start");
+        tracing::warn!(
+            "exiting while Docker API calls are still in progress; their results are checked at the next start"
+        );
     }
     if halt.is_cancelled() {
         worker.memory.halt();

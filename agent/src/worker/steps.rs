@@ -211,7 +211,7 @@ impl StepRunner {
                 Err(error) => return Err(error.into()),
             }
         }
-        let none = || StepError::Failed(StepFailure::Refused("it has no name".into()));
+        let none = || StepError::Failed(StepFailure::Refused("no name is available for the container".into()));
         Err(taken.map_or_else(none, StepError::from))
     }
 
@@ -279,7 +279,11 @@ impl StepRunner {
         if let Some(fence) = &context.fence {
             let lease =
                 context.cancel.run_until_cancelled(fence.before_start(context.assignment.task, container)).await;
-            let unwatched = |error| StepError::Failed(StepFailure::Fetch(format!("cannot set up its fence: {error}")));
+            let unwatched = |error| {
+                StepError::Failed(StepFailure::Fetch(format!(
+                    "cannot set up fencing, which stops the container if its node loses contact with the servers: {error}"
+                )))
+            };
             lease.ok_or(StepError::Cancelled)?.map_err(unwatched)?;
             self.check_data(context, &context.mounted).await?;
             self.runtime.start(container).await?;
@@ -306,7 +310,7 @@ impl StepRunner {
         self.runtime.stop(container, grace_ms).await?;
         let (outcome, seen) = self.certain(container).await?;
         if matches!(&seen, ContainerLook::Container(c) if c.state.needs_stop()) {
-            let why = "its container still runs after the engine stopped it".into();
+            let why = "the container is still running after Docker stopped it".into();
             return Err(StepError::Failed(StepFailure::Refused(why)));
         }
         Ok((outcome, seen))
@@ -391,7 +395,11 @@ async fn paths(context: &StepContext) -> Result<(), StepError> {
             && error.kind() == std::io::ErrorKind::NotFound
         {
             let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-            let why = format!("`{path}`, to be mounted at {}, is not on {host}; put it there", mount.target);
+            let why = format!(
+                "the bind mount source `{path}` (for {}) does not exist on {host}; copy the file or directory \
+             to that host",
+                mount.target
+            );
             return Err(StepError::Failed(StepFailure::Refused(why)));
         }
     }

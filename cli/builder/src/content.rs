@@ -56,7 +56,8 @@ pub async fn stored_image(engine: &dyn BuildEngine, id: &str, arch: &str) -> io:
     shipping::chunks::blocking(move || {
         let mut manifest: Value = serde_json::from_slice(&root.bytes()?)?;
         if let Some(listed) = manifest["manifests"].as_array() {
-            let one = for_platform(listed, &arch).ok_or_else(|| io::Error::other("its platform is not clear"))?;
+            let one = for_platform(listed, &arch)
+                .ok_or_else(|| io::Error::other("the image's platform cannot be determined"))?;
             manifest = serde_json::from_slice(&root.described(one)?.bytes()?)?;
         }
         let layers = manifest["layers"].as_array().into_iter().flatten().map(|layer| root.described(layer).ok());
@@ -78,7 +79,7 @@ impl StoredBlob {
     /// Another blob of the same store, by its OCI descriptor.
     fn described(&self, descriptor: &Value) -> io::Result<Arc<dyn Blob>> {
         let both = descriptor["digest"].as_str().zip(descriptor["size"].as_u64());
-        let (digest, size) = both.ok_or_else(|| io::Error::other("its manifest cannot be understood"))?;
+        let (digest, size) = both.ok_or_else(|| io::Error::other("the image's manifest cannot be parsed"))?;
         Ok(Arc::new(StoredBlob { digest: digest.to_owned(), size, ..self.clone() }))
     }
 

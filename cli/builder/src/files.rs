@@ -39,7 +39,8 @@ pub enum BuildFilesError {
     #[error("{path} cannot be read: {cause}; exclude it in .dockerignore if it is not needed")]
     Read { path: PathBuf, cause: io::Error },
     #[error(
-        "the build context has more than {} GiB, counting up to {at}; exclude what the image does not need in .dockerignore",
+        "the build context is larger than {} GiB (the limit was reached at {at}); use .dockerignore to exclude \
+         files that the image does not need",
         proto_model::limits::BUILD_CONTEXT_MAX_BYTES >> 30
     )]
     TooLarge { at: String },

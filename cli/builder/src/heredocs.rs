@@ -19,8 +19,8 @@ pub struct PlainRecipe {
 /// A heredoc that cannot be rewritten.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the heredoc on line {line} of the Dockerfile, which has a variable in it, copies from another stage, or stands beside a copy \
-     of the whole context,"
+    "the heredoc on line {line} of the Dockerfile contains a variable, copies from another stage, or is used \
+     together with a COPY of the whole context. Such a heredoc"
 )]
 pub struct NeedsHeredoc {
     /// 1-based.

@@ -60,7 +60,7 @@ impl Ignore {
                 None => (false, line),
             };
             if takes_back && pattern.is_empty() {
-                return Err(failed("`!` without a pattern"));
+                return Err(failed("`!` must be followed by a pattern"));
             }
             let cleaned = cleaned(pattern);
             if !cleaned.is_empty() {
@@ -110,7 +110,7 @@ fn parts(pattern: &str) -> Result<Vec<Part>, &'static str> {
             '*' => Part::Name,
             '?' => Part::One,
             '[' => class(&mut chars)?,
-            '\\' => Part::Char(chars.next().ok_or("`\\` at the end")?),
+            '\\' => Part::Char(chars.next().ok_or("a pattern cannot end with `\\`")?),
             other => Part::Char(other),
         });
     }

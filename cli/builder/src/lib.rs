@@ -68,18 +68,19 @@ pub enum BuildLine {
 pub enum BuildError {
     #[error("build context {path} is not a directory")]
     NoContext { path: PathBuf },
-    #[error("there is no Dockerfile at {path}; write one, or name it with `build.dockerfile`")]
+    #[error("there is no Dockerfile at {path}; create it, or set its path with `build.dockerfile`")]
     NoDockerfile { path: PathBuf },
     #[error("{path} cannot be read: {cause}")]
     Read { path: PathBuf, cause: std::io::Error },
     #[error(
-        "the engine cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image elsewhere and name it in `image`"
+        "the Docker Engine cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image \
+         elsewhere and set `image` to its name"
     )]
     NoBuildKit,
-    #[error("the build broke off: {0}")]
+    #[error("the build was interrupted: {0}")]
     Broken(String),
     /// The engine's BuildKit is too old for a part of the request.
-    #[error("{what} needs Docker Engine 23 or later, and this one is {version}; {remedy}")]
+    #[error("{what} needs Docker Engine 23 or later, but the installed version is {version}; {remedy}")]
     TooOld { what: String, version: String, remedy: &'static str },
     /// A step failed, or the Dockerfile is invalid.
     #[error("image `{tag}` cannot be built: {cause}{}", shown(step, tail))]
@@ -127,16 +128,20 @@ pub async fn build_image(
     if let Some(recipe) = recipe.as_mut().filter(|recipe| is_early && frontend(&recipe.text).is_none()) {
         let too_old = |what, remedy| BuildError::TooOld { what, version: version.clone(), remedy };
         if !spec.contexts.is_empty() {
-            return Err(too_old("`build.additional_contexts`".to_owned(), "copy what is needed into the context"));
+            return Err(too_old(
+                "`build.additional_contexts`".to_owned(),
+                "copy the required files into the build context",
+            ));
         }
         if spec.shm_bytes.is_some() || !spec.ulimits.is_empty() {
-            let text = format!("`shm_size` and `ulimits` of a build need Docker Engine 23; {version} ignores them");
+            let text =
+                format!("`build.shm_size` and `build.ulimits` need Docker Engine 23; version {version} ignores them");
             progress(BuildLine::Notice(text));
         }
         let written = heredocs::without(&recipe.text).map_err(|e| {
             too_old(
                 e.to_string(),
-                "write `# syntax=docker/dockerfile:1` as the first line if a registry can be reached",
+                "add `# syntax=docker/dockerfile:1` as the Dockerfile's first line (requires registry access)",
             )
         })?;
         (recipe.text, heredocs) = (written.text, written.files);

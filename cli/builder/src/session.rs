@@ -62,7 +62,8 @@ impl FileSync for FileService {
     async fn diff_copy(&self, request: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
         let options = request.metadata();
         let name = values(options, "dir-name").pop().unwrap_or_default();
-        let tree = self.0.get(&name).ok_or_else(|| Status::not_found(format!("the build has no files `{name}`")))?;
+        let tree =
+            self.0.get(&name).ok_or_else(|| Status::not_found(format!("the build has no context named `{name}`")))?;
         let (tree, wanted) = (tree.clone(), wanted(options)?);
         let (sender, receiver) = mpsc::channel(WAITING);
         let (ask, asked) = mpsc::unbounded_channel();
@@ -77,7 +78,7 @@ impl FileSync for FileService {
     type TarStreamStream = Packets;
 
     async fn tar_stream(&self, _: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
-        Err(Status::unimplemented("files are sent one by one"))
+        Err(Status::unimplemented("files can only be transferred individually"))
     }
 }
 
@@ -227,7 +228,7 @@ impl filesync::auth_server::Auth for RegistryAuth {
 }
 
 fn no_tokens() -> Status {
-    Status::unimplemented("the engine fetches tokens itself")
+    Status::unimplemented("the Docker Engine must fetch registry tokens itself")
 }
 
 // === impl SshAgents ===
@@ -237,7 +238,7 @@ impl SshAgents {
         let id = if id.is_empty() { "default" } else { id };
         self.0
             .get(id)
-            .ok_or_else(|| Status::not_found(format!("the build has no SSH agent `{id}`; name it in `build.ssh`")))
+            .ok_or_else(|| Status::not_found(format!("the build has no SSH agent `{id}`; add it to `build.ssh`")))
     }
 }
 

@@ -62,7 +62,7 @@ pub(super) async fn solve(
     let solved = follow(control, request, &mut |news| progress.take(news, say)).await?;
     let Err(status) = solved else { return Ok(()) };
     if std::error::Error::source(&status).is_some() {
-        return Err(BuildError::Broken(format!("the connection to the engine is lost: {}", status.message())));
+        return Err(BuildError::Broken(format!("the connection to the Docker Engine was lost: {}", status.message())));
     }
     let (step, tail) = progress.failure();
     let cause = cause(status.message(), syntax.as_deref().filter(|_| step.is_empty()));
@@ -87,7 +87,7 @@ async fn follow(
             Some(Ok(said)) = news.next() => take(said),
             answer = &mut solving => break answer,
             () = tokio::time::sleep(SILENCE) => {
-                return Err(BuildError::Broken(format!("it has printed nothing for {} s", SILENCE.as_secs())));
+                return Err(BuildError::Broken(format!("the build has printed nothing for {} s", SILENCE.as_secs())));
             }
         }
     };
@@ -147,7 +147,9 @@ pub(super) async fn channel(engine: &dyn BuildEngine) -> Result<Channel, BuildEr
     let mut stream = Some(TokioIo::new(stream));
     // The URI is ignored, as the stream is already open. No reconnect: a build dies with its connection.
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| {
-        std::future::ready(stream.take().ok_or_else(|| std::io::Error::other("the engine closed the connection")))
+        std::future::ready(
+            stream.take().ok_or_else(|| std::io::Error::other("the Docker Engine closed the connection")),
+        )
     });
     let channel = Endpoint::from_static("http://engine.docker").connect_with_connector(connect).await;
     channel.map_err(|e| BuildError::Broken(proto_model::chain::in_one_line(&e)))
@@ -274,7 +276,8 @@ fn cause(words: &str, frontend: Option<&str>) -> String {
     let repository = |image: &str| image.split(['@', ':']).next().unwrap_or_default().to_owned();
     match frontend.filter(|image| words.contains(&repository(image))) {
         Some(image) => format!(
-            "the Dockerfile asks for the frontend image `{image}`, which cannot be pulled: {words}; without `# syntax=` the engine's own frontend is used"
+            "the Dockerfile requires the frontend image `{image}`, which cannot be pulled: {words}; remove the `# \
+             syntax=` line to use Docker's built-in frontend"
         ),
         None => words.to_owned(),
     }
@@ -368,6 +371,6 @@ ulimit=nofile=1:2"#;
             assert_eq!(cause(words, frontend), expect);
         }
         let said = cause(pull, Some("docker/dockerfile:1"));
-        assert!(said.starts_with("the Dockerfile asks for the frontend image `docker/dockerfile:1`"), "{said}");
+        assert!(said.starts_with("the Dockerfile requires the frontend image `docker/dockerfile:1`"), "{said}");
     }
 }

@@ -154,7 +154,8 @@ impl<'t> Reader<'t> {
         let remark = remark_in(line);
         let value = line[..remark.unwrap_or(line.len())].trim();
         if let Some((quote, inside)) = quotes_of_an_editor(value) {
-            let message = "typographic quotes here are read as plain quotes; to keep them, wrap them in plain quotes";
+            let message = "typographic (curly) quotes here are read as plain quotes; to keep them, wrap the value in \
+             plain quotes";
             self.found.remarks.push((self.mark(start), message.to_owned()));
             let opening = value.chars().next().map_or(0, char::len_utf8);
             self.take(key, quote, start + opening, inside);
@@ -163,8 +164,11 @@ impl<'t> Reader<'t> {
         if let Some(remark) = remark.filter(|_| value.is_empty()).map(|at| &line[at..])
             && remark[1..].starts_with(|c: char| c.is_alphanumeric())
         {
-            let message =
-                format!("`{key}` is empty: `{}` after a space is a comment; write it in quotes", shorten(remark));
+            let message = format!(
+                "`{key}` is empty, because `{}` follows a space and is read as a comment; put the value \
+                     in quotes",
+                shorten(remark)
+            );
             self.found.remarks.push((self.mark(start), message));
         }
         self.substitute(key, value.to_owned(), start, value);
@@ -182,7 +186,11 @@ impl<'t> Reader<'t> {
         let (trailing, next) = self.line_at(start + 1 + end + 1);
         let trailing = trailing.trim();
         if !trailing.is_empty() && !trailing.starts_with('#') {
-            self.fault(start, "text follows the closing quote", "only a `# comment` may follow");
+            self.fault(
+                start,
+                "there is unexpected text after the closing quote",
+                "only a `# comment` may follow the closing quote",
+            );
         }
         next
     }
@@ -300,7 +308,7 @@ fn bad_name(key: &str) -> Option<String> {
     }
     let is_bad = |c: &char| !(c.is_alphanumeric() || matches!(c, '_' | '.' | '-' | '[' | ']'));
     let bad = key.chars().find(is_bad)?;
-    Some(format!("the name of a variable cannot hold `{}`", bad.escape_default()))
+    Some(format!("a variable name cannot contain `{}`", bad.escape_default()))
 }
 
 #[cfg(test)]
@@ -347,7 +355,10 @@ mod tests {
         check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1\t#x")]);
         let found = read("A=1\nB = #fff\n");
         let said: Vec<_> = found.remarks.iter().map(|(at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
-        assert_eq!(said, ["2:5 `B` is empty: `#fff` after a space is a comment; write it in quotes"]);
+        assert_eq!(
+            said,
+            ["2:5 `B` is empty, because `#fff` follows a space and is read as a comment; put the value in quotes"]
+        );
     }
 
     #[test]
@@ -372,10 +383,10 @@ mod tests {
     fn lines_that_cannot_be_read_are_named() {
         for (text, place, message) in [
             ("A=1\n=2", (2, 1), "a variable has no name"),
-            (" A B=2", (1, 2), "the name of a variable cannot hold ` `"),
+            (" A B=2", (1, 2), "a variable name cannot contain ` `"),
             ("A=1\n\nB=\"x\nC=2", (3, 3), "the value of `B` has no closing \""),
-            ("A='x' y", (1, 3), "text follows the closing quote"),
-            ("A=${B:?gone}", (1, 3), "the variable `B` is not set or empty: gone"),
+            ("A='x' y", (1, 3), "there is unexpected text after the closing quote"),
+            ("A=${B:?gone}", (1, 3), "the variable `B` is not set or is empty: gone"),
         ] {
             let found = read(text);
             let got: Vec<_> = found.faults.iter().map(|f| ((f.at.line, f.at.col), f.message.as_str())).collect();
@@ -388,7 +399,7 @@ mod tests {
         let found = read("A=1\nB=a $NOPE\nC=\"\\$x\n ${NEVER}\"");
         let places: Vec<_> = found.remarks.iter().map(|(at, _)| (at.line, at.col)).collect();
         assert_eq!(places, [(2, 5), (4, 2)]);
-        assert!(found.remarks[0].1.ends_with("for a dollar sign itself write `$$`"), "{:?}", found.remarks);
+        assert!(found.remarks[0].1.ends_with("for a literal dollar sign, write `$$`"), "{:?}", found.remarks);
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Fault> {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes).map(Cow::Owned),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes).map(Cow::Owned),
         [0, first, 0, second, ..] | [first, 0, second, 0, ..] if *first != 0 && *second != 0 => {
-            Err(Fault::new(START, "this is UTF-16 without a byte-order mark", HINT))
+            Err(Fault::new(START, "the file is encoded as UTF-16 without a byte-order mark", HINT))
         }
         _ => utf8(bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes)).map(Cow::Borrowed),
     }
@@ -38,14 +38,14 @@ fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, Fault> {
         match decoded {
             Ok(c) => text.push(c),
             Err(e) => {
-                let message = format!("the unit 0x{:04x} is not UTF-16 text", e.unpaired_surrogate());
+                let message = format!("the code unit 0x{:04x} is not valid UTF-16", e.unpaired_surrogate());
                 return Err(Fault::new(mark_after(&text), message, HINT));
             }
         }
     }
     match rest {
         [] => Ok(text),
-        _ => Err(Fault::new(mark_after(&text), "half a character of UTF-16 is left at the end", HINT)),
+        _ => Err(Fault::new(mark_after(&text), "the file ends with an incomplete UTF-16 character", HINT)),
     }
 }
 
@@ -79,10 +79,10 @@ mod tests {
     fn what_is_neither_is_refused_where_it_stands() {
         for (bytes, want) in [
             (&b"a: 1\nb: caf\xe9\n"[..], "2:7: the byte 0xe9 is not UTF-8 text"),
-            (b"a\0:\0 \x001\0", "1:1: this is UTF-16 without a byte-order mark"),
-            (b"\0a\0:\0 \x001", "1:1: this is UTF-16 without a byte-order mark"),
-            (b"\xff\xfea\0\x00\xd8b\0", "1:2: the unit 0xd800 is not UTF-16 text"),
-            (b"\xff\xfea\0b", "1:2: half a character of UTF-16 is left at the end"),
+            (b"a\0:\0 \x001\0", "1:1: the file is encoded as UTF-16 without a byte-order mark"),
+            (b"\0a\0:\0 \x001", "1:1: the file is encoded as UTF-16 without a byte-order mark"),
+            (b"\xff\xfea\0\x00\xd8b\0", "1:2: the code unit 0xd800 is not valid UTF-16"),
+            (b"\xff\xfea\0b", "1:2: the file ends with an incomplete UTF-16 character"),
         ] {
             let fault = decode(bytes).expect_err(want);
             assert_eq!(format!("{}:{}: {}", fault.at.line, fault.at.col, fault.message), want);

@@ -14,7 +14,7 @@ use super::tree::{Fault, Mark, Node, Scalar, Value};
 const NESTING_MAX: usize = 16;
 /// Total size limit for all interpolated values.
 const SUBSTITUTED_MAX_BYTES: usize = 4 * MANIFEST_MAX_BYTES;
-const FORMS: &str = "write `${NAME}`, `${NAME:-default}` or `${NAME:?message}`; a dollar sign itself is `$$`";
+const FORMS: &str = "write `${NAME}`, `${NAME:-default}` or `${NAME:?message}`; for a literal dollar sign, write `$$`";
 
 /// Looks up a variable by name.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -54,8 +54,10 @@ impl Unset {
     pub fn message(&self) -> String {
         let name = &self.name;
         match self.is_braced {
-            true => format!("the variable `{name}` is not set: taken as empty"),
-            false => format!("the variable `{name}` is not set: taken as empty; for a dollar sign itself write `$$`"),
+            true => format!("the variable `{name}` is not set: an empty string is used"),
+            false => format!(
+                "the variable `{name}` is not set: an empty string is used; for a literal dollar sign, write `$$`"
+            ),
         }
     }
 }
@@ -90,7 +92,11 @@ impl Expander<'_> {
                 at = self.dollar(at, part.end, depth, out.as_deref_mut())?;
             }
             if out.as_ref().is_some_and(|o| o.len() > MANIFEST_MAX_BYTES) {
-                return Err(refusal(at, format!("the value grows beyond {MANIFEST_MAX_BYTES} bytes"), ""));
+                return Err(refusal(
+                    at,
+                    format!("the value is longer than {MANIFEST_MAX_BYTES} bytes after variable substitution"),
+                    "",
+                ));
             }
         }
         Ok(())
@@ -211,9 +217,9 @@ fn refusal(offset: usize, message: impl Into<String>, hint: &str) -> Refusal {
 }
 
 fn required(start: usize, name: &str, empty_counts: bool, word: &str) -> Refusal {
-    let state = if empty_counts { "is not set or empty" } else { "is not set" };
+    let state = if empty_counts { "is not set or is empty" } else { "is not set" };
     let colon = if word.is_empty() { "" } else { ": " };
-    let hint = format!("set it in the environment or in `.env`: {name}=...");
+    let hint = format!("set the variable in the environment or in `.env`: {name}=...");
     refusal(start, format!("the variable `{name}` {state}{colon}{word}"), &hint)
 }
 
@@ -274,7 +280,7 @@ impl Substitution<'_> {
             Ok(expanded) => {
                 findings.substituted_bytes += expanded.text.len();
                 if findings.substituted_bytes > SUBSTITUTED_MAX_BYTES {
-                    let message = format!("substituted values have more than {SUBSTITUTED_MAX_BYTES} bytes in all");
+                    let message = format!("substituted values have more than {SUBSTITUTED_MAX_BYTES} bytes in total");
                     findings.faults.push((at, Fault::new(at, message, "")));
                 }
                 for unset in expanded.unset {
@@ -329,11 +335,11 @@ mod tests {
             ("${SET:+x}${SET+x}|${NOT:+x}${NOT+x}|${EMPTY:+x}|${EMPTY+x}", "xx|||x"),
             ("${SET:?gone}", "yes"),
             ("${EMPTY?gone}", ""),
-            ("a ${EMPTY:?gone}", "2: the variable `EMPTY` is not set or empty: gone"),
+            ("a ${EMPTY:?gone}", "2: the variable `EMPTY` is not set or is empty: gone"),
             ("${NOT?}", "0: the variable `NOT` is not set"),
             ("${NOT:-${NOT2:-${SET}}}", "yes"),
             ("${NOT:-a $SET b}c", "a yes bc"),
-            ("${NOT:?need $SET}", "0: the variable `NOT` is not set or empty: need yes"),
+            ("${NOT:?need $SET}", "0: the variable `NOT` is not set or is empty: need yes"),
             ("${SET:-${NOT:?unused}}", "yes"),
             ("${SET:-$NOT}", "yes"),
             ("$DOLLAR", "${SET}"),
@@ -390,6 +396,6 @@ mod tests {
         let wide = "$BIG".repeat(100_000);
         let big = |_: &str| Some("x".repeat(1000));
         let refused = expand(&wide, &big).expect_err("100 MB");
-        assert!(refused.message.contains("grows beyond"), "{}", refused.message);
+        assert!(refused.message.contains("bytes after variable substitution"), "{}", refused.message);
     }
 }

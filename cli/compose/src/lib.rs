@@ -59,9 +59,9 @@ pub enum ReadError {
     #[error("there is no such file")]
     NotFound,
     /// It is a directory, a socket or the like.
-    #[error("it is not a file")]
+    #[error("the path is not a file")]
     NotAFile,
-    #[error("it has more than {max_bytes} bytes")]
+    #[error("the file has more than {max_bytes} bytes")]
     TooLarge { max_bytes: usize },
     /// Any other OS error.
     #[error("{0}")]

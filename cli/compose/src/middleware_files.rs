@@ -40,13 +40,15 @@ pub fn middleware_files(options: &LoadOptions, sources: &dyn Sources) -> Result<
         options.add(rest, label);
         if options.first.at.file != label.at.file {
             let other = &found.files[usize::from(options.first.at.file)];
-            options.refuse(Refusal { at: label.at, why: format!("{other} defines `{name:.100}`, too") });
+            options.refuse(Refusal { at: label.at, why: format!("`{name:.100}` is also defined in {other}") });
         } else if label.value.contains("{{") || rest.contains("{{") {
-            options.refuse(label.refusal("templates are not expanded; write the value itself"));
+            options.refuse(label.refusal("templates are not expanded; use a literal value"));
         } else if rest.eq_ignore_ascii_case("chain.middlewares")
             && label.value.split(',').any(|name| name.trim().is_empty())
         {
-            options.refuse(label.refusal("a member of the chain is empty; if it is a variable, set that"));
+            options.refuse(label.refusal(
+                "the middleware chain has an empty entry; if the entry comes from a variable, set the variable",
+            ));
         }
     }
     let by_name = |reference: &str, _: &Label| Ok(Meant::OfCluster(middleware_name(reference)));
@@ -83,7 +85,8 @@ struct Found {
 impl Found {
     fn problem(&self, Fault { at, mut message, hint }: Fault) -> Problem {
         if self.dynamic.contains(&at.file) {
-            message = message.replace(", with each `$` written as `$$`", ", with single `$` in this kind of file");
+            message = message
+                .replace(", with each `$` written as `$$`", ", with each `$` written only once in this kind of file");
         }
         let path = self.files.get(usize::from(at.file)).cloned().unwrap_or_default();
         Problem { path, line: at.line, col: at.col, message, hint }
@@ -98,12 +101,13 @@ impl Found {
             Input::Text { name, bytes } => (name.clone(), Ok(bytes.clone())),
         };
         self.files.push(name.clone());
-        let root =
-            bytes.map_err(|error| Fault::new(whole, format!("it cannot be read: {error}"), "")).and_then(|bytes| {
+        let root = bytes.map_err(|error| Fault::new(whole, format!("the file cannot be read: {error}"), "")).and_then(
+            |bytes| {
                 let text = encoding::decode(&bytes)?;
                 let is_toml = Path::new(&name).extension().is_some_and(|end| end.eq_ignore_ascii_case("toml"));
                 if is_toml { toml::parse(&text, whole.file).map(Some) } else { parse::parse(&text, whole.file) }
-            });
+            },
+        );
         let root =
             root.map_err(|fault| vec![self.problem(Fault { at: Mark { file: whole.file, ..fault.at }, ..fault })])?;
         let known = self.labels.len();
@@ -114,9 +118,10 @@ impl Found {
             Some(root) => self.add_dynamic(&root),
             None => {}
         }
-        let hint = "name a file with `http.middlewares`, or a Compose file with labels `traefik.http.middlewares.NAME`";
+        let hint = "specify a file with `http.middlewares`, or a Compose file with `traefik.http.middlewares.NAME` \
+             labels";
         if self.labels.len() == known {
-            return Err(vec![self.problem(Fault::new(whole, "it defines no middleware", hint))]);
+            return Err(vec![self.problem(Fault::new(whole, "the file defines no middleware", hint))]);
         }
         Ok(())
     }

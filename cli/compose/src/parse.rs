@@ -31,14 +31,18 @@ pub fn parse(text: &str, file: u16) -> Result<Option<Node>, Fault> {
 /// Rejects oversized input and control characters before parsing.
 fn check(text: &str) -> Result<(), Fault> {
     if text.len() > MANIFEST_MAX_BYTES {
-        let message = format!("the file has {} bytes, at most {MANIFEST_MAX_BYTES} are read", text.len());
-        return Err(Fault::new(Mark::default(), message, "move long texts to files of their own under `configs:`"));
+        let message = format!("the file has {} bytes, but at most {MANIFEST_MAX_BYTES} are allowed", text.len());
+        return Err(Fault::new(
+            Mark::default(),
+            message,
+            "move long text values into separate files, and list those files under `configs:`",
+        ));
     }
     let is_junk = |c: char| (c.is_control() && !matches!(c, '\t' | '\n' | '\r' | '\u{85}')) || c == '\u{feff}';
     if let Some(at) = text.find(is_junk) {
         let code = text[at..].chars().next().map_or(0, u32::from);
         let message = format!("the control character U+{code:04X} is not allowed in YAML");
-        return Err(Fault::new(mark_after(&text[..at]), message, "is this a text file?"));
+        return Err(Fault::new(mark_after(&text[..at]), message, "check that this is a text file"));
     }
     Ok(())
 }
@@ -58,21 +62,23 @@ fn scan_fault(text: &str, error: &ScanError) -> Fault {
         return too_deep(at);
     }
     if let Some(tab) = tab_near(text, at.line) {
-        return Fault::new(tab, "a tab cannot indent YAML", "use spaces");
+        return Fault::new(tab, "YAML does not allow tabs for indentation", "use spaces");
     }
     if *error.kind() == ErrorKind::UnknownAnchor {
         return Fault::new(
             at,
-            "this alias names an anchor that is not defined above it",
-            "write `&NAME` before the value",
+            "this alias refers to an anchor that is not defined earlier in the file",
+            "define the anchor with `&NAME` before you use the alias",
         );
     }
     let is_quote = matches!(error.kind(), ErrorKind::UnclosedQuotedScalar | ErrorKind::InvalidQuotedScalarIndent);
     let hint = match is_quote.then(|| turned_quote_before(text, at.line)).flatten() {
-        Some((line, quote)) => format!("an editor turned a quote on line {line} into {quote}: write a plain one"),
+        Some((line, quote)) => {
+            format!("an editor turned a quote on line {line} into {quote}: replace it with a plain quote")
+        }
         None => plain_hint(error.kind()).to_owned(),
     };
-    Fault::new(at, format!("this is not YAML: {}", plain_words(error)), &hint)
+    Fault::new(at, format!("this is not valid YAML: {}", plain_words(error)), &hint)
 }
 
 /// The last typographic quote up to `line`, a likely cause of an unclosed string.
@@ -84,30 +90,34 @@ fn turned_quote_before(text: &str, line: u32) -> Option<(u32, char)> {
 fn plain_words(error: &ScanError) -> String {
     match error.kind() {
         ErrorKind::MappingValueNotAllowed | ErrorKind::InvalidColonPlacement => "a `:` is not allowed here".into(),
-        ErrorKind::SimpleKeyExpected | ErrorKind::InvalidSimpleKey => "a key needs a `:` on its line".into(),
+        ErrorKind::SimpleKeyExpected | ErrorKind::InvalidSimpleKey => {
+            "a key must be followed by `:` on the same line".into()
+        }
         ErrorKind::UnclosedQuotedScalar => "a quote is not closed".into(),
         ErrorKind::InvalidQuotedScalarIndent => {
             "a quote is not closed, or the text continues in a line that is not indented".into()
         }
-        ErrorKind::InvalidIndentation => "the indentation fits no line above".into(),
+        ErrorKind::InvalidIndentation => "the indentation does not match any earlier line".into(),
         ErrorKind::ExpectedBlockMappingKey => "a key is expected here".into(),
         ErrorKind::ExpectedBlockSequenceEntry => "a `- ` is expected here".into(),
         ErrorKind::ExpectedFlowMappingSeparator => "a `,` or a `}` is expected here".into(),
         ErrorKind::ExpectedFlowSequenceSeparator => "a `,` or a `]` is expected here".into(),
         ErrorKind::UnclosedFlowCollection { open } => format!("a `{open}` is not closed"),
         ErrorKind::MismatchedFlowCollectionEnd { open, close } => format!("a `{open}` is closed by `{close}`"),
-        ErrorKind::MisplacedFlowCollectionEnd => "a closing bracket has no opening one".into(),
+        ErrorKind::MisplacedFlowCollectionEnd => "a closing bracket has no matching opening bracket".into(),
         _ => error.info(),
     }
 }
 
 fn plain_hint(kind: &ErrorKind) -> &'static str {
     match kind {
-        ErrorKind::MappingValueNotAllowed => "look at the indentation, or put a text that holds `: ` in quotes",
-        ErrorKind::InvalidColonPlacement => "is a bracket or a quote above not closed?",
+        ErrorKind::MappingValueNotAllowed => {
+            "check the indentation, and put quotes around any value that contains `: `"
+        }
+        ErrorKind::InvalidColonPlacement => "check the earlier lines for an unclosed bracket or quote",
         ErrorKind::SimpleKeyExpected | ErrorKind::InvalidSimpleKey => "write `key: value`",
         ErrorKind::ExpectedBlockMappingKey | ErrorKind::ExpectedBlockSequenceEntry | ErrorKind::InvalidIndentation => {
-            "keys of one map, and items of one list, start in the same column"
+            "all keys of a map, and all items of a list, must start in the same column"
         }
         _ => "",
     }
@@ -125,7 +135,7 @@ fn tab_near(text: &str, line: u32) -> Option<Mark> {
 }
 
 fn too_deep(at: Mark) -> Fault {
-    Fault::new(at, format!("nested deeper than {MANIFEST_MAX_DEPTH} levels"), "")
+    Fault::new(at, format!("the YAML is nested deeper than {MANIFEST_MAX_DEPTH} levels"), "")
 }
 
 /// The size of a subtree, for the limits on alias and `extends` expansion.
@@ -208,7 +218,7 @@ impl Builder {
         if self.documents > 1 {
             return Err(Fault::new(
                 at,
-                "a second document begins here",
+                "a second YAML document begins here",
                 "keep one document per file, without a second `---`",
             ));
         }
@@ -247,8 +257,9 @@ impl Builder {
         self.copied.nodes += weight.nodes;
         self.copied.bytes += weight.bytes;
         if self.copied.nodes > ALIAS_MAX_NODES || self.copied.bytes > ALIAS_MAX_BYTES {
-            let message = format!("aliases copy more than {ALIAS_MAX_NODES} values or {ALIAS_MAX_BYTES} bytes");
-            return Err(Fault::new(at, message, "write fewer `*aliases` of aliases"));
+            let message =
+                format!("YAML aliases expand to more than {ALIAS_MAX_NODES} values or {ALIAS_MAX_BYTES} bytes");
+            return Err(Fault::new(at, message, "use fewer nested `*aliases`"));
         }
         let node = node.clone();
         self.finish_node(node, 0, false)
@@ -289,7 +300,7 @@ fn add_entry(entries: &mut Entries, key: String, at: Mark, mut value: Node) -> R
     if let Some(first) = entries.find(&key) {
         let message =
             format!("`{}` is written twice: on line {} and on line {}", shorten(&key), first.at.line, at.line);
-        return Err(Fault::new(at, message, "keep one of them"));
+        return Err(Fault::new(at, message, "remove one of the duplicate keys"));
     }
     if value.value == Value::Null {
         value.at = at;
@@ -313,7 +324,7 @@ fn merge_into(entries: &mut Entries, source: Node) -> Result<(), Fault> {
             sources.into_iter().try_for_each(|s| merge_into(entries, s))
         }
         _ => {
-            let message = format!("`<<` merges a map or a list of maps, found {}", source.describe());
+            let message = format!("`<<` expects a map or a list of maps, found {}", source.describe());
             Err(Fault::new(source.at, message, "write `<<: *anchor`"))
         }
     }
@@ -374,6 +385,6 @@ fn meaning(at: Mark, tag: Option<&Tag>) -> Result<(bool, Merging), Fault> {
     match name.as_str() {
         "!reset" => Ok((false, Merging::Reset)),
         "!override" => Ok((false, Merging::Override)),
-        _ => Err(Fault::new(at, format!("the tag `{name}` has no meaning here"), "remove it")),
+        _ => Err(Fault::new(at, format!("the YAML tag `{name}` is not supported here"), "remove the tag")),
     }
 }

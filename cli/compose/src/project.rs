@@ -16,7 +16,7 @@ use crate::context::Context;
 pub const VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// What to do about a project without a name.
 pub const HINT: &str = "write `name: NAME` at the top of the file, or use `-p NAME`";
-const RULE: &str = "use a-z, 0-9, `-` and `_`, a letter or digit first, at most 63 characters";
+const RULE: &str = "use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit";
 
 /// The project name: from `-p`, else the environment, else the last `name:`, else the sanitized directory name.
 pub fn name(
@@ -69,7 +69,11 @@ fn from_directory(cx: &mut Context<'_>) -> Option<ProjectName> {
     match fitting.parse() {
         Ok(name) => Some(name),
         Err(e) => {
-            cx.fault(Fault::new(Mark::default(), format!("taken from the directory: {e}"), HINT));
+            cx.fault(Fault::new(
+                Mark::default(),
+                format!("the directory name cannot be used as the project name: {e}"),
+                HINT,
+            ));
             None
         }
     }
@@ -96,8 +100,8 @@ pub fn host_path(cx: &Context<'_>, at: Mark, text: &str) -> Result<PathBuf, Stri
     let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(is_separator));
     match (in_home, cx.variable(at, "HOME")) {
         (Some(rest), Some(home)) => Ok(absolute(Path::new(&home), Path::new(rest.trim_start_matches(is_separator)))),
-        (Some(_), None) => Err("`~` has no meaning without HOME in the environment".into()),
-        (None, _) if text.starts_with('~') => Err("only your own home directory `~/` can be named".into()),
+        (Some(_), None) => Err("`~` cannot be expanded, because the environment variable HOME is not set".into()),
+        (None, _) if text.starts_with('~') => Err("`~` can refer only to your own home directory, as in `~/`".into()),
         (None, _) => Ok(absolute(cx.dir(at), Path::new(text))),
     }
 }

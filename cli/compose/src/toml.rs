@@ -11,7 +11,9 @@ pub fn parse(text: &str, file: u16) -> Result<Node, Fault> {
     let lines = Lines { file, starts: starts.collect() };
     match Document::parse(text) {
         Ok(document) => Ok(lines.item(document.as_item(), lines.mark(None))),
-        Err(error) => Err(Fault::new(lines.mark(error.span()), format!("it is not TOML: {}", error.message()), "")),
+        Err(error) => {
+            Err(Fault::new(lines.mark(error.span()), format!("the file is not valid TOML: {}", error.message()), ""))
+        }
     }
 }
 

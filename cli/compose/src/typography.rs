@@ -70,7 +70,7 @@ pub fn without_fences(text: &str) -> Result<CorrectedText<'_>, Fault> {
         [one, ..] => {
             let at = place(one + 1);
             let message = format!("the file has more than one {FENCE} code block");
-            return Err(Fault::new(at, message, "keep only the lines of the file itself"));
+            return Err(Fault::new(at, message, "remove everything except the contents of the Compose file"));
         }
     };
     let outside = |n: &usize| !inside.contains(n) && !fences.contains(n) && !lines[*n].trim().is_empty();

@@ -3,7 +3,8 @@
 //! A relative path is this machine's, and is uploaded. One that begins with `/` is the node's. Any other exists on no
 //! node, and is refused. Works on text alone, so it is tested on every system.
 
-pub const HINT: &str = "write a relative path to upload it, or begin with `/` for a path on the node";
+pub const HINT: &str =
+    "use a relative path to upload local files, or a path that begins with `/` for files on the node";
 
 /// Whether a path begins with a drive or a backslash.
 pub fn is_absolute(path: &str) -> bool {

@@ -110,7 +110,7 @@ fn parse_digits(text: &str) -> Option<u64> {
 
 /// A number of bytes such as `512m`, `1.5gb` or `1048576`; units of 1024, case does not matter.
 pub fn bytes(text: &str) -> Result<u64, String> {
-    let hint = || "write a number and b, k, m or g, such as `512m`".to_owned();
+    let hint = || "write a number followed by b, k, m or g, such as `512m`".to_owned();
     let digits = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
     let factor = match unit.trim_start().to_ascii_lowercase().as_str() {

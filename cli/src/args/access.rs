@@ -17,12 +17,12 @@ pub struct TokenArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Create a token and print it; it is shown only once
+    /// Create a token and print it; the token is shown only once
     #[command(after_help = TOKEN_CREATE_HELP)]
     Create(TokenCreateArgs),
-    /// List join tokens, without their secrets
+    /// List tokens, without their secrets
     List(ListArgs),
-    /// Revoke a join token so that it can no longer be used
+    /// Revoke a token so that it can no longer be used
     Revoke(TokenRevokeArgs),
 }
 
@@ -52,32 +52,33 @@ pub enum OperatorRole {
 
 #[derive(Debug, ClapArgs)]
 pub struct TokenCreateArgs {
-    /// agent, operator or server for a join token; program for an API token
+    /// The kind of token: agent, operator or server for a join token, or program for an API token
     #[arg(value_enum, hide_possible_values = true)]
     pub kind: Joining,
-    /// How many times it can be used to join
+    /// How many times the token can be used to join
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub uses: u32,
-    /// How long it can be used [default: 1h; a program's: 365d]
+    /// How long the token is valid [default: 1h, or 365d for a program token]
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub expires: Option<Duration>,
     /// Write the cluster's CA certificate to this file, for verifying the servers
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<std::path::PathBuf>,
-    /// admin, deployer or viewer [default: viewer; a program: metrics only]
+    /// The role: an admin manages the cluster, a deployer changes projects and runs commands in their containers, and a
+    /// viewer has read-only access [default: viewer; a program token without a role can only read metrics]
     #[arg(long, value_enum, hide_possible_values = true)]
     pub role: Option<OperatorRole>,
-    /// The only project a deployer or viewer sees [default: all]
+    /// Restrict a deployer or viewer to this project [default: all projects]
     #[arg(long, short, value_name = "NAME")]
     pub project: Option<String>,
-    /// The name of the operator or program [default: a generated one]
+    /// The name of the operator or program [default: a generated name]
     #[arg(long, value_name = "NAME")]
     pub name: Option<String>,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct TokenRevokeArgs {
-    /// Its id, as `ctl token list` shows it
+    /// The token's id, as shown by `ctl token list`
     pub id: String,
 }
 
@@ -90,7 +91,7 @@ pub struct OperatorArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// List operators and what they may do
+    /// List operators and their roles
     List(ListArgs),
     /// Revoke an operator's certificate and close its connections
     Revoke(OperatorRevokeArgs),
@@ -98,7 +99,7 @@ pub enum OperatorCommand {
 
 #[derive(Debug, ClapArgs)]
 pub struct OperatorRevokeArgs {
-    /// Its name, as `ctl operator list` shows it
+    /// The operator's name, as shown by `ctl operator list`
     pub name: String,
 }
 
@@ -126,7 +127,7 @@ pub enum ContextCommand {
 pub struct ContextAddArgs {
     /// A name for the context
     pub name: String,
-    /// The cluster's servers, separated by commas; the port is 7420 unless written
+    /// The cluster's servers, separated by commas; the default port is 7420
     #[arg(long, value_name = "HOST[:PORT]", required = true, value_delimiter = ',')]
     pub server: Vec<String>,
     /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
@@ -137,13 +138,13 @@ pub struct ContextAddArgs {
 /// Arguments of `ctl context use` and `ctl context remove`.
 #[derive(Debug, ClapArgs)]
 pub struct ContextNameArgs {
-    /// The context, as `ctl context list` shows it
+    /// The context, as shown by `ctl context list`
     pub name: String,
 }
 
 const TOKEN_HELP: &str = "\
 EXAMPLES
-  ctl token create agent       for one host, within the hour
+  ctl token create agent       let one host join within the next hour
   ctl token create operator --role deployer --project shop --name alice
   ctl token list
   ctl token revoke 4f1d2c3b5a697887";
@@ -153,13 +154,13 @@ EXAMPLES
   ctl token create agent > token        then, on the other host:
     wherry agent --join SERVER:7421 --token-file token
   ctl token create agent --uses 20 --expires 1d
-  ctl token create operator --role admin --name alice > token      then, there:
+  ctl token create operator --role admin --name alice > token   then Alice runs:
     ctl context add prod --server SERVER --token-file token
   ctl token create program --role deployer --project shop --ca-file ca.pem
   ctl token create server > token       then, on the other host:
     wherry orchestrator --listen IP --join SERVER:7421 --token-file token
 
-The token is a secret until it is used up or has expired; hand it over as one.";
+Keep the token secret until it is used up or has expired.";
 
 const OPERATOR_HELP: &str = "\
 EXAMPLES
@@ -173,9 +174,10 @@ EXAMPLES
   ctl --context prod ps";
 
 const CONTEXT_ADD_HELP: &str = "\
-The key is made here and stays here. A certificate of 30 days comes with the
-token and is renewed by use; after 30 days without use, add the context again
-with a fresh token, and the key is the same.
+The private key is generated on this machine and never leaves it. The token is
+exchanged for a certificate that is valid for 30 days. ctl renews the
+certificate when you use the context. After 30 days without use, add the
+context again with a new token; the private key is reused.
 
 EXAMPLES
   ctl context add prod --server 10.0.0.1,10.0.0.2 --token-file token

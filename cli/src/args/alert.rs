@@ -20,16 +20,16 @@ pub struct AlertArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum AlertCommand {
-    /// Add a channel that receives alerts and their resolutions
+    /// Add a channel that is notified when alerts fire and when they are resolved
     Add(AlertAddArgs),
-    /// List the channels, each with its last error
+    /// List the alert channels, each with its last delivery error
     #[command(alias = "ls")]
     List(SettingsListArgs),
-    /// Send a test message, and wait for the receiver's answer
+    /// Send a test message, and wait for the receiver's response
     Test(ChannelName),
     /// Silence new alerts for a while
     Silence(SilenceArgs),
-    /// Remove a channel
+    /// Remove an alert channel
     #[command(alias = "rm")]
     Remove(ChannelName),
 }
@@ -39,38 +39,38 @@ pub enum AlertCommand {
 pub struct AlertAddArgs {
     /// A name for the channel
     pub name: String,
-    /// Where to send. Without it, or with `-`, it is read from the terminal or from standard input
+    /// The URL to send alerts to. If you omit the URL or pass `-`, ctl reads it from the terminal or standard input
     #[arg(value_name = "URL")]
     pub url: Option<String>,
-    /// The receiver's protocol [default: recognised from the URL, or else webhook]
+    /// The receiver's protocol [default: detected from the URL, or webhook if the URL is not recognised]
     #[arg(long = "type", value_name = "TYPE", value_parser = TYPES)]
     pub channel_type: Option<String>,
     /// Send only the alerts of this project [default: all alerts]
     #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
     pub project: Option<String>,
-    /// Replace the channel of this name
+    /// Replace an existing channel with the same name
     #[arg(long)]
     pub replace: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct ChannelName {
-    /// The channel, as `ctl alert list` shows it
+    /// The channel, as shown by `ctl alert list`
     pub name: String,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct SilenceArgs {
-    /// A host, a project or [PROJECT/]SERVICE, as `ctl get alerts` shows it
+    /// A host, a project or [PROJECT/]SERVICE, as shown by `ctl get alerts`
     #[arg(add = NameKind::Anything, required_unless_present = "all", conflicts_with = "all")]
     pub subject: Option<String>,
-    /// Silence all alerts; needs an admin
+    /// Silence all alerts; requires the admin role
     #[arg(long)]
     pub all: bool,
-    /// How long the silence lasts
+    /// How long to silence the alerts
     #[arg(long = "for", value_name = "DURATION", default_value = "1h", value_parser = parse_duration)]
     pub duration: Duration,
-    /// End the silence
+    /// End the silence, so that alerts are sent again
     #[arg(long, conflicts_with = "duration")]
     pub end: bool,
 }
@@ -80,7 +80,7 @@ EXAMPLES
   ctl alert add team https://hooks.slack.com/services/T0/B0/XXXX
   ctl alert test team
   ctl alert silence beta --for 2h
-  ctl get alerts                     what is wrong now";
+  ctl get alerts                     list the current alerts";
 
 const ADD_HELP: &str = "\
 URLS
@@ -92,6 +92,7 @@ URLS
   alertmanager  http://HOST:9093/api/v2/alerts
   email         smtps://USER:PASSWORD@HOST?from=ADDRESS&to=ADDRESS
   heartbeat     https://hc-ping.com/UUID, called each minute by the leader
-  webhook       any other; it gets the body of Alertmanager's webhooks
+  webhook       any other URL; alerts are sent in Alertmanager's webhook format
 
-A URL is a secret. Leave it out to keep it from the shell's history and from ps.";
+Treat the URL as a secret. Omit it from the command line to keep it out of your
+shell history and the process list.";

@@ -18,23 +18,23 @@ pub struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum BackupCommand {
-    /// Add, list and remove the places that backups go to
+    /// Add, list and remove backup targets (the repositories that store backups)
     #[command(subcommand)]
     Target(TargetCommand),
-    /// List the snapshots that the targets have
+    /// List the snapshots in the backup targets
     #[command(alias = "ls")]
     List(BackupListArgs),
-    /// Make backups now
+    /// Run backups now
     Run {
-        /// What to back up [default: all volumes with a `backup`, and the cluster's state]
+        /// The project or volume to back up [default: all volumes with a `backup` setting, and the cluster's state]
         #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
         subject: Option<BackupSubject>,
     },
-    /// Restore volumes from a snapshot, and keep their previous content
+    /// Restore volumes from a snapshot, and keep a copy of their previous content
     Restore(BackupRestoreArgs),
-    /// Download a target's data, and check that it is intact
+    /// Download the data in a backup target, and check its integrity
     Verify {
-        /// The target [default: each of them]
+        /// The backup target to verify [default: all targets]
         target: Option<String>,
         /// Check only the repository's structure
         #[arg(long)]
@@ -44,15 +44,15 @@ pub enum BackupCommand {
 
 #[derive(Debug, Subcommand)]
 pub enum TargetCommand {
-    /// Add a restic repository, and create it if there is none
+    /// Add a restic repository as a backup target, and create the repository if it does not exist
     Add(Box<TargetAddArgs>),
-    /// List the targets, without their keys
+    /// List the backup targets, without their credentials
     #[command(alias = "ls")]
     List(ListArgs),
-    /// Remove a target that no project uses; its repository is not touched
+    /// Remove a backup target that no project uses; the backups in its repository are kept
     #[command(alias = "rm")]
     Remove {
-        /// The target, as `ctl backup target list` shows it
+        /// The target, as shown by `ctl backup target list`
         name: String,
     },
 }
@@ -60,9 +60,9 @@ pub enum TargetCommand {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = ADD_HELP)]
 pub struct TargetAddArgs {
-    /// The name that Compose files give in `backup.to`
+    /// A name for the target, which Compose files use in `backup.to`
     pub name: String,
-    /// The repository as restic names it, such as s3:https://HOST/BUCKET
+    /// The repository's location in restic's format, such as s3:https://HOST/BUCKET
     pub location: String,
     /// Read the repository's password from this file; `-` is standard input
     #[arg(long, value_name = "FILE", conflicts_with = "new_password_file")]
@@ -70,36 +70,36 @@ pub struct TargetAddArgs {
     /// Generate a password, and write it to this new file
     #[arg(long, value_name = "FILE")]
     pub new_password_file: Option<PathBuf>,
-    /// A file of NAME=VALUE lines with the storage's keys
+    /// A file of NAME=VALUE lines with the storage credentials
     #[arg(long, value_name = "FILE")]
     pub env_file: Vec<PathBuf>,
-    /// Take this variable from ctl's environment; can be repeated
+    /// Read a storage credential from this environment variable; can be repeated
     #[arg(long, value_name = "NAME")]
     pub env: Vec<String>,
-    /// Only this project may use it; can be repeated [default: all]
+    /// Restrict the target to this project; can be repeated [default: all projects]
     #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
     pub project: Vec<String>,
-    /// Also save the cluster's state there, on this schedule
+    /// Also back up the cluster's state to the target, on this schedule
     #[arg(long, value_name = "CRON")]
     pub state_schedule: Option<String>,
-    /// The time zone of that schedule [default: UTC]
+    /// The time zone of --state-schedule [default: UTC]
     #[arg(long, value_name = "ZONE", requires = "state_schedule")]
     pub timezone: Option<String>,
-    /// How many snapshots of the state are kept: last, hourly, daily, weekly, monthly, yearly
+    /// How many snapshots of the cluster's state to keep for each rule: last, hourly, daily, weekly, monthly or yearly
     #[arg(long, value_name = "RULES", default_value = "daily=7,weekly=4", value_parser = retention)]
     #[arg(requires = "state_schedule")]
     pub state_keep: v1::Retention,
-    /// Replace the target of this name, with all its settings
+    /// Replace an existing target with the same name, including all its settings
     #[arg(long)]
     pub replace: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct BackupListArgs {
-    /// Only the snapshots of this project or volume
+    /// List only the snapshots of this project or volume
     #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
     pub subject: Option<BackupSubject>,
-    /// Read only this target
+    /// List only the snapshots in this backup target
     #[arg(long, value_name = "NAME")]
     pub target: Option<String>,
     #[command(flatten)]
@@ -109,22 +109,22 @@ pub struct BackupListArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = RESTORE_HELP)]
 pub struct BackupRestoreArgs {
-    /// All volumes of a project, or one of them
+    /// The volume to restore, or a project to restore all its volumes
     #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
     pub subject: BackupSubject,
-    /// The start of a snapshot's id [default: the newest of each volume]
+    /// The snapshot's id, or a prefix of the id [default: the newest snapshot of each volume]
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub snapshot: Option<String>,
-    /// Read only this target
+    /// Look for snapshots only in this backup target
     #[arg(long, value_name = "NAME")]
     pub target: Option<String>,
-    /// Restore onto this node [default: the volume's own, unless it is lost]
+    /// Restore onto this node [default: the volume's current node, unless that node is lost]
     #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
     pub to: Option<String>,
-    /// Restore one volume under another name, and leave the original alone
+    /// Restore one volume under another name, and leave the original unchanged
     #[arg(long = "as", value_name = "[PROJECT/]VOLUME", value_parser = new_name)]
     pub rename: Option<BackupSubject>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -154,14 +154,14 @@ fn subject(text: &str) -> Result<BackupSubject, String> {
     project.parse::<ProjectName>().map_err(|error| error.to_string())?;
     // `shop/$UNSET` must not mean the whole project.
     if text.ends_with('/') {
-        return Err("a volume must follow the slash".to_owned());
+        return Err("expected a volume name after the slash".to_owned());
     }
     Ok(BackupSubject { project: project.to_owned(), volume: volume.to_owned() })
 }
 
 fn new_name(text: &str) -> Result<BackupSubject, String> {
     match text {
-        "" => Err("name a volume".to_owned()),
+        "" => Err("specify a volume name".to_owned()),
         _ if text.contains('/') => subject(text),
         _ => Ok(BackupSubject { project: String::new(), volume: text.to_owned() }),
     }
@@ -180,7 +180,7 @@ fn retention(text: &str) -> Result<v1::Retention, String> {
             "yearly" => &mut keep.yearly,
             _ => return Err(format!("`{period}` is not last, hourly, daily, weekly, monthly or yearly")),
         };
-        *field = count.parse().map_err(|_| format!("write a number, as in {period}=7"))?;
+        *field = count.parse().map_err(|_| format!("expected a number, as in {period}=7"))?;
     }
     Ok(keep)
 }
@@ -194,7 +194,7 @@ EXAMPLES
   ctl backup restore shop
   ctl backup verify offsite
 
-A volume asks for backups in its Compose file:
+To schedule backups, add this setting to the volume in the Compose file:
   x-wherry: {backup: {schedule: \"0 3 * * *\", to: offsite}}";
 
 const ADD_HELP: &str = "\
@@ -210,9 +210,9 @@ To restore the cluster's state, you also need a server's seal.key.";
 
 const RESTORE_HELP: &str = "\
 EXAMPLES
-  ctl backup restore shop               the newest snapshot of each volume
+  ctl backup restore shop               restore each volume's newest snapshot
   ctl backup restore shop/pgdata --snapshot 4f2a91c0 --to host-c
   ctl backup restore shop/pgdata --as staging/pgdata
 
-Tasks stop only after the download. On a new cluster, add the target, restore,
-and then run `ctl apply`.";
+Tasks keep running until the snapshot has been downloaded. On a new cluster,
+add the backup target, restore the volumes, and then run `ctl apply`.";

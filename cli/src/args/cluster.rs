@@ -22,21 +22,21 @@ pub enum ClusterCommand {
     Init(ClusterInitArgs),
     /// Add hosts to the cluster over SSH
     Add(ClusterAddArgs),
-    /// Upgrade all hosts one by one over SSH, or this one; containers keep running
+    /// Upgrade all hosts one by one over SSH, or only this host; containers keep running
     Upgrade(ClusterUpgradeArgs),
-    /// Join this host to a cluster as a node; with a server token, also as a server
+    /// Join this host to a cluster as a node; with a server token, the host also becomes a server
     Join(ClusterJoinArgs),
-    /// Remove this host's programs, containers and cluster data; volumes stay
+    /// Remove Wherry's programs, containers and cluster data from this host; volumes are kept
     Leave(ClusterLeaveArgs),
-    /// Put this program and its systemd units on this host, and start nothing
+    /// Install Wherry and its systemd units on this host, without starting them
     Install(InstallArgs),
-    /// Stop and remove this host's program, units and network rules; containers and data stay
+    /// Stop Wherry on this host, and remove its binary, systemd units and network rules; containers and data are kept
     Uninstall(InstallArgs),
-    /// After a restore: list what runs on the nodes, and take it over as it is
+    /// After a restore, list the containers that run on the nodes, and resume managing them unchanged
     Adopt(super::ClusterAdoptArgs),
-    /// Show or change when tasks are replaced and moved
+    /// Show or change the settings that control when tasks are replaced and moved
     Settings(ClusterSettingsArgs),
-    /// Encrypt all secrets with a new sealing key; run it again to resume a rotation
+    /// Re-encrypt all secrets with a new key; run the command again to resume an interrupted rotation
     #[command(name = "rotate-key", after_help = ROTATE_KEY_HELP)]
     RotateKey(RotateKeyArgs),
 }
@@ -53,7 +53,7 @@ pub struct HostArgs {
     /// Keep all files in this directory, and run background processes instead of systemd units
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// The Docker Engine [default: unix:///var/run/docker.sock]
+    /// The address of the Docker Engine [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST", hide_env_values = true)]
     pub docker: Option<String>,
     /// The permissions that containers may have on this host; `cluster` leaves the choice to the cluster's admin
@@ -64,55 +64,59 @@ pub struct HostArgs {
     #[arg(long, value_name = "WORDS", env = "WHERRY_DENY", value_delimiter = ',', hide_env_values = true)]
     #[arg(value_parser = Permission::of_denial)]
     pub deny: Vec<Permission>,
-    /// A label of this node, for placement; may be repeated
+    /// A node label for placement constraints; can be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
-    /// The name of this node [default: the host's name, with a suffix if that is taken]
+    /// The name of this node [default: the host name, with a suffix if that name is in use]
     #[arg(long, value_name = "NAME", value_parser = proto::node::node_name)]
     pub name: Option<String>,
-    /// The address at which other nodes reach this one [default: the one that leads to the servers]
+    /// The address at which other nodes reach this node [default: the address used to connect to the servers]
     #[arg(long, value_name = "IP")]
     pub advertise_ip: Option<std::net::Ipv4Addr>,
-    /// Encrypt this node's tunnels on a private network too
+    /// Encrypt this node's tunnels to other nodes, even on a private network
     #[arg(long)]
     pub encrypt: bool,
-    /// The UDP port of encrypted tunnels [default: 51877]
+    /// The UDP port for encrypted traffic between nodes [default: 51877]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     pub wireguard_port: Option<u16>,
-    /// Forget the flags of earlier runs on this host, which are kept otherwise
+    /// Discard the flags saved by earlier runs on this host; by default, those flags are reused
     #[arg(long)]
     pub reset_flags: bool,
-    /// Without systemd: keep --allow, --label and --docker also if the agent is not running, as after a boot
+    /// On a host without systemd, reuse the saved --allow, --label and --docker flags even if the agent is not running,
+    /// for example after a reboot
     #[arg(long, conflicts_with = "reset_flags")]
     pub keep_flags: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct ClusterInitArgs {
-    /// The first host, as `ssh` takes it; this machine gets a context for the cluster [default: this host]
+    /// The SSH destination of the first host; ctl also saves a context for the cluster on this machine [default: this
+    /// host]
     #[arg(value_name = "USER@HOST", conflicts_with_all = ["uses", "servers", "adopt"])]
     pub destination: Option<String>,
-    /// Over SSH: install missing packages and open the firewall without asking
+    /// When setting up over SSH, install missing packages and open the firewall without asking
     #[arg(long, short, requires = "destination")]
     pub yes: bool,
     #[command(flatten)]
     pub source: ProgramSource,
-    /// The containers' addresses; the range after it is for services [default: the first free from 10.210.0.0/16 on]
+    /// The IP range for containers; service IPs use the following range [default: the first free range, starting at
+    /// 10.210.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub range: Option<proto::ranges::Cidr>,
-    /// Print no join line; for set-up over SSH
+    /// Do not print a join command; used for setup over SSH
     #[arg(long, hide = true)]
     pub no_token: bool,
-    /// The address that other hosts reach it by [default: as before, or that of SSH, or of the default route]
+    /// The address at which other hosts reach the server [default: the previous setting, the SSH address, or the
+    /// address used for the default route]
     #[arg(long, value_name = "IP", env = "WHERRY_LISTEN", hide_env_values = true)]
     pub listen: Option<std::net::IpAddr>,
     /// How many hosts may join with the printed command
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub uses: u32,
-    /// Print a join command for this many servers in total; 3 servers tolerate the loss of one
+    /// Print a join command for adding servers, up to this total; a cluster with 3 servers survives the loss of one
     #[arg(long, value_name = "N", conflicts_with = "uses", value_parser = clap::value_parser!(u32).range(2..=32))]
     pub servers: Option<u32>,
-    /// All servers are lost and there is no backup: rebuild this node's cluster from what its nodes run
+    /// Rebuild this node's cluster from its running containers; use this if all servers are lost and there is no backup
     #[arg(long)]
     pub adopt: bool,
     #[command(flatten)]
@@ -121,16 +125,16 @@ pub struct ClusterInitArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct ClusterJoinArgs {
-    /// Servers, HOST or HOST:PORT, separated by commas
+    /// The servers to join, as HOST or HOST:PORT, separated by commas
     #[arg(required = true, value_name = "SERVER", value_delimiter = ',')]
     pub servers: Vec<String>,
     /// File with the join token, `-` for standard input [default: the variable WHERRY_TOKEN]
     #[arg(long, value_name = "FILE", env = "WHERRY_TOKEN_FILE", hide_env_values = true)]
     pub token_file: Option<PathBuf>,
-    /// Move the data of this host's server aside, and join as a new server
+    /// Set aside this host's existing server data, and join as a new server
     #[arg(long)]
     pub reset_server: bool,
-    /// For a server, the address at which other hosts reach it [default: the one that leads to the servers]
+    /// The address at which other hosts reach the new server [default: the address used to connect to the servers]
     #[arg(long, value_name = "IP")]
     pub listen: Option<std::net::IpAddr>,
     #[command(flatten)]
@@ -140,13 +144,13 @@ pub struct ClusterJoinArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = ADD_HELP)]
 pub struct ClusterAddArgs {
-    /// The hosts, as `ssh` takes them
+    /// The SSH destinations of the hosts to add
     #[arg(required = true, value_name = "USER@HOST")]
     pub hosts: Vec<String>,
-    /// Make them servers too; 3 servers tolerate the loss of one
+    /// Also run a server on each new host; a cluster with 3 servers tolerates the loss of one
     #[arg(long)]
     pub server: bool,
-    /// For a server, the address at which other hosts reach it [default: the one that leads to the servers]
+    /// The address at which other hosts reach the new server [default: the address used to connect to the servers]
     #[arg(long, value_name = "IP", requires = "server")]
     pub listen: Option<IpAddr>,
     /// Install missing packages and open the firewall without asking
@@ -161,22 +165,23 @@ pub struct ClusterAddArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = UPGRADE_HELP)]
 pub struct ClusterUpgradeArgs {
-    /// The hosts, as `ssh` takes them [default: those that were set up or upgraded from here]
+    /// The SSH destinations of the hosts [default: the hosts that were set up or upgraded from this machine]
     #[arg(value_name = "USER@HOST")]
     pub hosts: Vec<String>,
-    /// Upgrade this host, to this program [default if no hosts are known]
+    /// Upgrade only this host, using the binary that you are running [default if no hosts are known]
     #[arg(long, conflicts_with_all = ["hosts", "from"])]
     pub local: bool,
-    /// On a host: put back the program that it had before its last upgrade or undo
+    /// Roll this host back to the previously installed version of Wherry
     #[arg(long, conflicts_with_all = ["hosts", "from"])]
     pub undo: bool,
-    /// Do not save the cluster's state first
+    /// Do not back up the cluster's state before the upgrade
     #[arg(long)]
     pub no_backup: bool,
-    /// Over SSH, continue even if a server is down. On this host, keep a program that is older or fails to start
+    /// Over SSH, continue even if a server is down. In a local upgrade, keep the new binary even if it is an older
+    /// version or fails to start
     #[arg(long)]
     pub force: bool,
-    /// The directory that `init` or `join` was given
+    /// The directory that was passed as --dir to `ctl cluster init` or `ctl cluster join`
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
     #[command(flatten)]
@@ -185,33 +190,34 @@ pub struct ClusterUpgradeArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct InstallArgs {
-    /// Install only the program, in DIR/bin, for a host that is set up with --dir
+    /// Install only the binary, in DIR/bin, for a host that is set up with --dir
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
 }
 
 const CLUSTER_HELP: &str = "\
 EXAMPLES
-  ctl cluster init root@host1                       from your laptop
-  ctl cluster add root@host2 root@host3 --server    any one may be lost now
+  ctl cluster init root@host1                       run this on your laptop
+  ctl cluster add root@host2 root@host3 --server    add two more servers
   ctl cluster upgrade
 
-  wherry cluster init                   on the first host; prints the line for
-                                        the next
+  wherry cluster init                   run this on the first host; it prints
+                                        the join command for other hosts
   wherry cluster init --listen 10.0.0.1 --uses 20 > line
 
-With systemd, Wherry's units are installed and started; elsewhere, and with
---dir, plain processes that outlive the terminal, but not a boot: run the same
-line again after one.";
+On a host with systemd, Wherry's units are installed and started. Without
+systemd, or with --dir, Wherry runs as background processes. These processes
+keep running when you close the terminal, but you must run the same command
+again after a reboot.";
 
 const ROTATE_KEY_HELP: &str = "\
 EXAMPLES
-  ctl cluster rotate-key                prints the new key's id
-  ctl cluster rotate-key --no-wait      the cluster does it by itself
+  ctl cluster rotate-key                rotate the key and print the new id
+  ctl cluster rotate-key --no-wait      rotate the key in the background
 
-Every server must receive the new key. One that is down delays this until it
-is back or removed. No container is restarted. Copy the key file of a server
-into your backup afterwards.";
+Every server must receive the new key. If a server is down, the rotation waits
+until that server is back or is removed. No container is restarted. After the
+rotation, back up the key file from one of the servers.";
 
 const ADD_HELP: &str = "\
 EXAMPLES
@@ -219,13 +225,15 @@ EXAMPLES
   ctl cluster add ada@pi --from wherry-0.3.0-linux-aarch64.tar.gz --label disk=sd
 
 All hosts are checked before any is changed. A new host gets `--allow cluster`
-unless you give --allow.";
+unless you pass --allow.";
 
 const UPGRADE_HELP: &str = "\
 EXAMPLES
-  ctl cluster upgrade                   all hosts, over SSH, to this version
+  ctl cluster upgrade                   upgrade all hosts to this version
   ctl cluster upgrade root@host1 root@host2 --from wherry-0.3.0-linux-x86_64.tar.gz
-  ./wherry cluster upgrade --local      on a host, from the unpacked tarball
+  ./wherry cluster upgrade --local      upgrade this host from an unpacked
+                                        tarball
 
-Hosts keep their flags, and containers keep running. A host that does not come
-up gets its old program back; the command then stops, and exits with 5.";
+Hosts keep their flags, and containers keep running. If the new version fails
+to start on a host, that host is rolled back to its previous version. The
+upgrade then stops with exit code 5.";

@@ -19,16 +19,16 @@ pub struct ConsoleArgs {
     /// Only print the link; do not open a browser
     #[arg(long)]
     pub no_open: bool,
-    /// The port on 127.0.0.1 [default: any free one]
+    /// The port to listen on at 127.0.0.1 [default: any free port]
     #[arg(long)]
     pub port: Option<u16>,
 }
 
 #[derive(Debug, Subcommand)]
 pub enum ConsoleCommand {
-    /// Serve the console through the gateway, under a host name
+    /// Publish the web console at a host name, through the cluster's HTTPS gateway
     Publish(PublishArgs),
-    /// Print a link that signs one person in to the published console, once
+    /// Print a single-use sign-in link for the published console
     Link(LinkArgs),
     /// Show where the console is published, and how people sign in
     Status,
@@ -37,26 +37,26 @@ pub enum ConsoleCommand {
 }
 
 #[derive(Debug, ClapArgs)]
-#[command(after_help = "Each call replaces all earlier settings.")]
+#[command(after_help = "This command replaces all previous settings of the published console.")]
 pub struct PublishArgs {
-    /// A name that points to your nodes, such as console.example.com
+    /// A DNS name that points to your nodes, such as console.example.com
     pub host: String,
-    /// The URL of an OpenID Connect provider [default: people sign in by links only]
+    /// The URL of an OpenID Connect provider [default: only sign-in links can be used]
     #[arg(long, value_name = "URL", requires_all = ["client_id", "group"])]
     pub issuer: Option<String>,
-    /// The console's client id at the provider
+    /// The console's OpenID Connect client id
     #[arg(long, value_name = "ID", requires = "issuer")]
     pub client_id: Option<String>,
-    /// A file with the client secret, or `-` for standard input [default: a public client]
+    /// A file with the client secret, or `-` for standard input [default: no secret (a public client)]
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub client_secret_file: Option<PathBuf>,
-    /// Give a group a role; can be repeated, and the first match applies
+    /// Assign a role to a group from the identity provider; can be repeated, and the first match applies
     #[arg(long, value_name = "GROUP=ROLE[:PROJECT]", requires = "issuer", value_parser = group_role)]
     pub group: Vec<GroupRole>,
-    /// The claim that lists a person's groups [default: groups]
+    /// The OpenID Connect claim that lists a person's groups [default: groups]
     #[arg(long, value_name = "NAME", requires = "issuer")]
     pub groups_claim: Option<String>,
-    /// The provider's CA certificate in PEM, if it is a private one
+    /// The provider's CA certificate in PEM format, if the provider uses a private CA
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub issuer_ca_file: Option<PathBuf>,
 }
@@ -65,10 +65,10 @@ pub struct PublishArgs {
 pub struct LinkArgs {
     /// The person's name or email address, for the audit log
     pub name: String,
-    /// What the person may do
+    /// The person's role
     #[arg(long, default_value = "viewer", value_parser = ROLES)]
     pub role: String,
-    /// Restrict them to this project [default: all projects]
+    /// Restrict the person to this project [default: all projects]
     #[arg(long, short, value_name = "NAME", add = NameKind::Projects, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub project: Option<String>,
     /// How long the link can be used, up to 7d
@@ -81,13 +81,15 @@ fn group_role(text: &str) -> Result<GroupRole, &'static str> {
     let (group, rights) = text.rsplit_once('=').unwrap_or_default();
     let (role, project) = rights.split_once(':').unwrap_or((rights, ""));
     if group.is_empty() || !ROLES.contains(&role) || rights.ends_with(':') {
-        return Err("write GROUP=ROLE or GROUP=ROLE:PROJECT, where the role is viewer, deployer or admin");
+        return Err("expected GROUP=ROLE or GROUP=ROLE:PROJECT, where the role is viewer, deployer or admin");
     }
     Ok(GroupRole { group: group.to_owned(), role: role.to_owned(), project: project.to_owned() })
 }
 
 const CONSOLE_HELP: &str = "\
 EXAMPLES
-  ctl console                                   on this machine, with your own rights
-  ctl console publish console.example.com       for people without ctl
+  ctl console                                   open the console locally, with
+                                                your own role
+  ctl console publish console.example.com       give access to people without
+                                                ctl
   ctl console link ada --role deployer -p shop";

@@ -13,28 +13,28 @@ use crate::name::kind::NameKind;
 pub struct DevArgs {
     #[command(subcommand)]
     pub command: Option<DevCommand>,
-    /// Compose file to apply [default: the one in this directory, if there is one]
+    /// Compose file to apply [default: the Compose file in this directory, if any]
     pub file: Option<PathBuf>,
-    /// Enable this profile; `*` enables all
+    /// Enable this profile; `*` enables all profiles
     #[arg(long, value_name = "NAME")]
     pub profile: Vec<String>,
     /// Run in the background
     #[arg(long, short)]
     pub detach: bool,
-    /// Replace another build of ctl that runs the cluster in the background; containers keep running
+    /// If the background cluster runs a different build of ctl, switch it to this build; containers keep running
     #[arg(long, requires = "detach")]
     pub upgrade: bool,
     #[command(flatten)]
     pub place: DevPlace,
-    /// Range of the containers' addresses [default: the first free one from 10.210.0.0/16 on]
+    /// The IP range for containers [default: the first free range, starting at 10.210.0.0/16]
     #[arg(long, value_name = "CIDR")]
     pub range: Option<String>,
-    /// Permissions for containers in addition to host-paths, separated by commas: privileged, devices, capabilities,
+    /// Permissions to give containers besides host-paths, separated by commas: privileged, devices, capabilities,
     /// net-raw, security-opt, engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup, host-network
     #[arg(long, value_name = "WORDS", env = "WHERRY_ALLOW", value_delimiter = ',', hide_env_values = true)]
     #[arg(value_parser = Permission::of_node)]
     pub allow: Vec<Permission>,
-    /// A label of its node, for placement; may be repeated
+    /// A node label for placement constraints; can be repeated
     #[arg(long = "label", value_name = "KEY=VALUE", value_parser = key_value)]
     pub labels: Vec<(String, String)>,
     /// Set by `--detach` when it spawns the background process.
@@ -45,7 +45,7 @@ pub struct DevArgs {
 /// Selects a dev cluster and its Docker Engine.
 #[derive(Debug, Clone, ClapArgs)]
 pub struct DevPlace {
-    /// Name of the cluster: several may run at once [default: default]
+    /// Name of the dev cluster; several dev clusters can run at once [default: default]
     #[arg(long, value_name = "NAME", add = NameKind::DevClusters)]
     pub name: Option<String>,
     /// Docker Engine to use
@@ -71,7 +71,8 @@ pub struct DevDownArgs {
 
 const DEV_HELP: &str = "\
 EXAMPLES
-  ctl dev                      with ./compose.yaml if there is one; Ctrl-C stops
-  ctl dev --detach             the same in the background
-  ctl dev shop.yaml --name b   a second cluster beside the first
-  ctl dev down                 stop and remove it; named volumes stay";
+  ctl dev                      start a cluster and apply ./compose.yaml if it
+                               exists; press Ctrl-C to stop
+  ctl dev --detach             start the cluster in the background
+  ctl dev shop.yaml --name b   start a second cluster, named b
+  ctl dev down                 remove the cluster, but keep named volumes";

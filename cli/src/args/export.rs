@@ -17,15 +17,15 @@ pub struct ExportArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ExportCommand {
-    /// Start sending to a receiver that takes OTLP over HTTP
+    /// Start sending telemetry to a receiver that accepts OTLP over HTTP
     Add(Box<ExportAddArgs>),
-    /// List the exports, with their problems and losses
+    /// List the exports, with their errors and the amount of dropped data
     #[command(alias = "ls")]
     List(SettingsListArgs),
-    /// Stop sending, and discard what has not been sent
+    /// Remove an export, and discard its unsent data
     #[command(alias = "rm")]
     Remove {
-        /// The export, as `ctl export list` shows it
+        /// The export, as shown by `ctl export list`
         name: String,
     },
 }
@@ -35,19 +35,19 @@ pub enum ExportCommand {
 pub struct ExportAddArgs {
     /// A name for the export
     pub name: String,
-    /// The receiver's base URL. One that ends in /v1/logs, /v1/metrics or /v1/traces gets only that kind of data
+    /// The receiver's base URL. If the URL ends in /v1/logs, /v1/metrics or /v1/traces, only that kind of data is sent
     #[arg(value_name = "URL")]
     pub url: String,
-    /// Send only this project's data [default: the whole cluster's]
+    /// Send only this project's data [default: data of the whole cluster]
     #[arg(long, short, value_name = "NAME", add = NameKind::Projects)]
     pub project: Option<String>,
-    /// What to send [default: logs,events,metrics,traces]
+    /// The kinds of data to send [default: logs,events,metrics,traces]
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = signal)]
     pub signals: Vec<Signal>,
-    /// The percentage of gateway requests that get a span [default: 1]
+    /// The percentage of gateway requests to trace [default: 1]
     #[arg(long = "sample", value_name = "PERCENT", value_parser = parts_per_million)]
     pub sample_ppm: Option<u32>,
-    /// Send nothing of this service; can be repeated. With --replace, an empty value ends all exclusions
+    /// Exclude this service's data; can be repeated. With --replace, an empty value removes all exclusions
     #[arg(long, value_name = "PROJECT/SERVICE")]
     pub exclude: Vec<String>,
     /// A header for every request; can be repeated. For secrets, use --headers-from
@@ -56,28 +56,32 @@ pub struct ExportAddArgs {
     /// Read headers from a file, or from standard input with `-`: one `NAME: VALUE` or `NAME=VALUE` on each line
     #[arg(long, value_name = "FILE")]
     pub headers_from: Option<PathBuf>,
-    /// Trust the CA certificates in this PEM file instead of the hosts' own
+    /// Trust the CA certificates in this PEM file instead of the hosts' system certificates
     #[arg(long, value_name = "FILE")]
     pub ca: Option<PathBuf>,
     /// Sign requests for AWS, with the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
     #[arg(long, value_name = "REGION/SERVICE")]
     pub aws_sigv4: Option<String>,
-    /// Replace the export of this name. Its signals, sample and exclusions stay unless given, and so does the unsent data that it still covers
+    /// Replace an existing export with the same name. The values of --signals, --sample and --exclude are kept unless
+    /// you set them again. Unsent data is kept if the new settings still include it
     #[arg(long)]
     pub replace: bool,
-    /// Do not try the receiver first
+    /// Do not test the receiver before adding the export
     #[arg(long)]
     pub no_check: bool,
 }
 
 fn signal(word: &str) -> Result<Signal, &'static str> {
-    Signal::ALL.into_iter().find(|signal| signal.name() == word.trim()).ok_or("write logs, events, metrics or traces")
+    Signal::ALL
+        .into_iter()
+        .find(|signal| signal.name() == word.trim())
+        .ok_or("expected logs, events, metrics or traces")
 }
 
 fn parts_per_million(percent: &str) -> Result<u32, &'static str> {
     let number = percent.trim_end_matches('%').parse::<f64>().ok();
     let number = number.filter(|number| *number == 0.0 || (0.0001..=100.0).contains(number));
-    let number = number.ok_or("write a percentage from 0.0001 to 100, or 0")?;
+    let number = number.ok_or("expected a percentage from 0.0001 to 100, or 0")?;
     Ok((number / 100.0 * f64::from(SAMPLE_ALL_PPM)).round() as u32)
 }
 

@@ -23,11 +23,11 @@ pub enum GatewayCommand {
         #[command(flatten)]
         output: DataOutput,
     },
-    /// Print the local CA's certificate, for clients to trust
+    /// Print the root certificate of the gateway's local CA, so that you can add it to clients' trust stores
     #[command(after_help = "EXAMPLES\n  ctl gateway root > root.pem")]
     Root,
-    /// Repeat failed certificate orders now
-    #[command(after_help = "EXAMPLES\n  ctl gateway retry    after a DNS record was corrected")]
+    /// Retry failed certificate requests now
+    #[command(after_help = "EXAMPLES\n  ctl gateway retry    retry after you correct a DNS record")]
     Retry,
     /// Define middlewares that the routes of all projects can use
     #[command(subcommand, after_help = MIDDLEWARE_HELP)]
@@ -61,7 +61,7 @@ pub struct MiddlewareImportArgs {
     /// Import only these middlewares
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     pub only: Vec<String>,
-    /// Replace existing middlewares of the same names
+    /// Replace existing middlewares that have the same names
     #[arg(long)]
     pub replace: bool,
 }
@@ -81,26 +81,31 @@ EXAMPLES
 
 const SETTINGS_HELP: &str = "\
 SETTINGS
-  acme               letsencrypt, letsencrypt-staging, a directory's URL, off;
-                     setting it accepts that CA's terms of service
+  acme               letsencrypt, letsencrypt-staging, an ACME directory URL, or
+                     off; by choosing a CA, you accept its terms of service
   acme-email         a contact address for the CA, or off
   acme-challenge     http-01, tls-alpn-01, dns-01
-  acme-roots         @FILE with the roots of a private directory, or off
+  acme-roots         @FILE with a private ACME CA's root certificates, or off
   acme-eab-kid       the key id of an external account binding, or off
-  acme-eab-key       @FILE with its HMAC key (@- for standard input), or off
+  acme-eab-key       @FILE with the HMAC key of the external account binding (@-
+                     for standard input), or off
   http-port          a port, or off
   https-port         a port, or off
-  http-entrypoints   further entrypoints in labels that mean HTTP, or off
-  https-entrypoints  those that mean HTTPS, or off
+  http-entrypoints   extra Traefik entrypoint names to treat as HTTP, or off
+  https-entrypoints  extra Traefik entrypoint names to treat as HTTPS, or off
   health-port        the port of each node's health URL, or off
-  local-dns          on, off: a project resolves its hosts to its own node
-  local-dns-hosts    hosts that all projects resolve that way, or off
+  local-dns          on, off: inside a project's containers, the host names of
+                     its routes resolve to the local node
+  local-dns-hosts    host names that resolve to the local node in the containers
+                     of all projects, or off
   labels             auto, on, off: serve routes from other proxies' labels
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off
-  trusted-headers    further X-Forwarded- headers that they may send, or off
+  trusted-headers    extra X-Forwarded- headers to accept from trusted proxies,
+                     or off
   proxy-protocol     on, off: trusted proxies send a PROXY header
-  memory             such as 512m: above it, a node closes connections
+  memory             a memory limit, such as 512m; above the limit, a node's
+                     gateway closes connections
 
 EXAMPLES
   ctl gateway settings

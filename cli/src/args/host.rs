@@ -15,50 +15,51 @@ pub struct NodeArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Move a node's tasks to other nodes, and keep new ones away
+    /// Move a node's tasks to other nodes, and stop scheduling new tasks on it
     Drain(NodeDrainArgs),
-    /// Let a drained node take tasks again
+    /// Allow tasks to be scheduled on a drained node again
     #[command(alias = "uncordon")]
     Activate(NodeNamesArgs),
-    /// Replace the tasks of lost nodes now, without waiting for their return
+    /// Replace the tasks of lost nodes now, without waiting for the nodes to return
     ConfirmLost(NodeNamesArgs),
     /// Set or remove the labels that placement constraints refer to
     #[command(after_help = NODE_LABEL_HELP)]
     #[command(override_usage = "ctl node label [OPTIONS] <NODE>... <KEY=VALUE|KEY->...")]
     Label(NodeLabelArgs),
-    /// Revoke a node's certificate; it can join again with a new token, also with a new key
+    /// Revoke a node's certificate; the node can rejoin with a new token, even if its key has changed
     Revoke(NodeRevokeArgs),
-    /// Remove a drained or permanently lost node; its tasks are replaced elsewhere, and its volumes are given up
+    /// Remove a drained or permanently lost node; its tasks are replaced on other nodes, without the data in its
+    /// volumes
     #[command(after_help = NODE_REMOVE_HELP)]
     Remove(NodeRemoveArgs),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct NodeLabelArgs {
-    /// Host name or id, as `ctl get nodes` shows it
+    /// Host name or id, as shown by `ctl get nodes`
     #[arg(add = NameKind::Nodes)]
     pub node: String,
-    /// KEY=VALUE sets a label, and KEY- removes one; names before the first label are further nodes
+    /// KEY=VALUE sets a label, and KEY- removes a label; to change several nodes, list them before the first label
     #[arg(value_name = "KEY=VALUE|KEY-")]
     pub labels: Vec<String>,
-    /// Refuse unless the labels are at this revision, as `ctl describe node` shows it (0: never changed)
+    /// Fail unless the labels are at this revision, as shown by `ctl describe node` (0 means never changed)
     #[arg(long, value_name = "REVISION")]
     pub expect: Option<u64>,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct NodeRevokeArgs {
-    /// Host name or id, as `ctl get nodes` shows it
+    /// Host name or id, as shown by `ctl get nodes`
     #[arg(add = NameKind::Nodes)]
     pub node: String,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct NodeRemoveArgs {
-    /// Host name or id, as `ctl get nodes` shows it
+    /// Host name or id, as shown by `ctl get nodes`
     #[arg(add = NameKind::Nodes)]
     pub node: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]
@@ -74,51 +75,53 @@ pub struct ServerArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum ServerCommand {
-    /// Make a server a voter; it replaces another one if there are enough voters
+    /// Let a spare server vote in leader elections; if enough servers already vote, it replaces one of them
     Promote(ServerNameArgs),
-    /// Remove a server permanently; refused if the others would lose their quorum
+    /// Remove a server permanently; fails if the remaining servers would lose their quorum
     Remove(ServerNameArgs),
     /// Save the cluster's state to a file, once or on a schedule
     Backup(super::ServerBackupArgs),
-    /// After the loss of all servers: restore a backup, with this host as the only server
+    /// Restore a backup after all servers are lost, with this host as the only server
     Restore(super::ServerRestoreArgs),
-    /// After the loss of the quorum: make this host's server the only one
+    /// Recover from a lost quorum by making this host the cluster's only server
     Recover(super::ServerRecoverArgs),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct ServerNameArgs {
-    /// Host name or id, as `ctl get servers` shows it
+    /// Host name or id, as shown by `ctl get servers`
     pub server: String,
 }
 
 const NODE_HELP: &str = "\
 EXAMPLES
-  ctl node drain host-b        before it is serviced
+  ctl node drain host-b        move the node's tasks away before maintenance
   ctl node label host-b disk=ssd
-  ctl node revoke host-b       refuse its agent; its containers keep running
-  ctl node remove host-b       the host is permanently gone
+  ctl node revoke host-b       block the node's agent; containers keep running
+  ctl node remove host-b       remove a host that is permanently gone
 
-Tasks of a revoked node are replaced elsewhere once its lease has ended.";
+The tasks of a revoked node are replaced on other nodes after the node's
+heartbeat timeout expires.";
 
 const NODE_LABEL_HELP: &str = "\
 EXAMPLES
-  ctl node label host-b disk=ssd zone=b    for `node.labels.disk==ssd`
-  ctl node label host-b zone=c rack-       another zone, no rack any more
-  ctl node label host-b host-c zone=d      both of them
+  ctl node label host-b disk=ssd zone=b    match `node.labels.disk==ssd`
+  ctl node label host-b zone=c rack-       set `zone` and remove `rack`
+  ctl node label host-b host-c zone=d      label two nodes
   ctl node label host-b zone=d --expect 4711
 
-These labels override those of `wherry agent --label`. Tasks that wait for a
-label are placed at once, and global services follow the change. Other tasks
-stay where they are.";
+These labels override labels set with `wherry agent --label`. Tasks that are
+waiting for a node with a label are scheduled immediately. Global services
+start or stop tasks to match the new labels. Other tasks are not moved.";
 
 const NODE_REMOVE_HELP: &str = "\
 EXAMPLES
   ctl node remove host-b
   ctl node remove host-b --yes -o json
 
-A node that answers and has tasks is not removed: drain it first. If a removed
-host comes back, its agent stops what it still runs, and says how to join again.";
+If a node is reachable and has tasks, drain it before you remove it. If a
+removed host comes back, its agent stops the remaining tasks and explains how
+to join again.";
 
 const SERVER_HELP: &str = "\
 EXAMPLES
@@ -126,5 +129,6 @@ EXAMPLES
   ctl server remove host2
   ctl server promote host4
 
-An odd number of servers votes, five at most; the others are spares and step in. A server joins with a token:
-`ctl token create server`.";
+An odd number of servers, at most five, vote in leader elections. The other
+servers are spares that can replace a voting server. To add a server, create a
+join token with `ctl token create server`.";

@@ -12,16 +12,16 @@ use crate::time::parse_duration;
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DRAIN_HELP)]
 pub struct NodeDrainArgs {
-    /// Host name or id, as `ctl get nodes` shows it
+    /// Host name or id, as shown by `ctl get nodes`
     #[arg(add = NameKind::Nodes)]
     pub node: String,
     /// Show the plan and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Move what can move, and leave the rest running
+    /// Move the tasks that can be moved, and leave the other tasks running
     #[arg(long)]
     pub partial: bool,
-    /// First move its named volumes to other nodes; their tasks stop briefly
+    /// First move the node's named volumes to other nodes; tasks that use the volumes stop briefly
     #[arg(long)]
     pub move_volumes: bool,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct NodeDrainArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct NodeNamesArgs {
-    /// Host names or ids, as `ctl get nodes` shows them
+    /// Host names or ids, as shown by `ctl get nodes`
     #[arg(required = true, value_name = "NODE", add = NameKind::Nodes)]
     pub nodes: Vec<String>,
 }
@@ -41,7 +41,7 @@ pub struct RebalanceArgs {
     /// Show the plan and change nothing
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]
@@ -50,43 +50,45 @@ pub struct RebalanceArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct ClusterSettingsArgs {
-    /// How long a node may be silent before its tasks are replaced: 3s to 24h
+    /// How long a node can be unreachable before its tasks are replaced, from 3s to 24h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub lost_after: Option<Duration>,
-    /// Move tasks to every node that joins, returns or is activated
+    /// Rebalance tasks automatically when a node joins, returns or is activated
     #[arg(long, value_name = "BOOL")]
     pub auto_rebalance: Option<bool>,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct ClusterLeaveArgs {
-    /// The directory that `init` or `join` was given
+    /// The directory that was passed as --dir to `ctl cluster init` or `ctl cluster join`
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// The Docker Engine [default: unix:///var/run/docker.sock]
+    /// The address of the Docker Engine [default: unix:///var/run/docker.sock]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST", hide_env_values = true)]
     pub docker: Option<String>,
-    /// Leave without telling the cluster, even with running tasks or as its last server
+    /// Leave without notifying the cluster, even if this host runs tasks or is the last server
     #[arg(long)]
     pub force: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
 }
 
 const DRAIN_HELP: &str = "\
 EXAMPLES
-  ctl node drain host-b --dry-run    what would move, and what cannot
-  ctl node drain host-b              returns when nothing runs there
+  ctl node drain host-b --dry-run    show which tasks can and cannot be moved
+  ctl node drain host-b              move all tasks, and wait until done
   ctl node drain host-b --move-volumes
-  ctl node activate host-b           it takes tasks again
+  ctl node activate host-b           allow tasks on the node again
 
-A task stops once its replacement is ready; `update_config` sets the pace.";
+A task stops once its replacement is ready. The service's `update_config`
+controls how quickly tasks are moved.";
 
 const REBALANCE_HELP: &str = "\
 EXAMPLES
   ctl rebalance --dry-run
-  ctl rebalance                                 after a host has joined
-  ctl cluster settings --auto-rebalance true    from now on by itself
+  ctl rebalance                                 spread tasks after adding a host
+  ctl cluster settings --auto-rebalance true    rebalance automatically
 
-Tasks with data on their node, and those that must stop first, stay.";
+A task is not moved if it has data on its node, or if it must stop before its
+replacement starts.";

@@ -14,16 +14,16 @@ use super::options::{DataFormat, DataOutput, Format, ManifestArgs, Output, Waiti
 pub struct ApplyArgs {
     #[command(flatten)]
     pub manifest: ManifestArgs,
-    /// Remove services of the project that the file no longer has
+    /// Remove services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
-    /// Show what it would do, without doing it: `ctl plan`
+    /// Show the changes without applying them, like `ctl plan`
     #[arg(long, conflicts_with_all = ["no_wait", "expect_release"])]
     pub dry_run: bool,
-    /// Stop Docker Compose's containers for this project on a node, and continue with their data
+    /// Stop the containers that Docker Compose runs for this project on a node, and reuse their data
     #[arg(long, conflicts_with_all = ["no_wait", "expect_release"])]
     pub take_over: bool,
-    /// Refuse unless N is the current release (0: the project is new), as `ctl plan` printed it
+    /// Fail unless the current release is N, as shown by `ctl plan` (0 means a new project)
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
     #[command(flatten)]
@@ -58,13 +58,13 @@ impl ApplyArgs {
 pub struct PlanArgs {
     #[command(flatten)]
     pub manifest: ManifestArgs,
-    /// Plan to remove services of the project that the file no longer has
+    /// Preview the removal of services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
-    /// Plan to take the project over from Docker Compose
+    /// Preview a take-over of the project's containers and data from Docker Compose
     #[arg(long)]
     pub take_over: bool,
-    /// Exit with 1 if something would change or cannot be placed
+    /// Exit with code 1 if there are changes to apply, or if a task cannot be scheduled
     #[arg(long)]
     pub exit_code: bool,
     #[command(flatten)]
@@ -79,20 +79,22 @@ pub struct ShipArgs {
     /// Build images even if they already exist
     #[arg(long, conflicts_with = "no_build")]
     pub build: bool,
-    /// Build nothing; use the images that were built last
+    /// Do not build; use the most recently built images
     #[arg(long)]
     pub no_build: bool,
-    /// What a writable directory such as ./data becomes: send (with every release), fill (a volume, once), empty (a new
-    /// volume) or host (this node's path); without PATH, for each that has no answer yet
+    /// How to deploy a writable directory such as ./data: `send` uploads it with every release, `fill` copies it into a
+    /// volume once, `empty` uses a new empty volume, and `host` mounts the path on this node. Without PATH, the mode
+    /// applies to every directory that has no mode yet
     #[arg(long = "directory", value_name = "[PATH=]MODE", value_parser = directory_answer)]
     pub directories: Vec<(Option<String>, DirectoryMode)>,
-    /// Let a relative path stop using this volume or host path, whose data is kept; apply names it when needed
+    /// Allow a relative bind mount to stop using this volume or host path; the data is kept. `ctl apply` prints the
+    /// value to pass when this flag is needed
     #[arg(long, value_name = "VOLUME|PATH")]
     pub leave_data: Vec<String>,
-    /// Grant the project these permissions, separated by commas; needs an admin
+    /// Grant the project these permissions, separated by commas; requires the admin role
     #[arg(long, value_name = "WORDS", value_delimiter = ',', value_parser = Permission::of_project)]
     pub allow: Vec<Permission>,
-    /// If a registry refuses the cluster, store this machine's login for the project
+    /// If a registry denies the cluster access, store this machine's registry login for the project
     #[arg(long)]
     pub with_registry_auth: bool,
 }
@@ -111,7 +113,7 @@ fn directory_answer(text: &str) -> Result<(Option<String>, DirectoryMode), Strin
 #[derive(Debug, ClapArgs)]
 #[command(after_help = BUILD_HELP)]
 pub struct BuildArgs {
-    /// Only these services [default: all that have `build`]
+    /// Build only these services [default: all services with `build`]
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
     #[command(flatten)]
@@ -127,7 +129,7 @@ pub struct BuildArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = PULL_HELP)]
 pub struct PullArgs {
-    /// Only these services [default: all whose image comes from a registry]
+    /// Pull only these services [default: all services whose image comes from a registry]
     #[arg(value_name = "SERVICE")]
     pub services: Vec<String>,
     #[command(flatten)]
@@ -142,7 +144,7 @@ pub struct CheckArgs {
     pub path: Option<PathBuf>,
     #[command(flatten)]
     pub manifest: ManifestArgs,
-    /// Show only the keys that are translated or refused
+    /// Show only the keys that are translated (work differently in Wherry) or refused
     #[arg(long, short)]
     pub quiet: bool,
     #[command(flatten)]
@@ -158,10 +160,10 @@ pub struct ConfigArgs {
     #[arg(long, value_name = "FORM", value_enum, default_value_t, hide_possible_values = true)]
     #[arg(hide_default_value = true)]
     pub format: ConfigFormat,
-    /// Print only problems, and exit with 1 if `ctl apply` would refuse the file
+    /// Print only problems, and exit with code 1 if `ctl apply` would reject the file
     #[arg(long, short)]
     pub quiet: bool,
-    /// Leave variables as they are written
+    /// Do not interpolate variables
     #[arg(long)]
     pub no_interpolate: bool,
     #[command(flatten)]
@@ -182,19 +184,19 @@ pub enum ConfigFormat {
 #[derive(Debug, Clone, Default, ClapArgs)]
 #[group(multiple = false)]
 pub struct ConfigPart {
-    /// Print the names of its services
+    /// Print the service names
     #[arg(long)]
     pub services: bool,
-    /// Print the images of its services
+    /// Print the image names
     #[arg(long)]
     pub images: bool,
-    /// Print the names of its volumes
+    /// Print the volume names
     #[arg(long)]
     pub volumes: bool,
-    /// Print the names of its networks
+    /// Print the network names
     #[arg(long)]
     pub networks: bool,
-    /// Print the profiles of its services
+    /// Print the profile names
     #[arg(long)]
     pub profiles: bool,
     /// Print the variables that are available for interpolation
@@ -207,19 +209,19 @@ pub struct ConfigPart {
 
 const APPLY_HELP: &str = "\
 EXAMPLES
-  ctl apply                    the Compose file in this directory
+  ctl apply                    apply the Compose file in this directory
   ctl apply -f shop.yaml -f prod.yaml --timeout 2m
-  ctl apply --profile debug    and the services of that profile
-  ctl apply --prune            and remove what the file no longer has
+  ctl apply --profile debug    also start the services of the debug profile
+  ctl apply --prune            also remove services no longer in the file
   ctl apply --directory ./data=fill --allow host-paths
   cat shop.yaml | ctl apply -f - -p shop --no-wait";
 
 const BUILD_HELP: &str = "\
-The cluster keeps an image that no release uses for an hour.
+If no release uses a built image, the cluster keeps the image for one hour.
 
 EXAMPLES
   ctl build --no-cache web
-  ctl apply --no-build         and roll it out";
+  ctl apply --no-build         deploy the image that you just built";
 
 const PULL_HELP: &str = "\
 EXAMPLES
@@ -228,33 +230,35 @@ EXAMPLES
 
 const PLAN_HELP: &str = "\
 EXAMPLES
-  ctl plan                     the Compose file in this directory
+  ctl plan                     preview the Compose file in this directory
   ctl plan -f shop.yaml --prune -o wide
-  ctl plan --exit-code         for scripts: 0 nothing to do, 1 something
+  ctl plan --exit-code         exit with 1 if there are changes, or 0 if not
 
-Apply would take the first step immediately, and each later step if the earlier
-ones succeed. Nothing is uploaded and nothing is built. Values that may be
-secrets are not shown.";
+`ctl apply` would run the first step of the plan immediately, and each later
+step only if the earlier steps succeed. `ctl plan` does not upload or build
+anything. Values that might be secrets are not shown.";
 
 const CHECK_HELP: &str = "\
-Each key is honoured, translated (it means something else here, or nothing) or
-refused, with its place and what to write instead. Exit 0 if `ctl apply` would
-take the file, 1 if not. What only a cluster can decide is listed at the end.
+Each key is reported as honoured, translated or refused. A translated key works
+differently in Wherry, or has no effect. For a refused key, the report shows
+its location and what to write instead. Requirements that cannot be checked
+without a cluster are listed at the end. The exit code is 0 if `ctl apply`
+would accept the file, and 1 otherwise.
 
 EXAMPLES
-  ctl check                    the Compose file in this directory
-  ctl check shop.yaml --quiet  only what is not honoured as written
+  ctl check                    check the Compose file in this directory
+  ctl check shop.yaml --quiet  show only translated and refused keys
   ctl check -f shop.yaml -f prod.yaml --profile debug
   ctl check shop.yaml -o json";
 
 const CONFIG_HELP: &str = "\
 The output is one file, with variables substituted, includes and overrides
-merged, and absolute paths. It means the same as the original, both to `ctl`
-and to `docker compose`. The contents of secrets are not
-printed. Keys that `ctl check` refuses are printed as they are.
+merged, and paths made absolute. Both `ctl` and `docker compose` treat the
+output the same as the original files. The contents of secrets are not printed.
+Keys that `ctl check` refuses are printed unchanged.
 
 EXAMPLES
-  ctl config                   the Compose file in this directory
+  ctl config                   print the Compose file in this directory
   ctl config -f shop.yaml -f prod.yaml --format json
-  ctl config --images          what has to be pulled or built
-  ctl config -q                for scripts: is it right?";
+  ctl config --images          list the images to pull or build
+  ctl config -q                only validate the file";

@@ -72,14 +72,14 @@ impl Args {
 #[derive(Debug, Clone, Default, ClapArgs)]
 #[command(next_help_heading = "Cluster")]
 pub struct Target {
-    /// Socket of the server to talk to
+    /// Connect to the server at this socket
     #[arg(long, global = true, value_name = "PATH", env = "WHERRY_SOCKET", hide_env_values = true)]
     pub socket: Option<PathBuf>,
-    /// Talk to the dev cluster of this name
+    /// Use the dev cluster with this name
     #[arg(long, global = true, value_name = "NAME", env = "WHERRY_DEV", hide_env_values = true)]
     #[arg(add = NameKind::DevClusters)]
     pub cluster: Option<String>,
-    /// Talk to the cluster of this context; `ctl context add` makes one
+    /// Use the cluster of this context; create contexts with `ctl context add`
     #[arg(long, global = true, value_name = "NAME", env = "WHERRY_CONTEXT", hide_env_values = true)]
     pub context: Option<String>,
 }
@@ -88,28 +88,28 @@ pub struct Target {
 pub enum Command {
     /// Run a one-node cluster on this machine
     Dev(DevArgs),
-    /// Create or change a project from a Compose file; wait until it runs
+    /// Create or update a project from a Compose file, and wait until the project is running
     Apply(ApplyArgs),
-    /// Check a Compose file, key by key, without a server
+    /// Check whether Wherry supports each key in a Compose file; works without a cluster
     Check(CheckArgs),
-    /// Print a Compose file merged and interpolated, in canonical form
+    /// Print a Compose file in canonical form, after merging and interpolation
     #[command(visible_alias = "convert")]
     Config(ConfigArgs),
-    /// Show what apply would do, without doing it
+    /// Preview the changes that `ctl apply` would make
     Plan(PlanArgs),
-    /// Build a Compose file's images and upload them, without applying it
+    /// Build and upload a Compose file's images, without deploying them
     Build(BuildArgs),
-    /// Fetch newer images from their registries, for the next apply
+    /// Pull newer images from their registries; the next `ctl apply` deploys them
     Pull(PullArgs),
     /// Open the web console, or publish it for your team
     Console(ConsoleArgs),
     /// List projects, services, tasks, nodes, ...
     Get(GetArgs),
-    /// List tasks: what runs where
+    /// List tasks (containers) and the nodes that they run on
     Ps(PsArgs),
     /// Show the details of a project, service, task, node or other object
     Describe(DescribeArgs),
-    /// Explain a state, its cause, and what happens next
+    /// Explain an object's current state, the cause, and what happens next
     #[command(override_usage = "ctl why [OPTIONS] [KIND] <NAME>")]
     Why(WhyArgs),
     /// List or follow events
@@ -122,32 +122,32 @@ pub enum Command {
     Attach(AttachArgs),
     /// Copy files into or out of a container
     Cp(CpArgs),
-    /// Reach a container's ports from this machine
+    /// Forward local ports to a container
     PortForward(PortForwardArgs),
-    /// Run a job now, or a command once with a service's settings
+    /// Run a job now, or run a one-off command with a service's settings
     Run(RunArgs),
     /// Show the CPU, memory, network and disk usage of tasks or nodes
     #[command(alias = "stats")]
     Top(TopArgs),
-    /// Replace the containers of services, as an update does
+    /// Restart services by replacing their containers, as in an update
     Restart(LifecycleArgs),
-    /// Stop services; their volumes, releases and addresses stay
+    /// Stop services, but keep their volumes, releases and addresses
     Stop(LifecycleArgs),
     /// Start stopped services
     Start(LifecycleArgs),
-    /// Set how many containers a service has
+    /// Set the number of replicas of a service
     Scale(ScaleArgs),
     /// Follow, pause, resume or undo the update of a service
     Rollout(RolloutArgs),
     /// Remove a project or a service
     Delete(DeleteArgs),
-    /// Send alerts to chat, email or a pager; silence them
+    /// Send alerts to chat, email or a pager, or silence alerts
     Alert(AlertArgs),
-    /// Send logs, events, metrics and traces to your own store
+    /// Send logs, events, metrics and traces to your monitoring system
     Export(ExportArgs),
     /// Log the cluster in to image registries
     Registry(RegistryArgs),
-    /// Store secrets and configs for `external: true`
+    /// Manage the secrets and configs that Compose files declare as `external: true`
     Secret(SecretArgs),
     /// Grant a project privileges, such as host paths
     Permission(PermissionArgs),
@@ -155,15 +155,15 @@ pub enum Command {
     Quota(QuotaArgs),
     /// Create, list and revoke join tokens and API tokens
     Token(TokenArgs),
-    /// List and revoke operators
+    /// List the cluster's operators (users), and revoke their access
     Operator(OperatorArgs),
     /// Drain, label, revoke or remove a node
     Node(NodeArgs),
     /// Spread tasks evenly over the nodes, without an outage
     Rebalance(RebalanceArgs),
-    /// List, copy, choose, share and remove volumes
+    /// List, copy, move, share and remove volumes
     Volume(VolumeArgs),
-    /// Back volumes up outside the cluster, and restore them
+    /// Back up volumes to external storage, and restore them
     Backup(BackupArgs),
     /// Return a project to Docker Compose, with its data
     HandBack(HandBackArgs),
@@ -174,9 +174,9 @@ pub enum Command {
     /// Create a cluster, add and upgrade hosts, or change cluster settings
     #[command(name = "cluster")]
     Hosts(ClusterArgs),
-    /// Check the hosts, and say how to fix what is wrong
+    /// Check the hosts for problems, and show how to fix them
     Doctor(DoctorArgs),
-    /// Add, choose, list and remove clusters on other hosts
+    /// Manage contexts (saved connections to remote clusters)
     Context(ContextArgs),
     /// Look up names in the cluster's DNS
     Dns(DnsArgs),
@@ -236,7 +236,7 @@ pub struct CompletionArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct VersionArgs {
-    /// Do not ask the server
+    /// Show only ctl's version, without contacting the server
     #[arg(long)]
     pub client: bool,
     #[command(flatten)]
@@ -245,18 +245,18 @@ pub struct VersionArgs {
 
 const TOP_HELP: &str = "\
 EXAMPLES
-  ctl dev                      a cluster on this machine, with ./compose.yaml
-  ctl apply                    apply ./compose.yaml, wait until it runs
-  ctl ps                       what runs where
-  ctl why web                  why a service is in the state it is in
-  ctl logs -f web              follow its output
+  ctl dev                      run ./compose.yaml in a cluster on this machine
+  ctl apply                    apply ./compose.yaml and wait until it runs
+  ctl ps                       list the containers and their nodes
+  ctl why web                  explain the current state of the web service
+  ctl logs -f web              follow the logs of the web service
 
 EXIT CODES
-  0 done   1 refused or failed   2 wrong command line   3 no server answers
+  0 success   1 refused or failed   2 invalid usage   3 no server reachable
   4 timed out or outcome unknown   5 rolled back   130 interrupted while waiting
 
-A name is [PROJECT/]SERVICE[.SLOT]; PROJECT defaults to that of the Compose
-file in this directory.";
+Names have the form [PROJECT/]SERVICE[.SLOT], where SLOT is the replica number.
+PROJECT defaults to the project of the Compose file in this directory.";
 
 const COMPLETION_HELP: &str = "\
 EXAMPLES
@@ -264,5 +264,5 @@ EXAMPLES
   source <(ctl completion zsh)      in ~/.zshrc, after compinit
   ctl completion fish | source      in ~/.config/fish/config.fish
 
-Names of services, slots, projects and nodes come from the cluster that the
-command line selects. If it does not answer, no names are offered.";
+To complete the names of services, replicas, projects and nodes, ctl queries
+the selected cluster. If the cluster does not respond, no names are suggested.";

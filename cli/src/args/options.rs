@@ -11,7 +11,7 @@ use crate::time::parse_duration;
 /// Options of the commands that wait for a change to take effect.
 #[derive(Debug, Clone, Copy, ClapArgs)]
 pub struct Waiting {
-    /// Return as soon as the cluster has accepted it
+    /// Return as soon as the cluster has accepted the request
     #[arg(long)]
     pub no_wait: bool,
     /// The maximum time to wait
@@ -22,14 +22,14 @@ pub struct Waiting {
 /// Options that select the Compose files, project name, profiles and env files.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct ManifestArgs {
-    /// Compose file, `-` for standard input; later files override earlier ones [default: the one in this directory,
-    /// merged with compose.override.yaml]
+    /// Compose file, `-` for standard input; later files override earlier ones [default: the Compose file in this
+    /// directory, merged with compose.override.yaml]
     #[arg(long, short, value_name = "FILE")]
     pub file: Vec<PathBuf>,
-    /// Name of the project [default: the file's, or its directory's]
+    /// Name of the project [default: `name` in the Compose file, or the name of the file's directory]
     #[arg(long, short, value_name = "NAME")]
     pub project: Option<String>,
-    /// Enable this profile; `*` enables all
+    /// Enable this profile; `*` enables all profiles
     #[arg(long, value_name = "NAME")]
     pub profile: Vec<String>,
     /// A file of variables to use instead of `.env`; later files override earlier ones
@@ -47,7 +47,7 @@ impl ManifestArgs {
 /// The `--project` option, which scopes name lookups.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct InProject {
-    /// Only this project
+    /// Limit the command to this project
     #[arg(long, short, aliases = ["namespace", "project-name"], value_name = "NAME", add = NameKind::Projects)]
     #[arg(short_alias = 'n')]
     pub project: Option<String>,
@@ -99,7 +99,7 @@ pub enum DataFormat {
 /// The `-o` option of commands whose usual output is no table.
 #[derive(Debug, Clone, Copy, Default, ClapArgs)]
 pub struct DataOutput {
-    /// Print json or yaml
+    /// Output format: json or yaml
     #[arg(long = "output", short = 'o', value_name = "FORM", value_enum, hide_possible_values = true)]
     pub format: Option<DataFormat>,
 }
@@ -129,10 +129,11 @@ pub(super) fn key_value(text: &str) -> Result<(String, String), String> {
 /// Where the program for other hosts comes from.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct ProgramSource {
-    /// A tarball of a release, or the program itself; repeat it for other architectures [default: this program]
+    /// A release tarball or wherry binary to install; repeat the flag for other architectures [default: the running
+    /// binary]
     #[arg(long, value_name = "FILE|URL")]
     pub from: Vec<String>,
-    /// The checksum of each --from, in their order [default: from FILE.sha256 or URL.sha256]
+    /// The checksum of each --from file, in the same order [default: read from FILE.sha256 or URL.sha256]
     #[arg(long, value_name = "HEX", requires = "from")]
     pub sha256: Vec<String>,
 }

@@ -11,10 +11,10 @@ use super::options::{InProject, Output};
 /// One project, or all of them.
 #[derive(Debug, ClapArgs)]
 pub struct ForProjects {
-    /// For this project [default: that of the Compose file in this directory]
+    /// The project [default: the project of the Compose file in this directory]
     #[arg(long, short, value_name = "NAME", add = crate::name::kind::NameKind::Projects)]
     pub project: Option<String>,
-    /// For all projects of the cluster; needs an admin
+    /// Apply to all projects in the cluster; requires the admin role
     #[arg(long, conflicts_with = "project")]
     pub all_projects: bool,
 }
@@ -36,18 +36,18 @@ pub struct RegistryArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum RegistryCommand {
-    /// Store a login; a new password replaces no container
+    /// Store a registry login; changing the password does not replace any container
     Login(LoginArgs),
-    /// Remove a login
+    /// Remove a registry login
     Logout(LogoutArgs),
-    /// List the logins, without their passwords
+    /// List the registry logins, without their passwords
     #[command(alias = "ls")]
     List(SettingsListArgs),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct LoginArgs {
-    /// Such as ghcr.io, docker.io or registry.example.com:5000
+    /// The registry, such as ghcr.io, docker.io or registry.example.com:5000
     #[arg(value_name = "HOST")]
     pub registry: String,
     /// The user name
@@ -56,7 +56,7 @@ pub struct LoginArgs {
     /// Read the password or token from standard input; on a terminal, ctl asks for it
     #[arg(long)]
     pub password_stdin: bool,
-    /// Only for this project [default: for all, if you are an admin]
+    /// Use the login only for this project [default: all projects, if you are an admin]
     #[arg(long, short, value_name = "NAME", add = crate::name::kind::NameKind::Projects)]
     pub project: Option<String>,
 }
@@ -80,27 +80,27 @@ pub struct SecretArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum SecretCommand {
-    /// Store a file, standard input or a command's output
+    /// Create a secret from a file, standard input or a command's output
     Create(SecretCreateArgs),
-    /// List the names; contents are never shown
+    /// List the names of secrets; their contents are never shown
     #[command(alias = "ls")]
     List(SettingsListArgs),
-    /// Remove a secret; releases that use it keep their content
+    /// Remove a secret; existing releases keep their copy of the secret
     #[command(alias = "rm")]
     Remove(SecretRemoveArgs),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct SecretCreateArgs {
-    /// Its name in the Compose file
+    /// The secret's name in the Compose file
     pub name: String,
-    /// A file with the content; `-` for standard input
+    /// A file with the secret's content; `-` for standard input
     #[arg(value_name = "FILE", required_unless_present = "command", conflicts_with = "command")]
     pub file: Option<PathBuf>,
-    /// A command that prints the content; one trailing newline is dropped
+    /// A command that prints the secret's content; one trailing newline is dropped
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
-    /// Replace an existing secret; the next apply rolls it out
+    /// Replace an existing secret; the next `ctl apply` rolls out the new value
     #[arg(long)]
     pub replace: bool,
     #[command(flatten)]
@@ -124,9 +124,9 @@ pub struct PermissionArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum PermissionCommand {
-    /// Grant permissions to a project
+    /// Grant permissions to a project; requires the admin role
     Grant(GrantArgs),
-    /// Revoke permissions; running containers keep what they have
+    /// Revoke permissions from a project; running containers are not affected
     Revoke(GrantArgs),
     /// List the permissions of projects
     #[command(alias = "ls")]
@@ -138,7 +138,7 @@ pub struct GrantArgs {
     /// Permissions, separated by commas
     #[arg(value_name = "WORDS", required = true, value_delimiter = ',', value_parser = Permission::of_project)]
     pub words: Vec<Permission>,
-    /// The project [default: that of the Compose file in this directory]
+    /// The project [default: the project of the Compose file in this directory]
     #[arg(long, short, value_name = "NAME", add = crate::name::kind::NameKind::Projects)]
     pub project: Option<String>,
 }
@@ -156,7 +156,8 @@ EXAMPLES
   ctl secret list";
 
 const PERMISSION_HELP: &str = "\
-Grants count on the nodes that were started with `--allow cluster`. The words:
+Granted permissions apply on nodes that were started with `--allow cluster`.
+The available permissions are:
 privileged, devices, capabilities, net-raw, security-opt, host-paths,
 engine-socket, host-pid, host-ipc, host-uts, host-userns, host-cgroup,
 host-network, build, host-logins, remote-logging, runtime, cgroup-parent,

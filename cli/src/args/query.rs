@@ -64,22 +64,22 @@ pub struct GetArgs {
     pub scope: InProject,
     #[command(flatten)]
     pub output: Output,
-    /// Names only
+    /// Print only names
     #[arg(long, short, conflicts_with = "format")]
     pub quiet: bool,
-    /// Show it again whenever it changes
+    /// Refresh the list whenever it changes
     #[arg(long, short)]
     pub watch: bool,
-    /// Read possibly stale state; works without a leader
+    /// Show data that may be out of date; works even if the cluster has no leader
     #[arg(long, conflicts_with = "watch")]
     pub stale: bool,
-    /// For events and audit: show only this recent period, such as 5m
+    /// For events and audit, show only entries newer than this duration, such as 5m
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub since: Option<Duration>,
     /// For events and audit: the maximum number of entries [default: 200]
     #[arg(long, value_name = "N")]
     pub limit: Option<u32>,
-    /// For audit: show the records after this number, oldest first
+    /// For audit, show the records after this record number, oldest first
     #[arg(long, value_name = "NUMBER")]
     pub after: Option<u64>,
 }
@@ -101,23 +101,23 @@ impl GetArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = PS_HELP)]
 pub struct PsArgs {
-    /// Only this service's tasks
+    /// List only this service's tasks
     #[arg(add = NameKind::Slots)]
     pub name: Option<String>,
     #[command(flatten)]
     pub scope: InProject,
-    /// Tasks of all projects, also in the directory of a Compose file
+    /// List the tasks of all projects, even if this directory has a Compose file
     #[arg(long, short, short_alias = 'A', conflicts_with = "project")]
     pub all: bool,
     #[command(flatten)]
     pub output: Output,
-    /// Names only
+    /// Print only names
     #[arg(long, short, conflicts_with = "format")]
     pub quiet: bool,
-    /// Show it again whenever it changes
+    /// Refresh the list whenever it changes
     #[arg(long, short)]
     pub watch: bool,
-    /// Read possibly stale state; works without a leader
+    /// Show data that may be out of date; works even if the cluster has no leader
     #[arg(long, conflicts_with = "watch")]
     pub stale: bool,
 }
@@ -125,10 +125,10 @@ pub struct PsArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DESCRIBE_HELP)]
 pub struct DescribeArgs {
-    /// A name such as shop/web or web.1; or its kind: project, service, task, job, run, node, server or volume
+    /// A name such as shop/web or web.1, or a kind of object: project, service, task, job, run, node, server or volume
     #[arg(value_name = "NAME|KIND", add = NameKind::Anything)]
     pub first: String,
-    /// The name, after a kind
+    /// The object's name, if the first argument is a kind
     #[arg(add = NameKind::OfKind)]
     pub name: Option<String>,
     #[command(flatten)]
@@ -140,7 +140,8 @@ pub struct DescribeArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = WHY_HELP)]
 pub struct WhyArgs {
-    /// A service, slot, job, run, project, node or URL, with its kind in front if the name is ambiguous; or two services
+    /// The service, replica, job, job run, project, node or URL to explain. If the name is ambiguous, put the kind
+    /// first, as in `node alpha`. Pass two services to check whether the first can reach the second
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
     #[command(flatten)]
@@ -161,7 +162,7 @@ impl WhyArgs {
                 "route" if name.contains(['.', '/']) => Ok((Some(WhyKind::Route), name)),
                 caller => Ok((Some(WhyKind::Reach(caller)), name)),
             },
-            _ => Err(Failure::usage("name one service, project or node")),
+            _ => Err(Failure::usage("specify one service, project or node")),
         }
     }
 }
@@ -182,7 +183,7 @@ pub enum WhyKind<'a> {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = EVENTS_HELP, mut_arg("project", without_n))]
 pub struct EventsArgs {
-    /// Show only events about this service, slot, project or node
+    /// Show only events about this service, replica, project or node
     #[arg(add = NameKind::Anything)]
     pub name: Option<String>,
     #[command(flatten)]
@@ -190,7 +191,7 @@ pub struct EventsArgs {
     /// Follow new events
     #[arg(long, short, alias = "follow", short_alias = 'f')]
     pub watch: bool,
-    /// Show only this recent period, such as 5m
+    /// Show only events newer than this duration, such as 5m
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub since: Option<Duration>,
     /// The maximum number of past events [default: 200]
@@ -203,7 +204,8 @@ pub struct EventsArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = LOGS_HELP, mut_arg("project", without_n))]
 pub struct LogsArgs {
-    /// [PROJECT/]SERVICE[.SLOT] or PROJECT; several are merged by time [default: the project of this directory]
+    /// [PROJECT/]SERVICE[.SLOT] or PROJECT; multiple logs are merged in time order [default: the project in this
+    /// directory]
     #[arg(add = NameKind::Slots)]
     pub names: Vec<String>,
     #[command(flatten)]
@@ -220,13 +222,14 @@ pub struct LogsArgs {
     /// Show output until this time
     #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "follow")]
     pub until: Option<u64>,
-    /// Only lines that match this regular expression
+    /// Show only lines that match this regular expression
     #[arg(long, value_name = "PATTERN")]
     pub grep: Option<String>,
-    /// Read each slot's last removed container; with --since or --until, all from that period
+    /// Show the logs of each replica's most recently removed container. With --since or --until, include all removed
+    /// containers from that period
     #[arg(long, conflicts_with = "follow")]
     pub previous: bool,
-    /// `json`: an object for each line
+    /// Use `json` to print each log line as a JSON object
     #[arg(long, short, value_name = "FORM", value_parser = ["json"], hide_possible_values = true)]
     pub output: Option<String>,
     /// Show timestamps
@@ -249,7 +252,7 @@ pub struct DnsArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum DnsCommand {
-    /// Look a name up as a container would, and print the answers
+    /// Resolve a DNS name as a container would, and print the records
     Lookup(LookupArgs),
 }
 
@@ -276,21 +279,22 @@ pub enum RecordKind {
 
 #[derive(Debug, ClapArgs)]
 pub struct LookupArgs {
-    /// web, web.shop, 1.web, _http._tcp.web, an address, or a name that ends in a dot
+    /// The name to look up, such as web, web.shop, 1.web, _http._tcp.web, an IP address, or a full name that ends in a
+    /// dot
     #[arg(add = NameKind::Services)]
     pub name: String,
     #[command(flatten)]
     pub scope: InProject,
-    /// A, AAAA, SRV, PTR or TXT [default: A; SRV for _service._proto; PTR for an address]
+    /// The record type: A, AAAA, SRV, PTR or TXT [default: A; SRV for _service._proto; PTR for an address]
     #[arg(long = "type", short = 't', value_enum, value_name = "TYPE", hide_possible_values = true)]
     pub kind: Option<RecordKind>,
-    /// Node to ask [default: the first that is ready]
+    /// The node to query [default: the first ready node]
     #[arg(long, add = NameKind::Nodes)]
     pub node: Option<String>,
 }
 
 fn line_count(text: &str) -> Result<u64, &'static str> {
-    text.parse().map_err(|_| "write a number of lines; a project is named with -p")
+    text.parse().map_err(|_| "expected a number of lines; to select a project, use -p")
 }
 
 const GET_HELP: &str = "\
@@ -299,20 +303,21 @@ KINDS
   jobs, runs, routes, alerts, events (ev), audit, all
 
 EXAMPLES
-  ctl get services             of all projects
+  ctl get services             list the services of all projects
   ctl get svc web -o wide
   ctl get tasks -p shop -o json
-  ctl get jobs                 each with its last outcome and its next time
-  ctl get runs report          the recent runs of one job
+  ctl get jobs                 list jobs with their last result and next run
+  ctl get runs report          list the recent runs of the job `report`
   ctl get events --watch
-  ctl get servers --stale      also when no server leads: what this one knows
-  ctl get audit --since 1d     who changed what, who got which secret, what was
-                               refused; admins only
+  ctl get servers --stale      show one server's view, even without a leader
+  ctl get audit --since 1d     list changes, secret accesses and denied
+                               requests; requires the admin role
   ctl get audit alice -p shop -o json";
 
 const PS_HELP: &str = "\
 EXAMPLES
-  ctl ps                       of the project in this directory, else of all
+  ctl ps                       list the tasks of the project in this directory,
+                               or all tasks if there is no Compose file
   ctl ps web --watch
   ctl ps --all -o wide";
 
@@ -325,34 +330,35 @@ EXAMPLES
 
 const WHY_HELP: &str = "\
 EXAMPLES
-  ctl why web                  the service as a whole
-  ctl why shop/web.2           its second container
-  ctl why web db               whether web reaches db, and if not, why
-  ctl why shop                 a project: the problems of each service
-  ctl why node alpha           a node: its state, capacity and tasks";
+  ctl why web                  explain the state of the web service
+  ctl why shop/web.2           explain the state of web's second replica
+  ctl why web db               explain whether web can reach db
+  ctl why shop                 show the problems of each service in a project
+  ctl why node alpha           show a node's state, capacity and tasks";
 
 const EVENTS_HELP: &str = "\
 EXAMPLES
-  ctl events                   the last 200 of the whole cluster
+  ctl events                   show the cluster's last 200 events
   ctl events web --since 10m
   ctl events -p shop --watch
-  ctl events --watch -o json   a line of JSON for each
+  ctl events --watch -o json   print each event as one line of JSON
 
---watch prints each event once, in order. If it falls behind by more than the
-cluster keeps (10 000 events), it says how many it has missed.";
+--watch prints each event once, in order. The cluster keeps the last 10 000
+events. If ctl falls further behind, it reports how many events it missed.";
 
 const LOGS_HELP: &str = "\
 EXAMPLES
-  ctl logs                     the project of this directory, all its services
+  ctl logs                     show all logs of the project in this directory
   ctl logs web
-  ctl logs report              of a job: its newest run
-  ctl logs report-run-12       an earlier run
+  ctl logs report              show the logs of a job's latest run
+  ctl logs report-run-12       show the logs of an earlier run
   ctl logs -f --tail 20 web db
   ctl logs --since 5m --timestamps shop/web.1
 
-While following, containers that come later are shown too, from their first
-line. An old and a new container of one slot are `web.1` and `web.1 t42`: its
-ID in `ctl ps -o wide`. Exit code 1: the output of a container is missing.";
+With --follow, the logs of new containers are also shown, from their first
+line. If a replica has both an old and a new container, their prefixes look
+like `web.1` and `web.1 t42`, where t42 is the ID shown by `ctl ps -o wide`.
+The exit code is 1 if the logs of any container are missing.";
 
 const DNS_HELP: &str = "\
 EXAMPLES

@@ -14,9 +14,9 @@ pub struct QuotaArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum QuotaCommand {
-    /// Change a project's priority or limits; needs an admin
+    /// Change a project's priority or limits; requires the admin role
     Set(QuotaSetArgs),
-    /// List the priorities and limits, and what counts against them
+    /// List each project's priority, limits and quota usage
     #[command(alias = "ls")]
     List(SettingsListArgs),
 }
@@ -25,19 +25,19 @@ pub enum QuotaCommand {
 #[command(group(ArgGroup::new("setting").required(true).multiple(true)))]
 #[command(override_usage = "ctl quota set [OPTIONS] <PROJECT>")]
 pub struct QuotaSetArgs {
-    /// The project; it need not exist yet
+    /// The project, which does not have to exist yet
     #[arg(add = NameKind::Projects)]
     pub project: String,
-    /// The priority, 0 by default; projects with a lower one yield when capacity is short
+    /// The project's priority, 0 by default; when capacity is short, lower-priority projects give up resources first
     #[arg(long, value_name = "N", allow_negative_numbers = true, group = "setting")]
     pub priority: Option<i32>,
     /// The maximum number of replicas in the project, or `none`
     #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, count), group = "setting")]
     pub replicas: Option<QuotaLimit>,
-    /// The sum of its replicas' CPU limits, or `none`
+    /// The maximum total of the CPU limits of the project's replicas, or `none`
     #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, compose::cpu_millis), group = "setting")]
     pub cpus: Option<QuotaLimit>,
-    /// The sum of its replicas' memory limits, such as 8g, or `none`
+    /// The maximum total of the memory limits of the project's replicas, such as 8g, or `none`
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, compose::bytes), group = "setting")]
     pub memory: Option<QuotaLimit>,
 }
@@ -51,7 +51,7 @@ fn limit(text: &str, parse: fn(&str) -> Result<u64, String>) -> Result<QuotaLimi
 }
 
 fn count(text: &str) -> Result<u64, String> {
-    text.parse().map_err(|_| "write a whole number, or `none`".to_owned())
+    text.parse().map_err(|_| "expected a whole number, or `none`".to_owned())
 }
 
 const QUOTA_HELP: &str = "\
@@ -60,4 +60,5 @@ Examples:
   ctl quota set staging --replicas 20 --cpus 4 --memory 8g
   ctl quota list
 
-An autoscaled service counts with its `max`. A lower quota stops no container.";
+For an autoscaled service, its `max` number of replicas counts against the
+quota. Lowering a quota does not stop running containers.";

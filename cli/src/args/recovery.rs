@@ -12,10 +12,10 @@ use crate::time::parse_duration;
 #[derive(Debug, ClapArgs)]
 #[command(after_help = BACKUP_HELP)]
 pub struct ServerBackupArgs {
-    /// The file to write; in a directory, a file named by cluster and time
+    /// The file to write; if you pass a directory, the file is named after the cluster and the time
     #[arg(value_name = "FILE|DIR")]
     pub to: PathBuf,
-    /// Keep running, and make a backup at this interval, such as 1h
+    /// Keep running, and create a backup at this interval, such as 1h
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub every: Option<Duration>,
     /// In DIR, delete all but the newest N backups of this cluster
@@ -44,16 +44,17 @@ pub struct ServerRecoverArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct RecoveryArgs {
-    /// Make a new sealing key and certificate authority: secrets are dropped, and everybody has to join again
+    /// Create a new encryption key and certificate authority. Stored secrets are deleted, and all hosts and operators
+    /// must join again
     #[arg(long)]
     pub new_key: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
-    /// How long to wait for the nodes to report what they run
+    /// How long to wait for the nodes to report their running containers
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = parse_duration)]
     pub timeout: Duration,
-    /// The address at which other hosts reach this one [default: that of the default route]
+    /// The address at which other hosts reach this host [default: the address used for the default route]
     #[arg(long, value_name = "IP", env = "WHERRY_LISTEN", hide_env_values = true)]
     pub listen: Option<IpAddr>,
     #[command(flatten)]
@@ -63,16 +64,16 @@ pub struct RecoveryArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = ADOPT_HELP)]
 pub struct ClusterAdoptArgs {
-    /// Only list what the nodes have reported
+    /// Only list the containers that the nodes have reported
     #[arg(long)]
     pub dry_run: bool,
-    /// Continue without the nodes that have not reported, and treat them as lost
+    /// Continue without the nodes that have not reported their containers, and treat those nodes as lost
     #[arg(long)]
     pub force: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
-    /// How long to wait for the nodes to report what they run
+    /// How long to wait for the nodes to report their running containers
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_duration)]
     pub timeout: Duration,
 }
@@ -83,28 +84,32 @@ EXAMPLES
   ctl server backup /var/backups/wherry/ --every 1h --keep 48
   ctl server backup /var/backups/wherry/ --exec 'rclone copy \"$1\" s3:backups'
 
-A restore also needs the sealing key, which is in no backup: copy
-/etc/wherry/seal.key from a server, and keep it elsewhere.
+To restore a backup, you also need the key that encrypts the cluster's secrets.
+Backups do not include this key. Copy /etc/wherry/seal.key from a server, and
+store the copy elsewhere.
 For the data in volumes, see `ctl backup`.";
 
 const RESTORE_HELP: &str = "\
 EXAMPLES
   wherry server restore cluster.backup
 
-Run it on one host, with the sealing key in /etc/wherry/seal.key. Containers keep
-running; those that are newer than the backup are listed and adopted.";
+Run this command on one host, with the cluster's encryption key in
+/etc/wherry/seal.key. Containers keep running. Containers that are newer than
+the backup are listed and added to the restored cluster.";
 
 const RECOVER_HELP: &str = "\
 EXAMPLES
   wherry server recover
 
-Run it on one server that has its data, when most of the others are permanently lost.
-Containers keep running. The other servers have to join as new ones.";
+Use this command when most servers are permanently lost. Run it on one server
+that still has its data. Containers keep running. The other servers must join
+again as new servers.";
 
 const ADOPT_HELP: &str = "\
 EXAMPLES
   ctl cluster adopt --dry-run
   ctl cluster adopt
-  ctl cluster adopt --force      some hosts are permanently lost
+  ctl cluster adopt --force      continue without permanently lost hosts
 
-After a restore the cluster starts and stops nothing until this is done.";
+After a restore, the cluster does not start or stop any container until it has
+adopted the running containers.";

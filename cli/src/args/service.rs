@@ -28,19 +28,19 @@ pub struct RolloutArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum RolloutCommand {
-    /// Show the progress of a service's latest update, slot by slot
+    /// Show the progress of a service's latest update for each replica
     Status(RolloutShowArgs),
-    /// List the releases that changed a service, and how each ended
+    /// List the releases that changed a service, with the result of each
     History(RolloutShowArgs),
     /// Roll back to an earlier release, and wait until it runs
     Undo(RolloutUndoArgs),
     /// The same as `ctl restart`
     Restart(LifecycleArgs),
-    /// Stop updating further replicas
+    /// Pause an update, so that no more replicas are replaced
     Pause(RolloutSteerArgs),
-    /// Continue, ignoring the failures so far
+    /// Resume a paused update, ignoring the failures so far
     Resume(RolloutSteerArgs),
-    /// End the current step of a canary or blue-green update
+    /// Advance a canary or blue-green update to its next step
     Promote(RolloutPromoteArgs),
     /// Roll back the release of a canary or blue-green update
     Abort(RolloutSteerArgs),
@@ -50,7 +50,7 @@ pub enum RolloutCommand {
 pub struct RolloutPromoteArgs {
     #[command(flatten)]
     pub steer: RolloutSteerArgs,
-    /// Skip the remaining steps too
+    /// Skip all remaining steps of the update
     #[arg(long)]
     pub full: bool,
 }
@@ -69,10 +69,10 @@ pub struct RolloutShowArgs {
 
 #[derive(Debug, ClapArgs)]
 pub struct RolloutUndoArgs {
-    /// [PROJECT/]SERVICE; without it, all services of the project that -p names
+    /// [PROJECT/]SERVICE; omit it to roll back all services of the project given with -p
     #[arg(add = NameKind::Services, required_unless_present = "project")]
     pub service: Option<String>,
-    /// The release to go back to [default: the one that served before this one]
+    /// The release to roll back to [default: the release that was running before the current release]
     #[arg(long, alias = "to-revision", value_name = "N")]
     pub to_release: Option<u64>,
     #[command(flatten)]
@@ -98,7 +98,7 @@ pub struct RolloutSteerArgs {
 /// Arguments of `ctl stop`, `start` and `restart`.
 #[derive(Debug, ClapArgs)]
 pub struct LifecycleArgs {
-    /// [PROJECT/]SERVICE or PROJECT [default: the project of this directory]
+    /// [PROJECT/]SERVICE or PROJECT [default: the project in this directory]
     #[arg(add = NameKind::Services)]
     pub names: Vec<String>,
     #[command(flatten)]
@@ -128,21 +128,21 @@ pub enum Deletable {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = DELETE_HELP)]
 pub struct DeleteArgs {
-    /// What it is: project, service, job, or a run to cancel
+    /// The kind of object to delete: project, service, job, or run (cancels a job's run)
     #[arg(value_enum, hide_possible_values = true, required_unless_present = "file", requires = "name")]
     pub kind: Option<Deletable>,
-    /// Its name
+    /// The name of the object to delete
     #[arg(add = NameKind::OfKind)]
     pub name: Option<String>,
-    /// The project of this Compose file
+    /// Delete the project that this Compose file defines
     #[arg(long, short, value_name = "FILE", conflicts_with = "kind")]
     pub file: Option<PathBuf>,
     #[command(flatten)]
     pub scope: InProject,
-    /// Remove its named volumes too
+    /// Also remove named volumes
     #[arg(long)]
     pub volumes: bool,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]
@@ -158,13 +158,14 @@ The next `ctl apply` restores the replica count from the Compose file.";
 
 const ROLLOUT_HELP: &str = "\
 EXAMPLES
-  ctl rollout status web       which slots are done, and what holds the others up
+  ctl rollout status web       show which replicas are updated, and why the
+                               others are waiting
   ctl rollout history shop/web
   ctl rollout undo web
   ctl rollout undo web --to-release 3";
 
 const DELETE_HELP: &str = "\
 EXAMPLES
-  ctl delete project shop      named volumes stay
+  ctl delete project shop      delete the project, but keep its named volumes
   ctl delete service shop/web
   ctl delete -f compose.yaml --volumes --yes";

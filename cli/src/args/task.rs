@@ -21,7 +21,7 @@ pub struct ProcessArgs {
     /// Do not allocate a terminal
     #[arg(long, short = 'T', alias = "no-TTY", conflicts_with = "tty")]
     pub no_tty: bool,
-    /// Set a variable; without a value, it is taken from ctl's environment
+    /// Set an environment variable; if you omit the value, it is read from ctl's environment
     #[arg(long, short, value_name = "NAME[=VALUE]")]
     pub env: Vec<String>,
     /// Run as this user
@@ -35,7 +35,7 @@ pub struct ProcessArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = EXEC_HELP)]
 pub struct ExecArgs {
-    /// [PROJECT/]SERVICE[.SLOT]; without a slot, the first that is ready
+    /// [PROJECT/]SERVICE[.SLOT], where SLOT is the replica number; by default, the first ready replica is used
     #[arg(add = NameKind::Slots)]
     pub name: String,
     /// The program and its arguments [default: bash or sh]
@@ -53,7 +53,7 @@ pub struct AttachArgs {
     /// [PROJECT/]SERVICE[.SLOT]
     #[arg(add = NameKind::Slots)]
     pub name: String,
-    /// Only watch its output
+    /// Show the container's output without attaching standard input
     #[arg(long)]
     pub no_stdin: bool,
     /// Accepted for kubectl's users; the container decides.
@@ -70,7 +70,7 @@ pub struct CpArgs {
     pub source: String,
     /// NAME:PATH, a local path, or `-` for a tar archive on standard output
     pub destination: String,
-    /// Keep the numeric owners of the files
+    /// Preserve the user and group ids of the files
     #[arg(long, short)]
     pub archive: bool,
     /// If the source is a symbolic link, copy what it points to
@@ -86,7 +86,7 @@ pub struct PortForwardArgs {
     /// [PROJECT/]SERVICE[.SLOT]
     #[arg(add = NameKind::Slots)]
     pub name: String,
-    /// TCP ports; `:PORT` takes any free local one
+    /// The TCP ports to forward; `:PORT` uses any free local port
     #[arg(required = true, value_name = "[LOCAL:]PORT", value_parser = port_pair)]
     pub ports: Vec<(u16, u16)>,
     /// Local address to listen on
@@ -102,16 +102,16 @@ pub struct RunArgs {
     /// [PROJECT/]SERVICE or [PROJECT/]JOB
     #[arg(add = NameKind::Services)]
     pub service: String,
-    /// The command to run instead of the service's
+    /// The command to run instead of the service's command
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub command: Vec<String>,
-    /// Remove the container when it exits, not an hour later
+    /// Remove the container as soon as it exits, instead of an hour later
     #[arg(long)]
     pub rm: bool,
     /// Run in the background, and print the container's name
     #[arg(long, short)]
     pub detach: bool,
-    /// Its name [default: SERVICE-run-RANDOM]
+    /// The container's name [default: SERVICE-run-RANDOM]
     #[arg(long)]
     pub name: Option<String>,
     /// Override the service's entrypoint
@@ -129,15 +129,15 @@ pub struct RunArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = TOP_USAGE_HELP)]
 pub struct TopArgs {
-    /// `nodes`, `tasks`, or a service or slot [default: tasks]
+    /// What to show: `nodes`, `tasks`, or the name of a service or replica [default: tasks]
     #[arg(add = NameKind::Slots)]
     pub what: Option<String>,
-    /// After `nodes` or `tasks`: only this one
+    /// Show only the node or task with this name; use after `nodes` or `tasks`
     pub name: Option<String>,
     /// Show averages and peak memory for this recent period, up to 1d
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub since: Option<Duration>,
-    /// Print once, also on a terminal
+    /// Print the usage once instead of refreshing it
     #[arg(long)]
     pub no_stream: bool,
     #[command(flatten)]
@@ -151,51 +151,56 @@ fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
     let local = if local.is_empty() { Some(0) } else { local.parse().ok() };
     local
         .zip(remote.parse().ok().filter(|port| *port > 0))
-        .ok_or("write TCP ports from 1 to 65535, such as 80 or 8080:80")
+        .ok_or("expected TCP ports from 1 to 65535, such as 80 or 8080:80")
 }
 
 const EXEC_HELP: &str = "\
 EXAMPLES
-  ctl exec web                 a shell
+  ctl exec web                 open a shell
   ctl exec web.2 -- ls -l /data
   ctl exec -u postgres db psql < dump.sql
 
-The exit code is the command's. If ctl exits, the command is stopped.";
+ctl exits with the command's exit code. If ctl exits first, the command is
+stopped.";
 
 const ATTACH_HELP: &str = "\
-Input needs `stdin_open: true` in the Compose file. To leave and let the
-container run on, press Ctrl-C; if it also has `tty: true`, Ctrl-P Ctrl-Q.";
+To send input, set `stdin_open: true` in the Compose file. To detach and leave
+the container running, press Ctrl-C. If the service also has `tty: true`, press
+Ctrl-P Ctrl-Q instead.";
 
 const CP_HELP: &str = "\
 EXAMPLES
   ctl cp web:/etc/nginx/nginx.conf .
-  ctl cp ./site/. web.2:/var/www    what is in the directory
+  ctl cp ./site/. web.2:/var/www    copy the contents of the directory
   ctl cp db:/backups - | gzip > backups.tar.gz
 
-Write a local path that has a colon as ./PATH.";
+If a local path contains a colon, write it as ./PATH.";
 
 const PORT_FORWARD_HELP: &str = "\
 EXAMPLES
   ctl port-forward db 5432
   ctl port-forward web.2 8080:80 :9090
 
-Each new connection goes to the container that runs then. Ctrl-C ends it.";
+Each new connection is forwarded to the container that is running at that time.
+Press Ctrl-C to stop forwarding.";
 
 const RUN_HELP: &str = "\
 EXAMPLES
   ctl run --rm web ./manage.py migrate
   ctl run --rm --entrypoint sh web
   ctl run -d worker ./reindex
-  ctl run report               a job, after its dependencies
+  ctl run report               run a job's dependencies, then the job
 
-It has the service's image, environment, secrets, named volumes, networks and
-placement, but gets none of its clients. The exit code is the command's; of a
-job's run it is 124 after a timeout, and 130 if the run was cancelled.";
+The container uses the service's image, environment, secrets, named volumes,
+networks and placement, but receives none of the service's traffic. ctl exits
+with the command's exit code. For a job, the exit code is 124 after a timeout,
+and 130 if the run was cancelled.";
 
 const TOP_USAGE_HELP: &str = "\
 EXAMPLES
   ctl top
   ctl top nodes
-  ctl top web --since 6h       also tasks that are gone
+  ctl top web --since 6h       include tasks that no longer exist
 
-CPU is in percent of one core; of a node, in percent of all its cores.";
+A task's CPU usage is a percentage of one core. A node's CPU usage is a
+percentage of all its cores.";

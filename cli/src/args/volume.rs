@@ -17,7 +17,7 @@ pub struct VolumeArgs {
 
 #[derive(Debug, Subcommand)]
 pub enum VolumeCommand {
-    /// List the volumes and host paths that the nodes have, with size, owner and users
+    /// List the volumes and host paths on the nodes, with their size, owner and users
     #[command(alias = "ls")]
     List {
         #[command(flatten)]
@@ -25,48 +25,48 @@ pub enum VolumeCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// Write a volume to a tar archive; its tasks are stopped meanwhile, unless --live
+    /// Save a volume to a tar archive; tasks that use the volume are stopped during the backup, unless you pass --live
     Backup {
         #[command(flatten)]
         archive: VolumeFileArgs,
-        /// Only pause its tasks briefly; the node needs space for a copy of the volume
+        /// Pause the tasks briefly instead of stopping them; the node needs space for a copy of the volume
         #[arg(long)]
         live: bool,
     },
-    /// Replace a volume's content by a tar archive, and keep the previous content
+    /// Restore a volume from a tar archive, and keep a copy of the previous content
     Restore(VolumeRestoreArgs),
-    /// Copy volumes to another node, and start their tasks there
+    /// Copy volumes to another node, and move the tasks that use them to that node
     Move(VolumeMoveArgs),
-    /// Continue on the standby copy of a volume that is lost or missing
+    /// Replace a lost or missing volume with its standby copy on another node
     Promote {
-        /// [PROJECT/]NAME, as `ctl volume list` shows it
+        /// [PROJECT/]NAME, as shown by `ctl volume list`
         #[arg(add = NameKind::Volumes)]
         volume: String,
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long, short)]
         yes: bool,
     },
-    /// Choose the copy that services run on, or let them start without their data
+    /// Choose which copy of a volume its services use, or start the services with an empty volume
     Use(VolumeUseArgs),
-    /// Give up a volume whose node is lost: its services start elsewhere without it
+    /// Stop waiting for a volume on a lost node, so that its services start on other nodes without the data
     Abandon(VolumeChoice),
-    /// Delete a volume that no service needs, with its data
+    /// Delete an unused volume and its data
     #[command(alias = "rm")]
     Remove(VolumeRemoveArgs),
     /// Allow another project to mount a volume
     Share(VolumeShareArgs),
-    /// Allow a container that is not a task to write to a volume beside its tasks
+    /// Allow a container that Wherry does not manage to write to a volume while tasks use it
     AllowWriter(VolumeWriterArgs),
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct VolumeChoice {
-    /// [PROJECT/]NAME, as `ctl volume list` shows it
+    /// [PROJECT/]NAME, as shown by `ctl volume list`
     pub volume: String,
-    /// The node of the copy that is meant, if there are several
+    /// Select the volume's copy on this node, if several nodes have a copy
     #[arg(long, add = NameKind::Nodes)]
     pub node: Option<String>,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -75,7 +75,7 @@ pub struct VolumeChoice {
 pub struct VolumeFileArgs {
     #[command(flatten)]
     pub choice: VolumeChoice,
-    /// The archive, on this machine
+    /// The path of the tar archive on this machine
     pub file: PathBuf,
 }
 
@@ -87,7 +87,7 @@ pub struct VolumeMoveArgs {
     /// The node to move to
     #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
     pub to: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
 }
@@ -96,7 +96,7 @@ pub struct VolumeMoveArgs {
 pub struct VolumeRestoreArgs {
     #[command(flatten)]
     pub archive: VolumeFileArgs,
-    /// Restore onto this node instead, and start the tasks there; the volume's own node may be lost
+    /// Restore onto this node, and start the tasks there; works even if the volume's current node is lost
     #[arg(long, value_name = "NODE", add = NameKind::Nodes)]
     pub to: Option<String>,
 }
@@ -105,7 +105,7 @@ pub struct VolumeRestoreArgs {
 pub struct VolumeUseArgs {
     #[command(flatten)]
     pub choice: VolumeChoice,
-    /// Start the services with an empty volume, on a node that has no copy
+    /// Start the services with an empty volume, on a node that has no copy of the data
     #[arg(long)]
     pub empty: bool,
 }
@@ -114,30 +114,30 @@ pub struct VolumeUseArgs {
 pub struct VolumeRemoveArgs {
     #[command(flatten)]
     pub choice: VolumeChoice,
-    /// Delete it although a stopped service still names it
+    /// Delete the volume even if a stopped service still refers to it
     #[arg(long)]
     pub force: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct VolumeShareArgs {
-    /// [PROJECT/]NAME, as `ctl volume list` shows it
+    /// [PROJECT/]NAME, as shown by `ctl volume list`
     pub volume: String,
-    /// The project that may read and write it
+    /// The project that gets read and write access to the volume
     #[arg(add = NameKind::Projects)]
     pub project: String,
-    /// Withdraw that permission
+    /// Revoke the project's access to the volume
     #[arg(long)]
     pub revoke: bool,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct VolumeWriterArgs {
-    /// [PROJECT/]NAME or PROJECT:/PATH, as `ctl volume list` shows it
+    /// [PROJECT/]NAME or PROJECT:/PATH, as shown by `ctl volume list`
     pub volume: String,
-    /// The container's name, or '*' for any
+    /// The container's name, or '*' for any container
     pub container: String,
-    /// Withdraw that permission
+    /// Revoke the container's permission to write to the volume
     #[arg(long)]
     pub revoke: bool,
 }
@@ -145,13 +145,13 @@ pub struct VolumeWriterArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = HAND_BACK_HELP)]
 pub struct HandBackArgs {
-    /// A project that `ctl apply --take-over` took from Docker Compose
+    /// A project that was moved from Docker Compose with `ctl apply --take-over`
     #[arg(add = NameKind::Projects)]
     pub project: String,
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short)]
     pub yes: bool,
-    /// The maximum time to wait for its tasks to stop
+    /// The maximum time to wait for the project's tasks to stop
     #[arg(long, value_name = "TIME", default_value = "5m", value_parser = parse_duration)]
     pub timeout: Duration,
 }
@@ -171,5 +171,6 @@ const HAND_BACK_HELP: &str = "\
 EXAMPLES
   ctl hand-back shop
 
-The project is deleted from the cluster, without its volumes. Compose's containers
-get their names and restart policies back, and start on the current data.";
+The project is deleted from the cluster, but its volumes are kept. The original
+Docker Compose containers get their names and restart policies back, and start
+with the current data.";

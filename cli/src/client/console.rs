@@ -32,7 +32,8 @@ impl Client {
 
     pub async fn create_link(&self, request: v1::CreateLinkRequest) -> Result<v1::CreateLinkResponse, CallError> {
         let this = self.clone();
-        self.read("making a link", request, async move |_, r| this.console_client().create_link(r).await).await
+        self.read("creating a sign-in link", request, async move |_, r| this.console_client().create_link(r).await)
+            .await
     }
 
     fn console_client(&self) -> ConsoleClient<Channel> {

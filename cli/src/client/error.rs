@@ -11,13 +11,13 @@ use crate::exit::{Exit, Failure};
 pub enum CallError {
     #[error("no server answers at {place}: {cause}")]
     Unreachable { place: ClusterAddress, cause: String },
-    #[error("this user may not open the server's socket {socket}")]
+    #[error("you do not have permission to open the server's socket {socket}")]
     Forbidden { socket: PathBuf },
     /// A write that may or may not have been applied.
     #[error("{what}: the outcome is unknown: {cause}")]
     OutcomeUnknown { what: &'static str, cause: String },
     /// A read that timed out.
-    #[error("{what}: no answer within {after_s} s")]
+    #[error("{what}: no response within {after_s} s")]
     Deadline { what: &'static str, after_s: u64 },
     /// A read that timed out, and these voters accept no connection.
     #[error("{} of {voters} servers do not answer ({})", silent.len(), silent.join(", "))]
@@ -37,10 +37,11 @@ impl From<CallError> for Failure {
         let message = error.to_string();
         match error {
             CallError::Unreachable { place: ClusterAddress::Socket(_), .. } if !cfg!(target_os = "linux") => {
-                Failure::new(Exit::Unreachable, message).hint("servers run on Linux; reach them with `ctl context add`")
+                Failure::new(Exit::Unreachable, message)
+                    .hint("servers run only on Linux; connect to a remote cluster with `ctl context add`")
             }
             CallError::Unreachable { place: ClusterAddress::Socket(_), .. } => Failure::new(Exit::Unreachable, message)
-                .hint("start one with `ctl dev`, or name another with --socket PATH"),
+                .hint("start a local cluster with `ctl dev`, or select another server with --socket PATH"),
             CallError::Unreachable { .. } => {
                 Failure::new(Exit::Unreachable, message).hint("`ctl context list` shows the servers of each context")
             }
@@ -49,9 +50,11 @@ impl From<CallError> for Failure {
                 Failure::new(Exit::TimedOut, message).hint("check with `ctl ps`; it is safe to retry")
             }
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
-                .hint("the server is slow, or too few servers answer: `ctl get servers` tells which"),
-            CallError::NoQuorum { .. } => Failure::new(Exit::TimedOut, message)
-                .hint("start them, or check the network to them; containers keep running meanwhile, and `ctl ps --stale` shows old data"),
+                .hint("the server is slow, or too few servers are reachable; check with `ctl get servers`"),
+            CallError::NoQuorum { .. } => Failure::new(Exit::TimedOut, message).hint(
+                "start the unreachable servers, or check their network connections. Containers keep running, \
+                     and `ctl ps --stale` shows their last known state",
+            ),
             CallError::Refused { refusal, .. } => refused(message, &refusal),
             CallError::NotFound { .. } | CallError::Failed { .. } => Failure::refused(message),
         }

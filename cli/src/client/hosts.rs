@@ -36,7 +36,7 @@ impl Client {
 
     pub async fn confirm_lost(&self, node: &str) -> Result<v1::ChangeResponse, CallError> {
         let request = v1::ConfirmLostRequest { request: self.next_id(), node: node.to_owned() };
-        self.change("confirming the loss", request, async |mut c, r| c.confirm_lost(r).await).await
+        self.change("confirming that the node is lost", request, async |mut c, r| c.confirm_lost(r).await).await
     }
 
     pub async fn configure(

@@ -142,6 +142,6 @@ impl Logs {
         if !is_long || std::mem::replace(&mut lost.is_told, true) {
             return Ok(None);
         }
-        Ok(Some(v1::LogLines { problem: format!("{problem}; waiting for it"), ..v1::LogLines::default() }))
+        Ok(Some(v1::LogLines { problem: format!("{problem}; waiting to reconnect"), ..v1::LogLines::default() }))
     }
 }

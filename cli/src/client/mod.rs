@@ -146,7 +146,7 @@ impl Client {
     }
 
     pub async fn create_token(&self, asked: v1::CreateTokenRequest) -> Result<v1::CreateTokenResponse, CallError> {
-        self.read("making a join token", asked, async |mut c, r| c.create_token(r).await).await
+        self.read("creating a token", asked, async |mut c, r| c.create_token(r).await).await
     }
 
     pub async fn tokens(&self) -> Result<v1::GetTokensResponse, CallError> {
@@ -159,7 +159,7 @@ impl Client {
     }
 
     pub async fn audit(&self, asked: v1::GetAuditRequest) -> Result<v1::GetAuditResponse, CallError> {
-        self.read("reading the audit", asked, async |mut c, r| c.get_audit(r).await).await
+        self.read("reading the audit log", asked, async |mut c, r| c.get_audit(r).await).await
     }
 
     pub async fn identities(&self) -> Result<v1::GetIdentitiesResponse, CallError> {
@@ -217,7 +217,8 @@ impl Client {
     }
 
     pub async fn version(&self) -> Result<v1::GetVersionResponse, CallError> {
-        self.read("asking for the version", v1::GetVersionRequest {}, async |mut c, r| c.get_version(r).await).await
+        self.read("requesting the server's version", v1::GetVersionRequest {}, async |mut c, r| c.get_version(r).await)
+            .await
     }
 
     /// The cluster state for one project (`""` for all), with at most `events` events.
@@ -264,7 +265,7 @@ impl Client {
 
     /// Asks the server to explain an object's state.
     pub async fn why(&self, request: v1::WhyRequest) -> Result<v1::WhyResponse, CallError> {
-        self.read("asking why", request, async |mut c, r| c.why(r).await).await
+        self.read("requesting an explanation", request, async |mut c, r| c.why(r).await).await
     }
 
     pub async fn logs(&self, request: v1::LogsRequest) -> Result<Incoming<v1::LogChunk>, CallError> {
@@ -365,7 +366,7 @@ impl Client {
             let status = match timeout_at(end, call(self.control(), request)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => transport::server_gone(status),
-                Err(_) => Status::deadline_exceeded(format!("no answer within {} s", within.as_secs())),
+                Err(_) => Status::deadline_exceeded(format!("no response within {} s", within.as_secs())),
             };
             strangers += usize::from(status.code() == Code::Unauthenticated);
             // A leader that lost its majority during a change cannot tell the outcome; the next one can.
@@ -433,9 +434,10 @@ impl Client {
                 CallError::Refused { message, refusal: refusal_of(status) }
             }
             Code::NotFound => CallError::NotFound { message },
-            Code::Unimplemented => {
-                CallError::Failed { what, message: "the server is older than this ctl and cannot do it".to_owned() }
-            }
+            Code::Unimplemented => CallError::Failed {
+                what,
+                message: "the server is older than this ctl and does not support the request".to_owned(),
+            },
             _ => CallError::Failed { what, message },
         }
     }
@@ -456,7 +458,7 @@ fn draw() -> u64 {
 fn in_words(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::NotFound => "there is no such socket".to_owned(),
-        std::io::ErrorKind::ConnectionRefused => "nobody listens there any more".to_owned(),
+        std::io::ErrorKind::ConnectionRefused => "no process is listening there".to_owned(),
         _ => error.to_string(),
     }
 }

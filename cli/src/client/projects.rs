@@ -72,7 +72,7 @@ impl Client {
     /// The digest a config or secret would have; nothing is stored.
     pub async fn digest(&self, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
         let request = v1::PutBlobRequest { request: None, kind: kind.into(), content, digest_only: true };
-        Ok(self.read("asking for a file's digest", request, async |mut c, r| c.put_blob(r).await).await?.digest)
+        Ok(self.read("requesting a file's digest", request, async |mut c, r| c.put_blob(r).await).await?.digest)
     }
 
     /// `None` if a server is too old to ship anything.
@@ -82,7 +82,7 @@ impl Client {
             Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
             answer => answer.map(|response| response.map(Some)),
         };
-        self.read("reading what the project has", request, call).await
+        self.read("reading the project's current deployment", request, call).await
     }
 
     pub async fn project_settings(&self, project: &str) -> Result<v1::GetSettingsResponse, CallError> {
@@ -113,7 +113,7 @@ impl Client {
 
     pub async fn reveal_login(&self, project: &str, registry: &str) -> Result<Option<v1::Login>, CallError> {
         let request = v1::RevealLoginRequest { project: project.to_owned(), registry: registry.to_owned() };
-        call!(self, read, "asking for a login", reveal_login, request).map(|access| access.login)
+        call!(self, read, "requesting a registry login", reveal_login, request).map(|access| access.login)
     }
 
     pub async fn put_secret(&self, request: v1::PutSecretRequest) -> Result<v1::ChangeResponse, CallError> {

@@ -9,7 +9,7 @@ use super::{CallError, Client};
 impl Client {
     /// A whole backup, checked against its hash.
     pub async fn backup(&self) -> Result<(v1::BackupSummary, Vec<u8>), CallError> {
-        let (what, this) = ("making a backup", self.clone());
+        let (what, this) = ("creating a backup", self.clone());
         let mut parts =
             self.read(what, v1::BackupRequest {}, async move |_, r| this.recovery().backup(r).await).await?;
         let (mut summary, mut content) = (None, Vec::new());
@@ -22,7 +22,7 @@ impl Client {
         }
         match summary {
             Some(summary) if summary.sha256 == proto::digest::sha256_hex(&content) => Ok((summary, content)),
-            _ => Err(CallError::Failed { what, message: "it did not arrive whole; try again".to_owned() }),
+            _ => Err(CallError::Failed { what, message: "the backup was not received intact; try again".to_owned() }),
         }
     }
 

@@ -75,7 +75,7 @@ impl Client {
                 | Action::ReadLayer(_)
                 | Action::Mirror(_)
                 | Action::Import(_)
-                | Action::Pull(_) => Err(Status::invalid_argument("only servers ask that")),
+                | Action::Pull(_) => Err(Status::invalid_argument("only servers can send this request")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }
         });
@@ -87,7 +87,8 @@ impl Client {
         let mut output = TaskOutput(answer.into_inner());
         match output.next().await? {
             Output::Ready(ready) => Ok(TaskStream { ready, input, output }),
-            _ => Err(Failure::refused("the node's answer cannot be understood").hint("compare `ctl version`")),
+            _ => Err(Failure::refused("the node's response cannot be parsed")
+                .hint("check for a version mismatch with `ctl version`")),
         }
     }
 }
@@ -97,10 +98,13 @@ impl TaskOutput {
     pub async fn next(&mut self) -> Result<Output, Failure> {
         // The server's advice is for calls that are safe to repeat.
         let cut = |cause: &str| {
-            Failure::new(Exit::TimedOut, format!("the stream was cut: {}", cause.trim_end_matches("; ask again")))
+            Failure::new(
+                Exit::TimedOut,
+                format!("the stream was interrupted: {}", cause.trim_end_matches("; ask again")),
+            )
         };
         let message = self.0.message().await.map_err(|status| cut(&proto::peer::explain_status(&status)))?;
-        match message.and_then(|message| message.output).ok_or_else(|| cut("the server closed it"))? {
+        match message.and_then(|message| message.output).ok_or_else(|| cut("the server closed the stream"))? {
             Output::End(end) if !end.problem.is_empty() => {
                 Err(Failure::new(Exit::of_command(end.exit_code.max(1)), end.problem))
             }

@@ -28,7 +28,8 @@ pub(super) async fn with(
     args: &ClusterAdoptArgs,
 ) -> Result<Exit, Failure> {
     let adoption = reports(session, client, if args.dry_run { Duration::ZERO } else { args.timeout }).await?;
-    let missing = (!adoption.missing.is_empty()).then(|| format!("no report yet from {}", adoption.missing.join(", ")));
+    let missing = (!adoption.missing.is_empty())
+        .then(|| format!("these nodes have not reported their containers yet: {}", adoption.missing.join(", ")));
     if !adoption.paused && adoption.waiting.is_empty() {
         session.terminal.say("there is nothing to adopt");
         session.terminal.notes(missing);
@@ -36,22 +37,29 @@ pub(super) async fn with(
     }
     session.terminal.print(&table(&adoption).render(session.terminal.width))?;
     if let Some(missing) = missing.as_ref().filter(|_| adoption.paused && !args.force && !args.dry_run) {
-        return Err(Failure::new(Exit::TimedOut, format!("{missing}; the cluster stays paused, and containers keep running"))
-            .hint(format!("run `wherry cluster join THIS-SERVER` there, with a token of `{ctl} token create agent`; then `{ctl} cluster adopt`"))
-            .hint(format!("if they are permanently lost: `{ctl} cluster adopt --force`")));
+        return Err(Failure::new(
+            Exit::TimedOut,
+            format!("{missing}; the cluster stays paused, and containers keep running"),
+        )
+        .hint(format!(
+            "create a token with `{ctl} token create agent`, run `wherry cluster join \
+                 THIS-SERVER` with it on those nodes, and then run `{ctl} cluster adopt`"
+        ))
+        .hint(format!("if those nodes are permanently lost, run `{ctl} cluster adopt --force`")));
     }
     session.terminal.notes(missing);
     if args.dry_run {
         return Ok(Exit::Done);
     }
-    if !args.yes && !confirm(session, "Adopt these services as they run?", "nothing was adopted")? {
+    if !args.yes && !confirm(session, "Adopt these services with their current configuration?", "nothing was adopted")?
+    {
         return Ok(Exit::Refused);
     }
     client.adopt(args.force).await?;
-    session.terminal.say("adopted; the cluster takes changes again");
+    session.terminal.say("the services were adopted; the cluster accepts changes again");
     if args.force && !adoption.missing.is_empty() {
         session.terminal.say(&format!(
-            "next: restore the volumes of {} with `{ctl} backup restore PROJECT` or `{ctl} volume restore`; then run `{ctl} node remove` for each node",
+            "next: restore the volumes that were on {} with `{ctl} backup restore PROJECT` or `{ctl} volume restore`; then run `{ctl} node remove` for each lost node",
             adoption.missing.join(", ")
         ));
     }
@@ -60,9 +68,9 @@ pub(super) async fn with(
         differing.flat_map(|service| &service.service).map(|key| key.project.as_str()).collect();
     if !projects.is_empty() {
         let names = Vec::from_iter(projects).join(", ");
-        session
-            .terminal
-            .say(&format!("next: apply the current Compose files of {names} again, for their placement and secrets"));
+        session.terminal.say(&format!(
+            "next: apply the current Compose files of {names} again, to restore their placement and secrets"
+        ));
     }
     Ok(Exit::Done)
 }

@@ -22,7 +22,7 @@ pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, 
         AlertCommand::Silence(args) => silence(session, args).await?,
         AlertCommand::Test(args) => {
             session.client().await?.test_channel(&args.name).await?;
-            session.terminal.say(&format!("the receiver of {} has accepted the test", args.name));
+            session.terminal.say(&format!("the receiver of channel {} has accepted the test message", args.name));
         }
         AlertCommand::Remove(args) => {
             session.client().await?.remove_channel(&args.name).await?;
@@ -34,7 +34,7 @@ pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, 
 
 async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> {
     if args.name.contains("://") {
-        return Err(Failure::usage("the channel's name comes before its URL").hint("ctl alert add NAME URL"));
+        return Err(Failure::usage("the channel's name must come before its URL").hint("ctl alert add NAME URL"));
     }
     let url = match args.url.clone().filter(|url| url != "-") {
         Some(url) => url,
@@ -81,7 +81,7 @@ async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Fail
         Format::Name => answer.channels.iter().map(|channel| format!("{}\n", channel.name)).collect(),
         _ if answer.channels.is_empty() => {
             let ctl = session.ctl();
-            session.terminal.say(&format!("there are no channels; `{ctl} alert add NAME URL` adds one"));
+            session.terminal.say(&format!("there are no alert channels; add one with `{ctl} alert add NAME URL`"));
             String::new()
         }
         Format::Table => table(&answer).render(session.terminal.width),
@@ -115,7 +115,8 @@ fn table(answer: &v1::GetChannelsResponse) -> Table {
 async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failure> {
     let subject = args.subject.as_deref().unwrap_or_default();
     if subject.is_empty() && !args.all {
-        return Err(Failure::usage("the subject is empty").hint("name one, or silence everything with --all"));
+        return Err(Failure::usage("the name of the host, project or service to silence is empty")
+            .hint("specify what to silence, or silence all alerts with --all"));
     }
     let for_ms = if args.end { 0 } else { u64::try_from(args.duration.as_millis()).unwrap_or(u64::MAX) };
     let client = session.client().await?;
@@ -125,7 +126,7 @@ async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failur
     session.terminal.say(&match (for_ms, changed) {
         (0, true) => format!("{what} is no longer silenced"),
         (0, false) => format!("{what} was not silenced"),
-        _ => format!("{what} is silenced for {}; what is still wrong then is sent", age(for_ms)),
+        _ => format!("{what} is silenced for {}; alerts that are still active after that will be sent", age(for_ms)),
     });
     Ok(())
 }

@@ -57,11 +57,13 @@ fn show(session: &mut Session, answer: &v1::GetAlertsResponse, format: Format) -
     session.terminal.print(&text)?;
     let silences = answer.silences.iter().map(|silence| {
         let what = if silence.subject.is_empty() { "everything" } else { &silence.subject };
-        format!("{what} is silenced for {} more", age(silence.until_unix_ms.saturating_sub(answer.at_unix_ms)))
+        format!("{what} is silenced for another {}", age(silence.until_unix_ms.saturating_sub(answer.at_unix_ms)))
     });
     session.terminal.notes(silences);
-    let failing =
-        answer.failing_channels.iter().map(|channel| format!("channel {} fails: {}", channel.name, channel.last_error));
+    let failing = answer
+        .failing_channels
+        .iter()
+        .map(|channel| format!("alerts cannot be sent to channel {}: {}", channel.name, channel.last_error));
     session.terminal.notes(failing);
     if format == Format::Table && !answer.alerts.is_empty() {
         let ctl = session.ctl();

@@ -104,7 +104,10 @@ async fn await_release(
     say_changes(session, spec, answer)?;
     if waiting.no_wait {
         let ctl = session.ctl();
-        session.terminal.say(&paint(DIM, &format!("not waiting; see `{ctl} ps -p {}`", spec.name)));
+        session.terminal.say(&paint(
+            DIM,
+            &format!("not waiting for the services to become ready; check them with `{ctl} ps -p {}`", spec.name),
+        ));
         return Ok(Exit::Done);
     }
     let changed =
@@ -213,10 +216,13 @@ fn say_anonymous_volumes(
         let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();
         let (path, name) = (&volume.path, &volume.docker_name);
         session.terminal.notes([format!(
-            "{service} keeps {path} in an anonymous volume, `{name}`: updates keep it, and therefore stop the old container first"
+            "{service} keeps {path} in an anonymous volume, `{name}`. Updates reuse this volume, so they \
+             stop the old container first"
         )]);
-        let hint =
-            format!("  to name it: `volumes: [data:{path}]` in {service}, and `volumes: {{data: {{name: {name}}}}}`");
+        let hint = format!(
+            "  to make it a named volume, add `volumes: [data:{path}]` in {service}, and `volumes: \
+                 {{data: {{name: {name}}}}}`"
+        );
         session.terminal.say(&paint(DIM, &hint));
     }
 }

@@ -16,13 +16,13 @@ const LIMIT: u32 = 200;
 
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
     if args.watch {
-        return Err(Failure::usage("the audit cannot be watched")
-            .hint("continue with --after NUMBER, or follow `audit` in the server's own log"));
+        return Err(Failure::usage("the audit log cannot be watched")
+            .hint("use --after NUMBER to get newer records, or follow the `audit` lines in the server's log"));
     }
     let limit = args.limit.unwrap_or(LIMIT);
     if !(1..=u32::try_from(AUDIT_ANSWER_MAX).unwrap_or(u32::MAX)).contains(&limit) {
-        return Err(Failure::usage(format!("--limit is between 1 and {AUDIT_ANSWER_MAX}"))
-            .hint("continue with --after and the number of the last record"));
+        return Err(Failure::usage(format!("--limit must be between 1 and {AUDIT_ANSWER_MAX}"))
+            .hint("to get more records, pass the number of the last record to --after"));
     }
     let since = args.since.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
     let asked = v1::GetAuditRequest {
@@ -39,7 +39,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     for loss in answer.losses.iter().filter(|loss| loss.lost > 0) {
         let (records, were) = if loss.lost == 1 { ("record", "was") } else { ("records", "were") };
         session.terminal.say(&format!(
-            "{} older {records} of {} {were} pushed out: the newest {} are kept",
+            "{} older audit {records} ({}) {were} discarded: only the newest {} are kept",
             loss.lost, loss.kind, loss.kept
         ));
     }

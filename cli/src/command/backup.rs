@@ -30,10 +30,10 @@ pub async fn run(session: &mut Session, args: &ServerBackupArgs) -> Result<Exit,
     }
     if args.to.as_os_str() == "-" || fs::symlink_metadata(&to).is_ok_and(|found| !found.is_file()) && !to.is_dir() {
         return Err(Failure::usage(format!("{} is not a regular file or a directory", args.to.display()))
-            .hint("--exec passes the backup to another program"));
+            .hint("to pass the backup to another program, use --exec"));
     }
     if args.keep.is_some() && !to.is_dir() {
-        return Err(Failure::usage("--keep needs a directory").hint("end the path with `/` to make one"));
+        return Err(Failure::usage("--keep needs a directory").hint("end the path with `/` to create a directory"));
     }
     // The first one must work, so that a wrong command line is not retried for ever.
     once(session, args, &to).await?;
@@ -56,11 +56,12 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
     session.terminal.line(&file.display().to_string())?;
     session.terminal.notes(files::privacy_warning(&file));
     let (revision, key) = (summary.revision, summary.sealing_key);
-    session
-        .terminal
-        .say(&format!("saved revision {revision}; a restore also needs sealing key {key}, a server's seal.key"));
+    session.terminal.say(&format!(
+        "saved revision {revision}; to restore this backup, you also need sealing key {key}, which is in each \
+             server's seal.key file"
+    ));
     if let Some(command) = &args.exec {
-        exec(command, &file).await.map_err(|e| Failure::refused(format!("the command of --exec failed: {e}")))?;
+        exec(command, &file).await.map_err(|e| Failure::refused(format!("the --exec command failed: {e}")))?;
     }
     args.keep.map_or(Ok(()), |keep| prune(to, &prefix, &name, keep)).map_err(cannot("delete old backups in", to))
 }
@@ -70,7 +71,7 @@ async fn exec(command: &str, file: &Path) -> io::Result<()> {
     shell.args(["-c", command, "sh"]).arg(file).stdin(Stdio::null()).stdout(io::stderr()).kill_on_drop(true);
     let status = tokio::time::timeout(EXEC_WITHIN, shell.status()).await?.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound if cfg!(windows) => {
-            io::Error::other("it needs `sh`; run ctl from Git Bash, which has one")
+            io::Error::other("--exec needs `sh`; run ctl from Git Bash, which includes `sh`")
         }
         _ => error,
     })?;

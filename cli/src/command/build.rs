@@ -16,7 +16,7 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
     let services = chosen(&loaded, &args.services)?;
     let all = builds::shared(loaded.builds.iter().filter(|(name, _)| services.contains(name)));
     if all.is_empty() {
-        session.terminal.say("no service has `build`; there is nothing to do");
+        session.terminal.say("no service has a `build` section; there is nothing to do");
         return Ok(Exit::Done);
     }
     let client = &session.client().await?;
@@ -37,7 +37,8 @@ pub(super) fn chosen<'a>(loaded: &'a Loaded, names: &[String]) -> Result<Vec<&'a
     let all = || loaded.spec.services.keys();
     if let Some(unknown) = names.iter().find(|name| all().all(|service| service.as_str() != *name)) {
         let known = Vec::from_iter(all().map(ServiceName::as_str)).join(", ");
-        return Err(Failure::usage(format!("the file has no service `{unknown}`")).hint(format!("it has {known}")));
+        return Err(Failure::usage(format!("the file has no service `{unknown}`"))
+            .hint(format!("the file defines these services: {known}")));
     }
     Ok(all().filter(|service| names.is_empty() || names.iter().any(|name| name == service.as_str())).collect())
 }

@@ -65,7 +65,7 @@ async fn every_key_has_its_line_and_the_end_says_what_follows() {
     let mut fixture = fixture(&[("compose.yaml", MIXED)]);
     let want = "\
 compose.yaml:1:1    translated  version
-                      `version` has no meaning any more and can be removed
+                      `version` is obsolete and can be removed
 compose.yaml:2:1    honoured    name
 compose.yaml:3:1    honoured    x-any
 compose.yaml:3:14   honoured    services.web.restart
@@ -75,7 +75,7 @@ compose.yaml:8:5    refused     services.web.enviroment
                       unknown key `services.web.enviroment`
                       hint: did you mean `environment`?
 compose.yaml:9:5    honoured    services.web.environment
-                      the variable `NOPE` is not set: taken as empty; for a dollar sign itself write `$$`
+                      the variable `NOPE` is not set: an empty string is used; for a literal dollar sign, write `$$`
 compose.yaml:10:5   honoured    services.web.ports
 compose.yaml:12:9   honoured    services.web.ports[1].target
 compose.yaml:13:9   refused     services.web.ports[1].published
@@ -84,17 +84,17 @@ compose.yaml:13:9   refused     services.web.ports[1].published
 compose.yaml:15:5   honoured    services.other.image
 compose.yaml:16:5   refused     services.other.ports
                       host port 80/tcp is already published by `web` on line 11
-                      hint: publish another port, or on another address
+                      hint: publish a different host port, or publish the port on a different address
 compose.yaml:17:5   refused     services.other.credential_spec
                       `services.other.credential_spec` is not supported yet
-                      hint: it is for Windows containers: remove it
+                      hint: this key applies only to Windows containers: remove it
 compose.yaml:18:3   refused     services.none
                       the service `none` has neither `image` nor `build`
                       hint: write `image: NAME:TAG`
 compose.yaml:19:3   honoured    services.debug
                       this service is skipped: its profile `debug` is not active
 compose.yaml:19:21  honoured    services.debug.profiles
-note: compose.yaml:14:3: no `restart`, so restarted unless they exit with 0: other, none
+note: compose.yaml:14:3: services without a `restart` policy are restarted unless they exit with code 0: other, none
 shop: 17 keys, 11 honoured, 1 translated, 5 refused: cannot be applied
 ";
     let (exit, out) = fixture.ctl("check").await;
@@ -123,11 +123,11 @@ async fn json_is_stable() {
     let (exit, out) = fixture.ctl("check a.yaml -p shop -o json").await;
     let got: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     let key = |name: &str, state: &str, line: u32, col: u32, messages: serde_json::Value| serde_json::json!({"name": name, "state": state, "file": "a.yaml", "line": line, "col": col, "messages": messages});
-    let message = serde_json::json!([{"text": "`services.web.credential_spec` is not supported yet", "hint": "it is for Windows containers: remove it"}]);
+    let message = serde_json::json!([{"text": "`services.web.credential_spec` is not supported yet", "hint": "this key applies only to Windows containers: remove it"}]);
     let want = serde_json::json!({
         "kind": "KeyList", "project": "shop", "applyable": false, "honoured": 2, "translated": 0, "refused": 1,
         "items": [key("services", "honoured", 1, 1, serde_json::json!([])), key("services.web.image", "honoured", 2, 9, serde_json::json!([])), key("services.web.credential_spec", "refused", 2, 19, message)],
-        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "no `restart`, so restarted unless they exit with 0: web"}],
+        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "services without a `restart` policy are restarted unless they exit with code 0: web"}],
     });
     assert_eq!((exit, got), (1, want));
 }
@@ -180,7 +180,7 @@ web.env:1:1                 refused
 async fn what_cannot_be_read_is_told_as_one_line() {
     let mut fixture = fixture(&[("compose.yaml", "services:\n  web: {image: a\n")]);
     let (exit, out) = fixture.ctl("check -p shop").await;
-    let want = "compose.yaml:2:8  refused\n                    this is not YAML: a `{` is not closed\n1 key, 1 refused: cannot be applied\n";
+    let want = "compose.yaml:2:8  refused\n                    this is not valid YAML: a `{` is not closed\n1 key, 1 refused: cannot be applied\n";
     assert_eq!((exit, out.as_str()), (1, want));
     let (exit, out) = fixture.ctl("check gone.yaml").await;
     assert_eq!((exit, out.lines().next()), (1, Some("gone.yaml  refused")), "{out}");

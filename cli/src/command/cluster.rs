@@ -36,9 +36,8 @@ const TOKEN_VALID: Duration = Duration::from_secs(3_600);
 
 pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit, Failure> {
     if !args.source.from.is_empty() {
-        return Err(
-            Failure::usage("--from is for another host").hint("name it: `ctl cluster init USER@HOST --from ...`")
-        );
+        return Err(Failure::usage("--from works only when you set up a remote host")
+            .hint("specify the host: `ctl cluster init USER@HOST --from ...`"));
     }
     let host = supervisor(session, args.host.dir.as_deref());
     check(&host, &args.host).await?;
@@ -51,7 +50,8 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     if is_only_node || layout.server.join(JOINED_AS_SERVER).exists() {
         let dir = dir_flag(&args.host);
         let again = format!(
-            "`{} cluster upgrade --local{dir}` upgrades it, and `wherry cluster join SERVER{dir}` starts it",
+            "to upgrade this host, run `{} cluster upgrade --local{dir}`; to start it, run `wherry cluster \
+             join SERVER{dir}`",
             called(&processes::program()?)
         );
         let failure = has_joined("a cluster", &args.host).hint(again);
@@ -59,7 +59,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     }
     let range = agent_files::endpoints(&layout).and_then(|table| table.ranges).map(|ranges| ranges.containers);
     if let Some(range) = range.filter(|range| args.range.is_some_and(|asked| asked != *range)) {
-        return Err(Failure::refused(format!("this cluster has the range {range}, which cannot be changed")));
+        return Err(Failure::refused(format!("this cluster uses the address range {range}, which cannot be changed")));
     }
     // Whoever creates a cluster is its admin. A host that has been a node keeps its policy, and that may be this one.
     let mut flags = args.host.clone();
@@ -85,20 +85,25 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         .await?;
     if made.address.is_empty() {
         return Err(Failure::refused("other hosts cannot join: the server here was started without --listen")
-            .hint("stop it, and run `ctl cluster init` again; its data and containers stay"));
+            .hint("stop the server, and run `ctl cluster init` again; its data and containers are kept"));
     }
     let ctl = local_ctl(&args.host, &layout);
     if let Some(missing) = missing {
-        let first =
-            if missing.is_empty() { String::new() } else { format!("join {} again, then ", missing.join(", ")) };
+        let first = if missing.is_empty() {
+            String::new()
+        } else {
+            format!("join {} to the cluster again, then ", missing.join(", "))
+        };
         session.terminal.say(&format!("next: {first}run `{ctl} cluster adopt`"));
     }
     let times = if uses == 1 { "once".to_owned() } else { format!("{uses} times") };
-    let note =
-        format!("the next host pastes this line, {times}, within the hour; `{ctl} token create {kind}` makes more");
+    let note = format!(
+        "to add a host, run this command on it. The token can be used {times} and expires in one \
+             hour. Create more tokens with `{ctl} token create {kind}`"
+    );
     session.terminal.say(&paint(DIM, &note));
-    let policy =
-        "with `--allow cluster`, the cluster's admin decides which projects get host paths and other privileges there";
+    let policy = "with `--allow cluster`, the cluster's admin decides which projects get host paths and other \
+         privileges on the new host";
     session.terminal.say(&paint(DIM, policy));
     let dir = args.host.dir.as_ref().map(|dir| dir.display().to_string());
     session.terminal.line(&next_line(&called(&program), &made.address, &made.token, dir.as_deref()))?;
@@ -107,7 +112,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
 
 fn has_joined(what: &str, host: &HostArgs) -> Failure {
     Failure::refused(format!("this host has already joined {what}"))
-        .hint(format!("`wherry cluster leave{}` takes it out", dir_flag(host)))
+        .hint(format!("to remove this host from its cluster, run `wherry cluster leave{}`", dir_flag(host)))
 }
 
 fn dir_flag(host: &HostArgs) -> String {
@@ -123,8 +128,10 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     let layout = host.layout.clone();
     let cluster = agent_files::identity(&layout).and_then(|identity| identity.cluster().ok());
     if given.as_ref().zip(cluster).is_some_and(|(token, cluster)| token.cluster != cluster) {
-        return Err(has_joined("another cluster", &args.host)
-            .hint("if that one has lost all servers, `wherry cluster init --adopt` here keeps what runs"));
+        return Err(has_joined("another cluster", &args.host).hint(
+            "if that cluster has lost all its servers, run `wherry cluster init --adopt` on this host \
+                 to take over the running containers",
+        ));
     }
     if args.reset_server {
         restore::reset(session, &host, given.as_ref()).await?;
@@ -153,7 +160,7 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
     }
     let token = given.as_ref().zip(token.as_deref());
     Box::pin(join_as_node(session, &host, args, servers, token)).await?;
-    session.terminal.say("this host has joined; `ctl get nodes` on a server's host shows it");
+    session.terminal.say("this host has joined; to check, run `ctl get nodes` on a server's host");
     Ok(Exit::Done)
 }
 
@@ -168,7 +175,7 @@ async fn join_as_node(
     let (layout, program, (given, text)) = (&host.layout, processes::program()?, token.unzip());
     if token.is_none() && !layout.agent.join("identity.json").exists() {
         return Err(Failure::usage("there is no join token, and this host has not joined the cluster yet")
-            .hint("paste the whole line, or name a file with --token-file"));
+            .hint("paste the whole join command, or specify a token file with --token-file"));
     }
     processes::make_dirs(layout)?;
     prepare_backups(session, host);
@@ -202,9 +209,9 @@ async fn join_as_node(
         host.until(&mut session.terminal, &mut started, within, has_session).await
     };
     let outcome = steps.await.map_err(|failure| match failure.exit {
-        Exit::TimedOut if is_accepted() => {
-            failure.hint("the agent keeps trying; if the servers have moved, give their new address")
-        }
+        Exit::TimedOut if is_accepted() => failure.hint(
+            "the agent keeps trying to connect; if the servers' addresses have changed, specify the new addresses",
+        ),
         _ => failure,
     });
     change.end(&[Role::Agent], is_accepted(), outcome)

@@ -15,16 +15,17 @@ use crate::token_text;
 
 pub async fn add(session: &mut Session, args: &ContextAddArgs) -> Result<Exit, Failure> {
     let given = token_text::read(session, args.token_file.as_deref(), TokenKind::Operator)?.ok_or_else(|| {
-        Failure::usage("no join token was given").hint("name a file with --token-file, or `-` for standard input")
+        Failure::usage("no join token was given")
+            .hint("specify a token file with --token-file, or use `--token-file -` for standard input")
     })?;
     let servers = args.server.iter().map(|server| with_port(server, OPERATORS_PORT)).collect();
     let contexts = Contexts::of(&session.places);
     let kept = contexts.join(&args.name, servers, &given.token).await?;
     let who = kept.subject().map(|subject| subject.name()).unwrap_or_default();
-    session.terminal.say(&format!("context {} added: you are operator {who} there", args.name));
+    session.terminal.say(&format!("context {} added: you are operator {who} in that cluster", args.name));
     if contexts.current()?.is_none() {
         contexts.choose(&args.name)?;
-        session.terminal.say(&format!("ctl uses {} from now on when no cluster is named", args.name));
+        session.terminal.say(&format!("ctl now uses context {} by default", args.name));
     }
     Ok(Exit::Done)
 }
@@ -32,13 +33,13 @@ pub async fn add(session: &mut Session, args: &ContextAddArgs) -> Result<Exit, F
 /// Implements `ctl context use`.
 pub fn choose(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     Contexts::of(&session.places).choose(name)?;
-    session.terminal.say(&format!("ctl uses {name} from now on when no cluster is named"));
+    session.terminal.say(&format!("ctl now uses context {name} by default"));
     Ok(Exit::Done)
 }
 
 pub fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     Contexts::of(&session.places).remove(name)?;
-    let note = "an admin can revoke its operator with `ctl operator revoke`";
+    let note = "an admin can revoke the operator's access with `ctl operator revoke`";
     session.terminal.say(&format!("context {name} removed with its key; {note}"));
     Ok(Exit::Done)
 }
@@ -80,7 +81,9 @@ pub fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
         });
     }
     if items.is_empty() {
-        session.terminal.say("no contexts; `ctl context add NAME --server HOST --token-file FILE` joins a cluster");
+        session
+            .terminal
+            .say("no contexts; connect to a cluster with `ctl context add NAME --server HOST --token-file FILE`");
     }
     let text = match output.format {
         Format::Json => to_json(&List { kind: "ContextList", revision: 0, items }),

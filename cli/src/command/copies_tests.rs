@@ -73,7 +73,8 @@ async fn a_stream_without_a_result_is_an_unknown_outcome_and_is_not_repeated() {
         let mut world = world();
         let progress = v1::CopyProgress { message: "copying".into(), ..Default::default() };
         world.copies.script().streams.push_back([Ok(progress)].into_iter().chain(end).collect());
-        check(&mut world, "volume move data --to beta", 4, &["outcome is unknown", "before you repeat it"]).await;
+        check(&mut world, "volume move data --to beta", 4, &["outcome is unknown", "before you run the command again"])
+            .await;
         assert_eq!((world.copies.script().calls.len(), world.out.text().as_str()), (1, ""));
     }
 }
@@ -102,7 +103,7 @@ async fn a_drain_tries_each_volume_once() {
 async fn a_new_password_outlives_a_failure_and_is_never_overwritten() {
     let mut world = world();
     let (add, file) = ("backup target add offsite /repo", world.session.dir.join("pw"));
-    check(&mut world, add, 2, &["lost with the cluster"]).await;
+    check(&mut world, add, 2, &["losing the cluster would make the backups unreadable"]).await;
     check(&mut world, &format!("{add} --new-password-file pw --env KEY=hidden"), 2, &[]).await;
     check(&mut world, &format!("{add} --new-password-file pw --state-schedule never"), 2, &[]).await;
     assert!(!file.exists() && !world.err.text().contains("hidden"));
@@ -133,7 +134,7 @@ async fn a_restore_does_not_guess() {
     let mut world = world();
     check(&mut world, "backup restore blog --snapshot a", 1, &["several snapshots"]).await;
     check(&mut world, "backup restore blog/files --snapshot b", 1, &["no snapshot `b` of blog/files"]).await;
-    check(&mut world, "backup restore blog --as copy", 2, &["names one volume"]).await;
+    check(&mut world, "backup restore blog --as copy", 2, &["works with only one volume"]).await;
     assert!(crate::args::Args::of_words("ctl backup restore blog/".split(' ')).is_err());
     world.copies.script().listed.problems.push("offsite does not answer".into());
     for line in ["backup restore blog", "backup list"] {
@@ -154,8 +155,8 @@ async fn a_snapshot_from_after_an_empty_start_is_restored_only_by_its_id() {
     world.copies.script().listed.backups[2].before_empty_start.insert("db".into(), "a2".into());
     check(&mut world, "backup list", 0, &[]).await;
     assert_eq!(world.out.text().matches("blog/db (started empty)").count(), 1);
-    check(&mut world, "backup restore blog --yes", 1, &["a2 is the last one from before", "--snapshot"]).await;
+    check(&mut world, "backup restore blog --yes", 1, &["a2 is the last snapshot from before", "--snapshot"]).await;
     check(&mut world, "backup restore blog/files", 0, &[]).await;
-    check(&mut world, "backup restore blog --snapshot b3", 0, &["after blog/db started empty"]).await;
+    check(&mut world, "backup restore blog --snapshot b3", 0, &["after blog/db was started as an empty volume"]).await;
     assert_eq!(restored(&world), ["a2 files", "b3 db"]);
 }

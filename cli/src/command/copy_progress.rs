@@ -18,8 +18,8 @@ pub async fn follow(session: &mut Session, client: &Client, call: CopyCall) -> R
 }
 
 pub fn too_old() -> Failure {
-    Failure::refused("a server or an agent of this cluster is too old for that")
-        .hint("upgrade it with `ctl cluster upgrade`")
+    Failure::refused("a server or an agent of this cluster is too old for this operation")
+        .hint("upgrade the cluster with `ctl cluster upgrade`")
 }
 
 /// Like `follow`, for a caller that has another way if the cluster is too old.
@@ -50,12 +50,12 @@ pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> 
 
 fn after_unknown_outcome(ctl: &str, call: &CopyCall) -> String {
     let look = match call {
-        CopyCall::Verify(_) => return "run it again".to_owned(),
+        CopyCall::Verify(_) => return "run the command again".to_owned(),
         CopyCall::PutTarget(_) => "backup target list",
         CopyCall::Backup(_) => "backup list",
         CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => "volume list",
     };
-    format!("see `{ctl} {look}` and `{ctl} events` before you repeat it")
+    format!("see `{ctl} {look}` and `{ctl} events` before you run the command again")
 }
 
 pub fn warn(session: &mut Session, text: &str) {
@@ -66,7 +66,8 @@ pub fn say_previous(session: &mut Session, names: &[String]) {
     let ctl = session.ctl();
     session.terminal.notes(names.iter().map(|name| {
         format!(
-            "what the receiving node had before is kept only in volume `{name}`; `{ctl} volume remove {name}` deletes it"
+            "the previous data on the destination node is kept only in volume `{name}`; to delete that \
+             data, run `{ctl} volume remove {name}`"
         )
     }));
 }

@@ -30,7 +30,8 @@ pub async fn run(session: &mut Session, args: &CpArgs) -> Result<Exit, Failure> 
             Err(Failure::usage("both paths are in containers")
                 .hint("use a pipe: `ctl cp A:PATH - | ctl cp - B:DIRECTORY`"))
         }
-        (None, None) => Err(Failure::usage("neither path is in a container").hint("write one as SERVICE:PATH")),
+        (None, None) => Err(Failure::usage("neither path is in a container")
+            .hint("write either the source or the destination as SERVICE:PATH")),
     }
 }
 
@@ -84,7 +85,9 @@ async fn upload(session: &mut Session, args: &CpArgs, name: &str, path: &str) ->
     };
     let partial = format!("`{}` in {} may be partly written; copy it again", with_slashes(&written), ready.task);
     let (skipped, _) = copied.map_err(|failure| failure.hint(partial))?;
-    session.terminal.notes(skipped.iter().map(|path| format!("left out {}: a socket, pipe or device", path.display())));
+    session
+        .terminal
+        .notes(skipped.iter().map(|path| format!("skipped {}: it is a socket, pipe or device", path.display())));
     session.terminal.say(&format!("copied to {}:{path}", ready.task));
     Ok(Exit::Done)
 }
@@ -102,11 +105,12 @@ fn local_source(dir: &Path, args: &CpArgs) -> Result<PathBuf, Failure> {
 
 async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) -> Result<Exit, Failure> {
     if args.destination == TAR && io::stdout().is_terminal() {
-        return Err(Failure::usage("`-` writes a tar archive, and the output is a terminal").hint("redirect it"));
+        return Err(Failure::usage("cannot write a tar archive to `-`, because standard output is a terminal")
+            .hint("redirect the output to a file or a pipe"));
     }
     if args.destination != TAR && path.trim_matches(['/', '.']).is_empty() {
-        return Err(Failure::usage("a container's root can be copied only as a tar archive")
-            .hint("name a path, or copy to `-`"));
+        return Err(Failure::usage("a container's root directory can be copied only as a tar archive")
+            .hint("specify a path inside the container, or use `-` as the destination"));
     }
     let (client, name) = find(session, &args.scope, name).await?;
     let follow_link = args.follow_link || path.ends_with('/') || path.ends_with("/.");
@@ -121,7 +125,7 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
     // A link that is left leads to something without a name, as /dev/stdout does to a pipe.
     if target.metadata().is_ok_and(|kind| target.is_symlink() || !(kind.is_file() || kind.is_dir())) {
         return Err(Failure::refused(format!("cannot write {}: it is a device, pipe or socket", args.destination))
-            .hint("for a file's content, use `ctl cp NAME:PATH - | tar -xO`"));
+            .hint("to print a file's content, use `ctl cp NAME:PATH - | tar -xO`"));
     }
     let lacks_directory = args.destination.ends_with(is_separator) && !target.is_dir();
     if target.is_dir() {
@@ -133,7 +137,9 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
     let unpacking = spawn_blocking(move || (staging.unpack(StreamReader(chunks, Bytes::new()), keep_owners), staging));
     let received = receive(stream.output, sender).await;
     let (root, _staging) = unpacking.await.map_err(|error| unwritable(error.into()))?;
-    let root = received.and(root.map_err(unwritable)).map_err(|failure| failure.hint("nothing was changed here"))?;
+    let root = received
+        .and(root.map_err(unwritable))
+        .map_err(|failure| failure.hint("nothing was changed on this machine"))?;
     if lacks_directory && !root.is_dir() {
         return Err(unwritable(io::Error::other("there is no such directory")));
     }

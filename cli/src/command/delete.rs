@@ -25,7 +25,9 @@ pub async fn run(session: &mut Session, args: &DeleteArgs) -> Result<Exit, Failu
         }
         (Some(Deletable::Project), Some(name), None) => project(session, args, name).await,
         (Some(_), Some(name), None) => service(session, args, name).await,
-        _ => Err(Failure::usage("say what to delete").hint("`ctl delete project NAME`, or `ctl delete -f FILE`")),
+        _ => {
+            Err(Failure::usage("specify what to delete").hint("run `ctl delete project NAME` or `ctl delete -f FILE`"))
+        }
     }
 }
 
@@ -69,7 +71,8 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
             session,
             &kept,
             &format!(
-                "`{ctl} volume list -p {project}` shows what each holds, and `{ctl} volume remove NAME` deletes one permanently"
+                "`{ctl} volume list -p {project}` shows what each volume contains, and `{ctl} volume remove \
+                 NAME` deletes a volume permanently"
             ),
         );
     }
@@ -86,7 +89,10 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
     let snapshot = client.snapshot("", 0).await?;
     let found = name::find(name, &scope, &snapshot)?;
     if found.slot.is_some() {
-        return Err(Failure::usage(format!("`{found}` is one slot; use `ctl scale {}=N`", full(&found.key))));
+        return Err(Failure::usage(format!(
+            "`{found}` is a single replica; to remove replicas, use `ctl scale {}=N`",
+            full(&found.key)
+        )));
     }
     let kind = kind_of(&found, args.kind, &snapshot)?;
     let (verb, noun, done) = match kind {
@@ -110,7 +116,9 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
     }
     session.terminal.line(&format!("{noun} {found} {}{done}", if args.waiting.no_wait { "is being " } else { "" }))?;
     if kind != Deletable::Run {
-        session.terminal.say(&paint(DIM, "the next `ctl apply` of its Compose file creates it again"));
+        session
+            .terminal
+            .say(&paint(DIM, "the next `ctl apply` recreates the service or job if it is still in the Compose file"));
     }
     Ok(Exit::Done)
 }
@@ -119,7 +127,9 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
 fn kind_of(found: &ResolvedName, written: Option<Deletable>, snapshot: &v1::Snapshot) -> Result<Deletable, Failure> {
     let kind = match runs::find(snapshot, &found.key) {
         Some(run) if run.is_active() => Deletable::Run,
-        Some(run) => return Err(Failure::refused(format!("run {found} has already ended as {}", run.status()))),
+        Some(run) => {
+            return Err(Failure::refused(format!("run {found} has already finished; its state is {}", run.status())));
+        }
         None if runs::job(snapshot, &found.key).is_some() => Deletable::Job,
         None => Deletable::Service,
     };

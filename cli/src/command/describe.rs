@@ -69,8 +69,8 @@ fn kind_and_name<'a>(
     let (first, kind) = (args.first.as_str(), Kind::from_str(&args.first, false));
     if let Some(name) = &args.name {
         let unknown = |_| {
-            Failure::usage(format!("`{first}` is no kind"))
-                .hint("write project, service, task, job, run, node, server or volume")
+            Failure::usage(format!("`{first}` is not a resource type"))
+                .hint("use one of these types: project, service, task, job, run, node, server or volume")
         };
         return Ok((kind.map_err(unknown)?, name));
     }
@@ -210,9 +210,8 @@ fn service_or_task(text: &str, kind: Kind, scope: &Scope, snapshot: &v1::Snapsho
     let Some(slot) = found.slot else {
         if kind == Kind::Tasks {
             let example = full(&found.key);
-            return Err(
-                Failure::usage(format!("`{text}` is a service")).hint(format!("name a slot such as `{example}.1`"))
-            );
+            return Err(Failure::usage(format!("`{text}` is a service"))
+                .hint(format!("specify a replica, such as `{example}.1`")));
         }
         return Ok(match (name::runs::job(snapshot, &found.key), name::runs::find(snapshot, &found.key)) {
             (Some(job), _) => job_page(job, snapshot),
@@ -254,7 +253,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
             let slots = rollout.slots.len();
             page.field(
                 "Rollout",
-                format!("release {} {}, {done} of {slots} slots done{cause}", rollout.release, rollout.state),
+                format!("release {} {}, {done} of {slots} replicas done{cause}", rollout.release, rollout.state),
             );
         }
         let port = |(p, more): (&v1::PublishedPort, u32)| match p.problem.as_str() {
@@ -330,7 +329,7 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
     page.field("Addresses", task.addresses.join(", "));
     page.field(
         "Generation",
-        format!("{}{}", task.generation, if task.outdated { ", not the present one" } else { "" }),
+        format!("{}{}", task.generation, if task.outdated { ", not the current generation" } else { "" }),
     );
     page.field("Desired", &task.desired);
     page.field("Phase", phase_word(status.phase()));
@@ -341,7 +340,7 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
     let volumes = volumes.iter().map(|(path, name)| format!("{path} is volume {name}"));
     page.field("Data", volumes.collect::<Vec<_>>().join("\n"));
     page.field("Exit code", status.exit_code.map(|c| c.to_string()).unwrap_or_default());
-    page.field("Memory", if status.oom_killed { "killed for lack of memory" } else { "" });
+    page.field("Memory", if status.oom_killed { "killed because it ran out of memory" } else { "" });
     page.field("Message", one_line(&status.message));
     page.moment("Created", now, task.created_at_unix_ms);
     page.moment("Started", now, status.started_at_unix_ms.unwrap_or(0));
@@ -398,8 +397,8 @@ fn labels(node: &v1::Node) -> Vec<String> {
     let told = |(key, value): (&str, &str)| {
         let whose = match (node.labels.contains_key(key), own(key)) {
             (false, _) => String::new(),
-            (true, None) => "  (an operator's)".to_owned(),
-            (true, Some(own)) => format!("  (an operator's, over its agent's {key}={own})"),
+            (true, None) => "  (set by an operator)".to_owned(),
+            (true, Some(own)) => format!("  (set by an operator; overrides the agent's {key}={own})"),
         };
         one_line(&format!("{key}={value}{whose}"))
     };
@@ -442,7 +441,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     page.field("Backup", volumes::last_copy(snapshot, &volume.backup));
     page.field("Problems", Vec::from_iter(volumes::copy_problems(volume)).join("\n"));
     let of = |key: &v1::ServiceKey| {
-        format!("{}.{} has it at {} as an anonymous volume", full(key), volume.slot, volume.path)
+        format!("{}.{} mounts it at {} as an anonymous volume", full(key), volume.slot, volume.path)
     };
     page.field("Kept for", volume.service.as_ref().map(of).unwrap_or_default());
     page.moment("Created", snapshot.at_unix_ms, volume.created_at_unix_ms);

@@ -48,7 +48,9 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
         return down(session, down_args).await;
     }
     if args.file.as_deref().is_some_and(|file| file.as_os_str() == "down" && !file.exists()) {
-        return Err(Failure::usage("`down` comes first").hint("for example `ctl dev down --name NAME`"));
+        return Err(
+            Failure::usage("`down` must come directly after `ctl dev`").hint("for example `ctl dev down --name NAME`")
+        );
     }
     let mut config = config(session, &args.place, args.range.clone())?;
     config.labels = args.labels.iter().cloned().collect();
@@ -70,9 +72,9 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     if home.holder().is_some()
         && let Some(client) = daemon::ready_unless_gone(&home, &config).await?
     {
-        session.terminal.say(&format!("dev cluster {} runs already", paint(BOLD, &config.name)));
+        session.terminal.say(&format!("dev cluster {} is already running", paint(BOLD, &config.name)));
         if !config.labels.is_empty() || !config.allow.is_empty() {
-            let words = "--label and --allow are ignored while it runs; restart the cluster to change them";
+            let words = "--label and --allow are ignored while the cluster is running; restart it to change them";
             session.terminal.say(words);
         }
         return beside(session, &client, loaded, args.detach, None).await;
@@ -99,12 +101,17 @@ async fn upgrade(session: &mut Session, home: &Home, config: &DevConfig) -> Resu
     match daemon::build_of(id) {
         None | Some(Build::Ours) => Ok(()),
         Some(Build::Another { background: false }) => {
-            let what =
-                format!("process {id} runs dev cluster `{name}` in a terminal, and stops its containers when it ends");
-            Err(Failure::refused(what).hint("end it there with Ctrl-C, then run this again"))
+            let what = format!(
+                "process {id} is running dev cluster `{name}` in a terminal, and will stop the \
+                     cluster's containers when it exits"
+            );
+            Err(Failure::refused(what).hint("press Ctrl-C in that terminal, then run this command again"))
         }
         Some(Build::Another { background: true }) => {
-            session.terminal.say(&format!("another build runs dev cluster {}: taking its place", paint(BOLD, name)));
+            session.terminal.say(&format!(
+                "dev cluster {} is running a different build of ctl; restarting it with this build",
+                paint(BOLD, name)
+            ));
             daemon::stop(home).await
         }
     }
@@ -161,7 +168,7 @@ async fn beside(
     if detach || exit != Exit::Done {
         return Ok(exit);
     }
-    session.terminal.say(&paint(DIM, "following its output; Ctrl-C stops following only"));
+    session.terminal.say(&paint(DIM, "following the logs; Ctrl-C stops following and leaves the containers running"));
     tokio::select! {
         failure = follow(session, client, &project, since) => failure.map(|()| Exit::Done),
         _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
@@ -185,14 +192,14 @@ async fn foreground(
     let lived = tokio::select! {
         biased;
         () = end.next() => Ok(Exit::Interrupted),
-        error = cluster.lost() => Err(Failure::refused(format!("the cluster ended: {}", proto::chain::in_one_line(error.as_ref())))),
+        error = cluster.lost() => Err(Failure::refused(format!("the cluster exited: {}", proto::chain::in_one_line(error.as_ref())))),
         lived = live(session, home, &config, loaded, started) => lived.map(|()| Exit::Done),
     };
     let exit = lived?;
     let again = async {
         end.next().await;
-        Err(Failure::new(Exit::Interrupted, "stopped at once: containers may still run")
-            .hint(format!("`{}` adopts them again", dev_line("", &config.name))))
+        Err(Failure::new(Exit::Interrupted, "exited immediately: containers may still be running")
+            .hint(format!("run `{}` to manage these containers again", dev_line("", &config.name))))
     };
     tokio::select! {
         stopped = stop(session, cluster, &config.name) => stopped?,
@@ -204,10 +211,13 @@ async fn foreground(
 }
 
 async fn stop(session: &mut Session, cluster: Cluster, name: &str) -> Result<(), Failure> {
-    session.terminal.say("\nstopping… (Ctrl-C again leaves at once)");
+    session.terminal.say("\nstopping… (press Ctrl-C again to exit immediately)");
     cluster.stop_with_tasks().await.map_err(|e| Failure::refused(format!("containers could not be stopped: {e:#}")))?;
     let (again, down) = (dev_line("", name), dev_line(" down", name));
-    session.terminal.say(&paint(DIM, &format!("stopped; data stay. `{again}` starts it again, `{down}` removes it")));
+    session.terminal.say(&paint(
+        DIM,
+        &format!("stopped; the data is kept. Run `{again}` to start the cluster again, or `{down}` to remove it"),
+    ));
     Ok(())
 }
 
@@ -230,7 +240,7 @@ async fn live(
     let Some(loaded) = loaded else {
         let ctl = session.ctl();
         session.terminal.say(&format!(
-            "{} {ctl} apply -f compose.yaml, in another terminal; Ctrl-C here stops",
+            "{} {ctl} apply -f compose.yaml, in another terminal; Ctrl-C here stops the cluster",
             paint(DIM, "next:")
         ));
         return std::future::pending().await;
@@ -243,7 +253,7 @@ async fn live(
         Ok(_) => {}
         Err(failure) => crate::report(&mut session.terminal, &failure),
     }
-    session.terminal.say(&paint(DIM, "following its output; Ctrl-C stops the containers, data stay"));
+    session.terminal.say(&paint(DIM, "following the logs; Ctrl-C stops the containers and keeps their data"));
     follow(session, &client, &project, since).await
 }
 
@@ -271,13 +281,14 @@ async fn serve(home: &Home, config: DevConfig) -> Result<Exit, Failure> {
     daemon::leave_terminal()?;
     root()?;
     home.make()?;
-    let lock = home.lock()?.ok_or_else(|| Failure::refused(format!("dev cluster `{}` runs already", config.name)))?;
+    let lock =
+        home.lock()?.ok_or_else(|| Failure::refused(format!("dev cluster `{}` is already running", config.name)))?;
     proto::journal::open("info");
     let mut end = EndSignals::new()?;
     let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
     tokio::select! {
         () = end.next() => {}
-        error = cluster.lost() => return Err(Failure::refused(format!("the cluster ended: {}", proto::chain::in_one_line(error.as_ref())))),
+        error = cluster.lost() => return Err(Failure::refused(format!("the cluster exited: {}", proto::chain::in_one_line(error.as_ref())))),
     }
     cluster.shutdown().await.map_err(|e| Failure::refused(format!("the cluster did not stop cleanly: {e:#}")))?;
     drop(lock);
@@ -336,7 +347,8 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
     let (client, ours) = match running {
         Some(client) => (client, None),
         None => {
-            let lock = home.lock()?.ok_or_else(|| Failure::refused("it is being started").hint("try again"))?;
+            let lock =
+                home.lock()?.ok_or_else(|| Failure::refused("the dev cluster is still starting").hint("try again"))?;
             proto::journal::open("error");
             session.terminal.say(&paint(DIM, "the cluster is stopped; starting it to remove its containers"));
             let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
@@ -365,7 +377,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
     delete::say_kept(
         session,
         &kept,
-        "they hold the only copy of their data; `docker volume rm NAME` deletes one permanently",
+        "these volumes contain the only copy of their data; `docker volume rm NAME` deletes a volume permanently",
     );
     Ok(Exit::Done)
 }
@@ -416,8 +428,8 @@ async fn delete_kept(client: &Client) -> Result<(), Failure> {
     let end = tokio::time::Instant::now() + DOWN_TIMEOUT;
     while client.snapshot("", 0).await?.volumes.iter().any(|v| v.state() == Some(VolumeState::Removing)) {
         if tokio::time::Instant::now() >= end {
-            return Err(Failure::new(Exit::TimedOut, "volumes of deleted projects are still there")
-                .hint("`ctl get volumes` names them; run `ctl dev down --volumes` again"));
+            return Err(Failure::new(Exit::TimedOut, "volumes of deleted projects still exist")
+                .hint("list the volumes with `ctl get volumes`, then run `ctl dev down --volumes` again"));
         }
         tokio::time::sleep(VOLUME_POLL).await;
     }

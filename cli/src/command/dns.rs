@@ -46,7 +46,7 @@ fn resolver(snapshot: &v1::Snapshot, asked: Option<&str>) -> Result<(String, Soc
     };
     let node = snapshot.nodes.iter().find(is_it).ok_or_else(|| match asked {
         Some(name) => name::not_found("node", name).hint("see `ctl get nodes`"),
-        None => Failure::refused("no node is ready, so no resolver can be asked").hint("see `ctl get nodes`"),
+        None => Failure::refused("no node is ready, so there is no DNS resolver to query").hint("see `ctl get nodes`"),
     })?;
     let bad = || Failure::refused(format!("node {} has no gateway address", info(node).hostname));
     let gateway: IpAddr = node.gateway.parse().map_err(|_| bad())?;
@@ -154,12 +154,12 @@ async fn ask(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Messag
 }
 
 fn timed_out() -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no answer within {} s", ANSWER_DEADLINE.as_secs()))
+    std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no response within {} s", ANSWER_DEADLINE.as_secs()))
 }
 
 fn unreachable(server: SocketAddr, problem: &str) -> Failure {
-    Failure::new(Exit::Unreachable, format!("the resolver at {server} does not answer: {problem}"))
-        .hint("run this on that node, and check that wherry-dataplane is running")
+    Failure::new(Exit::Unreachable, format!("the resolver at {server} is not responding: {problem}"))
+        .hint("run this command on the resolver's node, and check that wherry-dataplane is running")
 }
 
 async fn over_udp(server: SocketAddr, packet: &[u8], id: u16) -> std::io::Result<Message> {
@@ -189,21 +189,21 @@ async fn over_tcp(server: SocketAddr, packet: &[u8]) -> std::io::Result<Message>
 }
 
 fn nonsense(error: impl std::fmt::Display) -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("its answer cannot be understood: {error}"))
+    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("the DNS response cannot be parsed: {error}"))
 }
 
 fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, server: &str) -> Result<Exit, Failure> {
     let code = answer.metadata.response_code;
     let records: Vec<&Record> = answer.answers.iter().collect();
     let words = match (code, records.is_empty()) {
-        (ResponseCode::NoError, true) => "NODATA: the name exists, it has no such record now".to_owned(),
+        (ResponseCode::NoError, true) => "NODATA: the name exists, but currently has no record of this type".to_owned(),
         (code, _) => rcode(code),
     };
     let whence = format!("{name} {kind}: {words}, from {server}");
     if records.is_empty() {
         let failure = Failure::refused(whence);
         return Err(match code {
-            ResponseCode::NoError => failure.hint("the service may have no ready container: see `ctl ps`"),
+            ResponseCode::NoError => failure.hint("the service might not have a ready container; see `ctl ps`"),
             ResponseCode::NXDomain if name.to_string().ends_with(&format!(".{ZONE}.")) => failure.hint(absent(kind)),
             _ => failure,
         });
@@ -226,7 +226,9 @@ fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, 
 
 fn absent(kind: RecordType) -> &'static str {
     match kind {
-        RecordType::SRV => "SRV records are named after ports: `- name: http` beside `target:` in the Compose file",
+        RecordType::SRV => {
+            "SRV records are named after ports: add `- name: http` next to `target:` in the Compose file"
+        }
         _ => "see `ctl get services` for the existing names",
     }
 }
@@ -269,7 +271,7 @@ mod tests {
         check("db", None, "db.shop.svc.cluster.local.");
         check("web", Some("blog"), "web.blog.svc.cluster.local.");
         check("WEB", Some("blog"), "web.blog.svc.cluster.local.");
-        check("web", None, "`web` is a service of 2 projects");
+        check("web", None, "`web` exists in 2 projects");
         check("web.shop", None, "web.shop.svc.cluster.local.");
         check("1.web.shop", None, "1.web.shop.svc.cluster.local.");
         check("2.web", Some("shop"), "2.web.shop.svc.cluster.local.");

@@ -100,8 +100,9 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     report.cluster = of_cluster(&snapshot);
     // An older server has no exports.
     for export in client.exports("").await.map(|answer| answer.exports).unwrap_or_default() {
-        let failing =
-            |problem| Finding::new("exports", Level::Warning, format!("export {} fails on {problem}", export.name));
+        let failing = |problem| {
+            Finding::new("exports", Level::Warning, format!("export {} is failing on {problem}", export.name))
+        };
         report.cluster.extend(export.problems.first().map(|problem| failing(problem).remedy("see `ctl export list`")));
     }
     let checks = client.check_hosts().await?.map(|answer| answer.hosts).unwrap_or_default();
@@ -125,11 +126,14 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     let mut findings = Vec::from_iter(away.map(|server| {
         let name = &server.hostname;
         Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
-            format!("run `sudo wherry doctor --local` there; if it is permanently gone, `ctl server remove {name}`"),
+            format!(
+                "run `sudo wherry doctor --local` on that host; if the host is permanently lost, run \
+                 `ctl server remove {name}`"
+            ),
         )
     }));
     if findings.is_empty() {
-        findings.push(Finding::new("servers", Level::Ok, format!("all servers answer; {safety}")));
+        findings.push(Finding::new("servers", Level::Ok, format!("all servers are responding; {safety}")));
     }
     let of_agents = snapshot.nodes.iter().flat_map(|node| &node.info).map(|info| &*info.agent_version);
     let versions: BTreeSet<&str> =
@@ -138,7 +142,8 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     findings.push(match versions.len() {
         0 | 1 => Finding::new("versions", Level::Ok, format!("all hosts run wherry {list}")),
         _ => Finding::new("versions", Level::Warning, format!("the hosts run wherry {list}")).remedy(
-            "run `ctl cluster upgrade` on your laptop, or the new `wherry cluster upgrade --local` on each host",
+            "run `ctl cluster upgrade` on your laptop, or run `wherry cluster upgrade --local` with the new \
+             binary on each host",
         ),
     });
     findings
@@ -147,7 +152,7 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
 /// From the node's state and conditions, which `ctl why` reads too. The text of a condition has its own remedy.
 fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
     let why = format!("see `ctl why node {name}`");
-    let state = format!("it is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
+    let state = format!("the node is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
     let mut findings = vec![match node.state() {
         Some(NodeState::Down) => {
             return vec![
@@ -156,7 +161,7 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
             ];
         }
         Some(NodeState::Degraded) => Finding::new("node", Level::Error, state).remedy(&why),
-        _ => Finding::new("node", Level::Ok, format!("it is {}", node.state)),
+        _ => Finding::new("node", Level::Ok, format!("the node is {}", node.state)),
     }];
     let conditions = node.conditions.clone().unwrap_or_default();
     let ports = conditions.forwards.into_iter().map(|forward| ("ports", Level::Error, forward.problem));
@@ -173,17 +178,18 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
 /// `check` is `None` if the leader is too old to ask.
 fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
     let unchecked = |why: &str| {
-        let remedy = "`ctl cluster upgrade` if it is older than 0.3.0; else run `sudo wherry doctor --local` there";
-        vec![Finding::new("agent", Level::Warning, format!("it was not checked: {why}")).remedy(remedy)]
+        let remedy = "if the host runs a version older than 0.3.0, run `ctl cluster upgrade`; otherwise run \
+             `sudo wherry doctor --local` on the host";
+        vec![Finding::new("agent", Level::Warning, format!("the agent was not checked: {why}")).remedy(remedy)]
     };
     match check {
-        None => unchecked("the leader cannot ask for that"),
+        None => unchecked("the leader does not support host checks"),
         Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
         Some(check) => {
             let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");
             let findings = check.findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok());
             // Only the host commands know how a host without systemd is started.
-            let at_boot = "`sudo wherry doctor --local` there prints the command to run at each boot";
+            let at_boot = "run `sudo wherry doctor --local` on that host to see the command that must run at each boot";
             let is_about_boot = |finding: &Finding| finding.check == "system" && finding.level != Level::Ok;
             findings
                 .map(|finding| if is_about_boot(&finding) { finding.remedy(at_boot) } else { finding })

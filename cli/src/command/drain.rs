@@ -30,9 +30,9 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     }
     show(session, &plan)?;
     if !args.partial {
-        let hint = "nothing was changed; --partial moves the others and leaves these running";
+        let hint = "nothing was changed; --partial moves the tasks that can move and leaves the rest running";
         let has_volumes = snapshot.volumes.iter().any(|volume| volume.node == id && volume.mounted);
-        let or = if has_volumes && !args.move_volumes { ", and --move-volumes takes named volumes along" } else { "" };
+        let or = if has_volumes && !args.move_volumes { ", and --move-volumes also moves named volumes" } else { "" };
         all_can_leave(&plan, &hostname).map_err(|failure| failure.hint(format!("{hint}{or}")))?;
     }
     if args.dry_run {
@@ -57,15 +57,20 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
             sleep(LOOK_EVERY).await;
         }
     };
-    let goes_on =
-        format!("the drain continues: see `{ctl} why node {hostname}`; `{ctl} node activate {hostname}` ends it");
+    let goes_on = format!(
+        "the drain continues; check it with `{ctl} why node {hostname}`, or cancel it with `{ctl} \
+             node activate {hostname}`"
+    );
     let left = within(args.waiting.timeout, drained).await.map_err(|failure| failure.hint(&goes_on))?;
     if !args.partial {
         all_can_leave(&left, &hostname).map_err(|failure| failure.hint(goes_on))?;
     }
     let but = if left.is_empty() { String::new() } else { format!(", except for {}", names(&left)) };
     session.terminal.line(&format!("{hostname} is drained{but}"))?;
-    session.terminal.say(&format!("afterwards: `{ctl} node activate {hostname}`, or `{ctl} node remove {hostname}`"));
+    session.terminal.say(&format!(
+        "afterwards, run `{ctl} node activate {hostname}` to use the node again, \
+         or `{ctl} node remove {hostname}` to remove it"
+    ));
     Ok(Exit::Done)
 }
 
@@ -90,7 +95,7 @@ fn plan_with_volumes(
     // Global tasks stay only while others do.
     if plan.iter().filter(|one| one.stays).all(|one| is_global(one, snapshot)) {
         for one in plan.iter_mut().filter(|one| one.stays) {
-            (one.stays, one.note) = (false, "global: stops last".to_owned());
+            (one.stays, one.note) = (false, "global service: stops last".to_owned());
         }
     }
     Ok(())
@@ -107,7 +112,7 @@ async fn move_volumes(
     if args.partial {
         return Ok(());
     }
-    let hint = "the drain was not started; --partial moves the other tasks and leaves these";
+    let hint = "the drain was not started; --partial moves the tasks that can move and leaves the rest on the node";
     let plan = client.drain_plan(node).await?;
     if let Err(failure) = all_can_leave(&plan, hostname) {
         show(session, &plan)?;
@@ -117,17 +122,21 @@ async fn move_volumes(
     if staying.is_empty() {
         return Ok(());
     }
-    Err(Failure::refused(format!("volume{} {} cannot leave {hostname}", plural(staying.len()), staying.join(", ")))
-        .hint(hint))
+    Err(Failure::refused(format!(
+        "volume{} {} cannot be moved off {hostname}",
+        plural(staying.len()),
+        staying.join(", ")
+    ))
+    .hint(hint))
 }
 
 pub async fn activate(session: &mut Session, nodes: &[String]) -> Result<Exit, Failure> {
     let client = session.client().await?;
     for node in nodes {
         client.set_draining(node, false).await?;
-        session.terminal.line(&format!("{node} takes tasks again"))?;
+        session.terminal.line(&format!("{node} accepts tasks again"))?;
     }
-    session.terminal.say(&format!("`{} rebalance` moves tasks there", session.ctl()));
+    session.terminal.say(&format!("to move existing tasks to the node, run `{} rebalance`", session.ctl()));
     Ok(Exit::Done)
 }
 
@@ -154,7 +163,7 @@ pub async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<Ex
                 break;
             } else if pending.iter().all(stays) {
                 return Err(Failure::refused(format!(
-                    "{} could not move, and still runs where it was",
+                    "{} could not be moved, and is still running on its original node",
                     names(&pending)
                 )));
             }
@@ -181,7 +190,11 @@ fn show(session: &mut Session, plan: &[v1::TaskMove]) -> Result<(), Failure> {
 
 fn all_can_leave(plan: &[v1::TaskMove], node: &str) -> Result<(), Failure> {
     let stuck: Vec<v1::TaskMove> = plan.iter().filter(|one| one.stays).cloned().collect();
-    if stuck.is_empty() { Ok(()) } else { Err(Failure::refused(format!("{} cannot leave {node}", names(&stuck)))) }
+    if stuck.is_empty() {
+        Ok(())
+    } else {
+        Err(Failure::refused(format!("{} cannot be moved off {node}", names(&stuck))))
+    }
 }
 
 /// Prints the moves that have ended, and takes them out of `pending`. Returns the cluster's tasks.

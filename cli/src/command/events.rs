@@ -74,7 +74,7 @@ async fn list(
         Format::Name => snapshot.events.iter().map(|e| format!("{}\n", e.subject)).collect(),
         _ if snapshot.events.is_empty() => {
             let of = args.name.as_ref().map(|n| format!(" of `{n}`")).unwrap_or_default();
-            session.terminal.say(&format!("no events{of} are kept"));
+            session.terminal.say(&format!("no events{of} were found"));
             return Ok(Exit::Done);
         }
         Format::Wide => views::events(&snapshot, true).render(None),

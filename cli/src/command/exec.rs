@@ -19,9 +19,10 @@ pub async fn run(session: &mut Session, args: &ExecArgs) -> Result<Exit, Failure
     let (client, name) = find(session, &args.scope, &args.name).await?;
     let stream = client.open_stream(&name, Action::Exec(command)).await?;
     match tty::join(stream, ProcessOwner::Ctl).await {
-        Err(cut) if cut.exit == Exit::TimedOut => {
-            Err(cut.hint("the command's outcome is unknown; its node ends it, unless the agent there has died"))
-        }
+        Err(cut) if cut.exit == Exit::TimedOut => Err(cut.hint(
+            "the command's result is unknown; the node will terminate the command, unless the \
+                 node's agent has crashed",
+        )),
         end => Ok(end?.exit()),
     }
 }
@@ -32,7 +33,9 @@ pub async fn attach(session: &mut Session, args: &AttachArgs) -> Result<Exit, Fa
     let v1::StreamReady { task, terminal, stdin, .. } = &stream.ready;
     let keys = if *terminal && *stdin && io::stdin().is_terminal() { "Ctrl-P Ctrl-Q" } else { "Ctrl-C" };
     let part = if *stdin { "" } else { "the output of " };
-    session.terminal.say(&paint(DIM, &format!("attached to {part}{task}; {keys} leaves it running")));
+    session
+        .terminal
+        .say(&paint(DIM, &format!("attached to {part}{task}; press {keys} to detach and leave it running")));
     let end = tty::join(stream, ProcessOwner::Service).await?;
     if matches!(end, tty::ConsoleEnd::Left(_)) && session.terminal.live {
         session.terminal.say("");
@@ -68,7 +71,7 @@ pub(super) fn command(session: &Session, args: &ProcessArgs, words: &[String]) -
     for text in &args.env {
         let from_here = || Some((text.as_str(), session.env.get(text)?.as_str()));
         match text.split_once('=').or_else(from_here) {
-            Some(("", _)) => return Err(Failure::usage("a variable has no name").hint("write -e NAME=VALUE")),
+            Some(("", _)) => return Err(Failure::usage("a variable has no name").hint("use the form -e NAME=VALUE")),
             Some((name, value)) => drop(command.environment.insert(name.to_owned(), value.to_owned())),
             None => {}
         }

@@ -17,7 +17,8 @@ pub async fn run(session: &mut Session, command: &GatewayCommand) -> Result<Exit
         GatewayCommand::Settings { changes, output } => settings(session, changes, *output).await?,
         GatewayCommand::Root => match session.client().await?.gateway("", "").await?.root_certificate.as_str() {
             "" => {
-                return Err(Failure::refused("there is no local CA yet").hint("it is made with the first HTTPS route"));
+                return Err(Failure::refused("there is no local CA yet")
+                    .hint("the local CA is created when you add the first HTTPS route"));
             }
             pem => session.terminal.print(pem)?,
         },
@@ -25,7 +26,11 @@ pub async fn run(session: &mut Session, command: &GatewayCommand) -> Result<Exit
             let client = session.client().await?;
             let acme = client.gateway("", "").await?.settings.remove_entry("acme");
             let has_failed = client.configure_gateway(acme.into_iter().collect()).await?.changed;
-            session.terminal.line(if has_failed { "ordering again" } else { "no order has failed" })?;
+            session.terminal.line(if has_failed {
+                "retrying the failed certificate orders"
+            } else {
+                "no certificate order has failed"
+            })?;
         }
     }
     Ok(Exit::Done)
@@ -65,7 +70,7 @@ fn read_key(session: &Session, given: &str) -> Result<String, Failure> {
     let bytes = match given.strip_prefix('@') {
         None => {
             let hint = format!("write {EAB_KEY}=@FILE, or {EAB_KEY}=@- for standard input");
-            return Err(Failure::usage(format!("`{EAB_KEY}` is a secret, and is read from a file")).hint(hint));
+            return Err(Failure::usage(format!("`{EAB_KEY}` is a secret, so it must be read from a file")).hint(hint));
         }
         Some("-") => stored::read(std::io::stdin().lock(), KEY_MAX_BYTES, "standard input")?,
         Some(name) => {

@@ -36,7 +36,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         } else {
             "--since and --limit work only with events and audit"
         };
-        return Err(Failure::usage(of).hint("remove it: this list shows only what exists now"));
+        return Err(Failure::usage(of).hint("remove the flag: this list shows only what exists now"));
     }
     if args.kind == Kind::Alerts {
         return super::alert_list::run(session, args).await;
@@ -83,7 +83,7 @@ async fn list(
     }
     // `jobs` was released as another word for projects.
     if selection.kind == Kind::Jobs && runs::jobs(&snapshot).next().is_none() {
-        session.terminal.notes(["no project has `jobs`, so this lists the projects".to_owned()]);
+        session.terminal.notes(["no project has `jobs`, so projects are listed instead".to_owned()]);
         selection.kind = Kind::Projects;
     }
     let shown = select(&selection, snapshot)?;
@@ -155,8 +155,8 @@ fn say_nothing(session: &mut Session, selection: &Selection) {
     let ctl = session.ctl();
     let next = match selection.kind {
         Kind::Nodes | Kind::Servers | Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
-        Kind::Jobs => "; a Compose file defines them under `jobs`".to_owned(),
-        Kind::Runs => format!("; `{ctl} run JOB` starts one"),
+        Kind::Jobs => "; a Compose file defines jobs under `jobs`".to_owned(),
+        Kind::Runs => format!("; start a run with `{ctl} run JOB`"),
         _ => format!("; apply a Compose file with `{ctl} apply`"),
     };
     session.terminal.say(&format!("no {what}{place}{next}"));
@@ -224,7 +224,9 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
         Kind::Events => snapshot.events.retain(|e| about(&e.subject, name)),
         // They are not in snapshots; their own modules list them.
         Kind::Audit | Kind::Routes | Kind::Alerts => {}
-        Kind::All => return Err(Failure::usage("`get all` takes no name").hint("narrow it with -p PROJECT")),
+        Kind::All => {
+            return Err(Failure::usage("`get all` does not accept a name").hint("filter the list with -p PROJECT"));
+        }
     }
     Ok(snapshot)
 }

@@ -73,9 +73,11 @@ pub(super) async fn save_flags(session: &mut Session, host: &Supervisor, flags: 
         let earlier = earlier.unwrap_or_default();
         for (flag, had, has) in [("--allow", earlier.allow, &flags.allow), ("--label", earlier.labels, &flags.labels)] {
             let dropped = (has.is_empty() && !had.is_empty()).then(|| had.join(","));
-            session
-                .terminal
-                .notes(dropped.map(|had| format!("the agent no longer has {flag} {had}; pass it again to keep it")));
+            session.terminal.notes(
+                dropped.map(|had| {
+                    format!("the agent no longer has {flag} {had}; to keep this setting, pass the flag again")
+                }),
+            );
         }
         host.stop(Role::Agent).await?;
         saved_flags::write(&host.layout, flags)?;
@@ -84,7 +86,7 @@ pub(super) async fn save_flags(session: &mut Session, host: &Supervisor, flags: 
 }
 
 pub(super) fn check_root() -> Result<(), Failure> {
-    checks::root("a host's agent", "run it with sudo, or as root")
+    checks::root("a host's agent", "run the command with sudo, or as root")
 }
 
 pub(super) async fn check(host: &Supervisor, args: &HostArgs) -> Result<(), Failure> {
@@ -197,9 +199,12 @@ impl UnitChange {
         };
         Err(match take_back() {
             Ok(()) if self.were_running.is_empty() => failure.lines(["nothing was left running".to_owned()]),
-            Ok(()) => failure
-                .lines(["the units were started again with their earlier configuration, and this program".to_owned()]),
-            Err(second) => failure.lines([format!("the units could not be put back: {second}")]),
+            Ok(()) => {
+                failure.lines(["the systemd units were restarted with their previous configuration, but with this \
+                     wherry binary"
+                    .to_owned()])
+            }
+            Err(second) => failure.lines([format!("the systemd units could not be restored: {second}")]),
         })
     }
 }
@@ -215,7 +220,7 @@ pub(super) async fn start(
     session.terminal.say(&match &started {
         Started::Process(child) => format!("{}: process {}, data {data}", role.word(), child.id()),
         Started::Unit { .. } => format!("{}: unit {}, data {data}", role.word(), role.unit()),
-        Started::Runs => format!("{}: runs already", role.word()),
+        Started::Runs => format!("{}: already running", role.word()),
     });
     Ok((role, started))
 }
@@ -237,7 +242,9 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
     let nodes = match client.snapshot("", 0).await {
         Ok(snapshot) => snapshot.nodes,
         Err(error @ CallError::NoQuorum { .. }) => {
-            return Err(format!("this server needs a second one to elect a leader, and {error}; start them"));
+            return Err(format!(
+                "this server needs a second server to elect a leader, and {error}; start the other servers"
+            ));
         }
         Err(error) => return Err(error.to_string()),
     };
@@ -252,9 +259,12 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
     // Until it has reached Docker, a node has not said what it allows and can do.
     let id = processes::id(layout, Role::Agent);
     let is_own = |info: &v1::NodeInfo| Some(&info.id) == id.as_ref() && !info.engine_version.is_empty();
-    let own = nodes.iter().find(|node| node.info.as_ref().is_some_and(is_own)).ok_or("its node has not joined yet")?;
+    let own = nodes
+        .iter()
+        .find(|node| node.info.as_ref().is_some_and(is_own))
+        .ok_or("this host's node has not joined yet")?;
     if own.state() == Some(NodeState::Down) {
-        return Err(format!("its node is down: {}", own.reason));
+        return Err(format!("this host's node is down: {}", own.reason));
     }
     Client::of_ready_node(&layout.api_socket()).await.map(drop)
 }
@@ -279,8 +289,10 @@ pub(super) fn listen_address(
     towards: Option<&str>,
 ) -> Result<IpAddr, Failure> {
     if let Some(foreign) = given.filter(|ip| !is_own(*ip)) {
-        return Err(Failure::refused(format!("{foreign} is not an address of this host"))
-            .hint("behind NAT, give --listen the address that `ip address` shows, and --advertise-ip the public one"));
+        return Err(Failure::refused(format!("{foreign} is not an address of this host")).hint(
+            "behind NAT, set --listen to the address that `ip address` shows, and --advertise-ip to \
+                 the public address",
+        ));
     }
     // A reserved documentation address (RFC 5737), so the default route applies.
     own_address(given.or_else(|| saved_flags::listen(host).filter(|ip| is_own(*ip))), towards.unwrap_or("192.0.2.1:9"))
@@ -295,7 +307,7 @@ fn own_address(given: Option<IpAddr>, towards: &str) -> Result<IpAddr, Failure> 
     };
     given.or_else(routed).ok_or_else(|| {
         Failure::refused("cannot determine this host's address: there is no default route")
-            .hint("set it with --listen IP")
+            .hint("set the address with --listen IP")
     })
 }
 

@@ -39,15 +39,20 @@ pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failur
         installation.program.display()
     ))?;
     if !installation.owns_ctl() {
-        session.terminal.say("another program is called ctl here; write `wherry` instead of `ctl`");
+        session.terminal.say("another program on this host is already named ctl; type `wherry` instead of `ctl`");
     }
     session.terminal.say(match (runs, is_node) {
-        (true, _) => "next: `wherry cluster upgrade --local` restarts this host's programs, but no container",
+        (true, _) => {
+            "next: run `wherry cluster upgrade --local` to restart Wherry on this host; containers \
+             are not restarted"
+        }
         (false, true) => {
-            "next: start this host with the `wherry cluster init` or `wherry cluster join SERVER` that set it up"
+            "next: start Wherry with the same `wherry cluster init` or `wherry cluster join SERVER` command \
+             that set up this host"
         }
         (false, false) => {
-            "next: `wherry cluster init`, or the `wherry cluster join` line that it printed on the first host"
+            "next: run `wherry cluster init` to create a cluster, or run the `wherry cluster join` command \
+             that was printed on the first host"
         }
     });
     Ok(Exit::Done)

@@ -18,19 +18,21 @@ use crate::host::{agent_files, processes, systemd, units};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
-    checks::root("leaving a cluster", "run it with sudo, or as root")?;
+    checks::root("leaving a cluster", "run the command with sudo, or as root")?;
     let host = supervisor(session, args.dir.as_deref());
     let layout = host.layout.clone();
     let (node, server) = (processes::id(&layout, Role::Agent), processes::id(&layout, Role::Server));
     if node.is_none() && server.is_none() {
-        return Err(Failure::refused(format!("this host is in no cluster: {} has no data", layout.log.display()))
-            .hint("if it joined with --dir, give the same directory"));
+        return Err(Failure::refused(format!("this host is not in a cluster: {} has no data", layout.log.display()))
+            .hint("if the host joined with --dir, specify the same directory"));
     }
     let docker = args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT);
     checks::docker(docker).await?;
     if let Some(node) = node.as_ref().filter(|_| !args.force && has_tasks(&layout)) {
-        return Err(Failure::refused("this host still has tasks")
-            .hint(format!("run `ctl node drain {node}` and `ctl node remove {node}` first; --force stops them now")));
+        return Err(Failure::refused("this host still has tasks").hint(format!(
+            "run `ctl node drain {node}` and `ctl node remove {node}` first; or use --force \
+                 to stop the tasks now"
+        )));
     }
     if !args.yes && !confirm(session, "Remove this host's containers and cluster data?", "nothing was removed")? {
         return Ok(Exit::Refused);
@@ -38,9 +40,11 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     if let Some(server) = server.as_ref().filter(|_| !args.force) {
         let others = resign(&layout, node.as_deref(), server)
             .await
-            .map_err(|f| f.hint("--force leaves without telling the cluster"))?;
+            .map_err(|f| f.hint("use --force to leave without notifying the cluster"))?;
         session.terminal.notes((others == 2).then(|| {
-            "of the two servers that are left only one votes; join a third, so that one may be lost".to_owned()
+            "only one of the two remaining servers votes in leader elections; add a third server so that \
+             the cluster can survive the loss of a server"
+                .to_owned()
         }));
     }
     if host.has_units {
@@ -63,7 +67,9 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     session.terminal.line("this host has left the cluster; its volumes stay in Docker")?;
     if args.force || server.is_none() {
         for (kind, id) in [("node", node), ("server", server)] {
-            session.terminal.notes(id.map(|id| format!("if the cluster still lists it: `ctl {kind} remove {id}`")));
+            session
+                .terminal
+                .notes(id.map(|id| format!("if the cluster still lists this host, run `ctl {kind} remove {id}`")));
         }
     }
     Ok(Exit::Done)
@@ -81,8 +87,10 @@ async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<usi
     let client = Client::connect(&layout.api_socket()).await?;
     let snapshot = client.snapshot("", 0).await?;
     if snapshot.servers.iter().all(|other| other.id == server || other.role == ServerRole::Learner.as_str()) {
-        return Err(Failure::refused("this host has the only voting server: the cluster would end with it")
-            .hint("join hosts as servers first, until there are three (`ctl token create server`)"));
+        return Err(Failure::refused(
+            "this host has the only voting server, so the cluster would stop working without it",
+        )
+        .hint("first add servers until there are three; create their join tokens with `ctl token create server`"));
     }
     if let Some(node) = node.filter(|id| snapshot.nodes.iter().flat_map(|n| &n.info).any(|info| info.id == *id)) {
         client.remove_node(node).await?;

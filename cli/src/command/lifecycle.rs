@@ -16,15 +16,17 @@ use crate::session::Session;
 pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleAction) -> Result<Exit, Failure> {
     let scope = manifest_loader::scope(session, &args.scope);
     if args.names.is_empty() && scope.project().is_none() {
-        return Err(Failure::usage("no service is named, and no Compose file here names a project")
-            .hint("name a service or a project; `ctl ps` lists them"));
+        return Err(Failure::usage(
+            "no service was specified, and no Compose file in this directory defines a project",
+        )
+        .hint("specify a service or a project; `ctl ps` lists them"));
     }
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     let mut goals = Vec::new();
     let projects = by_project(super::logs::targets(&args.names, &scope, &snapshot)?)?;
     if args.output.format.is_some() && projects.len() > 1 {
-        return Err(Failure::usage("--output reports on one project; run the command for each"));
+        return Err(Failure::usage("--output supports only one project; run the command once for each project"));
     }
     for (project, names) in projects {
         let answer = client.change_lifecycle(&project, names.clone(), action).await?;
@@ -39,7 +41,7 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
                 Some(ServiceChange::Updated) if stops => "stops",
                 Some(ServiceChange::Updated) => "starts",
                 _ if !names.is_empty() && !names.contains(&key.service) => continue,
-                _ if stops => "is stopped already",
+                _ if stops => "is already stopped",
                 _ => "is not stopped",
             };
             if args.output.format.is_none() {
@@ -67,7 +69,7 @@ fn by_project(targets: Vec<v1::LogTarget>) -> Result<BTreeMap<String, Vec<String
     let mut projects: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for v1::LogTarget { project, service, slot } in targets {
         if let Some(slot) = slot {
-            return Err(Failure::usage(format!("`{service}.{slot}` is one slot; name the whole service")));
+            return Err(Failure::usage(format!("`{service}.{slot}` is a single replica; specify the whole service")));
         }
         projects.entry(project).or_default().push(service);
     }

@@ -51,7 +51,7 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
 fn chosen(mut read: MiddlewareFiles, only: &[String]) -> Result<BTreeMap<String, v1::MiddlewareSteps>, Failure> {
     let only = Vec::from_iter(only.iter().map(|name| middleware_name(name)));
     if let Some(unknown) = only.iter().find(|name| !read.middlewares.contains_key(*name)) {
-        let hint = format!("they define {}", Vec::from_iter(read.middlewares.into_keys()).join(", "));
+        let hint = format!("the files define {}", Vec::from_iter(read.middlewares.into_keys()).join(", "));
         return Err(Failure::refused(format!("the files define no middleware `{unknown}`")).hint(hint));
     }
     read.middlewares.retain(|name, _| only.is_empty() || only.contains(name));
@@ -73,11 +73,16 @@ fn chosen(mut read: MiddlewareFiles, only: &[String]) -> Result<BTreeMap<String,
     // A chain has the problem of its member.
     problems.sort();
     problems.dedup();
-    let failure =
-        Failure::refused(format!("the gateway cannot carry out {}; nothing was imported", refused.join(", ")));
+    let failure = Failure::refused(format!(
+        "the gateway cannot use these middlewares: {}; nothing was imported",
+        refused.join(", ")
+    ));
     let others = Vec::from_iter(understood.into_keys()).join(",");
-    let failure =
-        if others.is_empty() { failure } else { failure.hint(format!("for the others, add `--only {others}`")) };
+    let failure = if others.is_empty() {
+        failure
+    } else {
+        failure.hint(format!("to import the other middlewares, add `--only {others}`"))
+    };
     Err(failure.with_problems(problems))
 }
 

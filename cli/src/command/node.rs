@@ -24,13 +24,15 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     if snapshot.servers.iter().any(|server| server.hostname == info.hostname) {
         let (ctl, host) = (session.ctl(), &info.hostname);
         session.terminal.say(&format!(
-            "the certificate of {host} is revoked, but its agent still works through the server on that host"
+            "the certificate of {host} is revoked, but its agent still has access through the server on that host"
         ));
-        session.terminal.say(&format!("to shut the host out, also run `{ctl} server remove {host}`"));
+        session.terminal.say(&format!("to block the host completely, also run `{ctl} server remove {host}`"));
         return Ok(Exit::Done);
     }
     session.terminal.say(&format!("node {} ({}) is revoked; its containers keep running", info.hostname, info.id));
-    session.terminal.say("a fresh `ctl token create agent` lets it join again under the same id");
+    session
+        .terminal
+        .say("to let the node join again with the same id, create a new token with `ctl token create agent`");
     Ok(Exit::Done)
 }
 
@@ -38,9 +40,11 @@ pub async fn confirm_lost(session: &mut Session, nodes: &[String]) -> Result<Exi
     let client = session.client().await?;
     for node in nodes {
         client.confirm_lost(node).await?;
-        session.terminal.line(&format!("the tasks of {node} are replaced now"))?;
+        session.terminal.line(&format!("the tasks of {node} are now being replaced"))?;
     }
-    session.terminal.say("those with a volume there, or with `on_lost: wait`, keep waiting");
+    session
+        .terminal
+        .say("tasks that have a volume on the lost node, or that set `on_lost: wait`, keep waiting for the node");
     Ok(Exit::Done)
 }
 
@@ -69,7 +73,9 @@ fn has_backup(volume: &v1::Volume) -> bool {
 fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
     let is_there = |volume: &&v1::Volume| volume.standby.as_ref().is_some_and(|copy| copy.place == host);
     let titles = snapshot.volumes.iter().filter(is_there).map(crate::output::volumes::title);
-    titles.map(|title| format!("{host} has the standby copy of {title}; a new one needs another node")).collect()
+    titles
+        .map(|title| format!("{host} has the standby copy of {title}; another node is needed for a new standby copy"))
+        .collect()
 }
 
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
@@ -127,7 +133,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         Format::Table | Format::Wide => format!("node {} ({}) removed\n", info.hostname, info.id),
     })?;
     if gone.tasks > 0 {
-        session.terminal.say(&format!("it had {} task{}", gone.tasks, plural(gone.tasks)));
+        session.terminal.say(&format!("the node had {} task{}", gone.tasks, plural(gone.tasks)));
     }
     // One that was restored, promoted or moved lives on.
     let is_abandoned = |v: &&v1::Volume| v.node == info.id && v.state == proto::states::VolumeState::Abandoned.as_str();
@@ -135,19 +141,20 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let named =
         |title: &String| if old.contains(title) { format!("{title} (an abandoned copy)") } else { title.clone() };
     if !gone.volumes.is_empty() {
-        let fate = if is_lost { "these volumes are lost with it" } else { "these volumes stay on that host" };
+        let fate = if is_lost { "these volumes are lost with the node" } else { "these volumes stay on that host" };
         session.terminal.say(&format!("{fate}: {}", Vec::from_iter(gone.volumes.iter().map(named)).join(", ")));
     }
     match (server, server_gone, failure) {
-        (_, Some(_), _) => {
-            session.terminal.say(&format!("its server is removed too; {} are left", snapshot.servers.len() - 1))
-        }
-        (_, _, Some(error)) => {
-            session.terminal.notes([format!("its server is not removed: {error}; try `{ctl} server remove {host}`")])
-        }
-        (Some(_), ..) => {
-            session.terminal.notes([format!("its server stays a member; `{ctl} server remove {host}` removes it")])
-        }
+        (_, Some(_), _) => session
+            .terminal
+            .say(&format!("the node's server was removed too; remaining servers: {}", snapshot.servers.len() - 1)),
+        (_, _, Some(error)) => session
+            .terminal
+            .notes([format!("the node's server was not removed: {error}; try `{ctl} server remove {host}`")]),
+        (Some(_), ..) => session.terminal.notes([format!(
+            "the node's server is still a member of the cluster; remove it \
+                 with `{ctl} server remove {host}`"
+        )]),
         (None, ..) => {}
     }
     if is_lost {
@@ -159,8 +166,8 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
             .for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
     }
     let note = match is_lost {
-        true => "if the host comes back, its agent stops what it still runs and says how to join again",
-        false => "`wherry cluster leave` on that host removes what is left there",
+        true => "if the host comes back, its agent stops the remaining containers and reports how to join again",
+        false => "to clean up that host, run `wherry cluster leave` on it",
     };
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
@@ -185,7 +192,7 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
     let (more, labels) = args.labels.split_at(args.labels.iter().take_while(|word| names_node(word)).count());
     let asked = LabelChanges::parse(labels)?;
     if args.expect.is_some() && !more.is_empty() {
-        let message = format!("--expect is the revision of one node's labels, and {} nodes are named", more.len() + 1);
+        let message = format!("--expect works with only one node, but {} nodes were specified", more.len() + 1);
         return Err(Failure::usage(message).hint("label one node at a time, each with its own --expect"));
     }
     let client = session.client().await?;
@@ -229,7 +236,9 @@ impl LabelChanges {
             let key = match (word.split_once('='), word.strip_suffix('-')) {
                 (Some((key, value)), _) if !key.is_empty() => {
                     if asked.set.insert(key.to_owned(), value.to_owned()).is_some() {
-                        return Err(Failure::usage(format!("`{key}` is set twice")).hint("give it one value"));
+                        return Err(
+                            Failure::usage(format!("`{key}` is set twice")).hint("give the label only one value")
+                        );
                     }
                     key
                 }
@@ -240,13 +249,13 @@ impl LabelChanges {
                 _ => return Err(Failure::usage(format!("`{word}` is neither KEY=VALUE nor KEY-")).hint(FORM)),
             };
             if asked.set.contains_key(key) && asked.remove.contains(key) {
-                let message = format!("`{key}` is set and removed at once");
+                let message = format!("`{key}` is both set and removed");
                 return Err(
-                    Failure::usage(message).hint("set it or remove it, not both: a new value replaces the old one")
+                    Failure::usage(message).hint("either set the label or remove it; a new value replaces the old one")
                 );
             }
         }
-        if words.is_empty() { Err(Failure::usage("no label is given").hint(FORM)) } else { Ok(asked) }
+        if words.is_empty() { Err(Failure::usage("no label was specified").hint(FORM)) } else { Ok(asked) }
     }
 
     /// One line per label that describes the change, given the node's previous state.
@@ -255,13 +264,16 @@ impl LabelChanges {
         let set = self.set.iter().map(|(key, value)| match (node.labels.get(key), own(key)) {
             (Some(before), _) if before == value => format!("{key}={value}, as before"),
             (Some(before), _) => format!("{key}={value}, was {key}={before}"),
-            (None, Some(own)) => format!("{key}={value}, over its agent's {key}={own}"),
+            (None, Some(own)) => format!("{key}={value}, overrides the agent's {key}={own}"),
             (None, None) => format!("{key}={value}, new"),
         });
         let removed = self.remove.iter().map(|key| match (node.labels.contains_key(key), own(key)) {
             (true, None) => format!("{key} removed"),
-            (true, Some(own)) => format!("{key} removed, its agent's {key}={own} counts again"),
-            (false, Some(own)) => format!("{key} stays: {key}={own} is its agent's own; {key}= takes it out of use"),
+            (true, Some(own)) => format!("{key} removed; the agent's {key}={own} applies again"),
+            (false, Some(own)) => format!(
+                "{key} was not removed, because the agent sets {key}={own}; use \
+                 {key}= to override it with an empty value"
+            ),
             (false, None) => format!("had no label {key}"),
         });
         set.chain(removed).collect()
@@ -306,7 +318,7 @@ mod tests {
         let want = "\
 alpha cpu=fast, new
 alpha disk=ssd, was disk=hdd
-alpha zone=b, over its agent's zone=a
+alpha zone=b, overrides the agent's zone=a
 alpha had no label gpu
 alpha rack removed
 ";
@@ -338,10 +350,13 @@ alpha rack removed
     async fn an_agents_own_label_stays_and_counts_again() {
         let mut world = World::new(labelled(&[("zone", "b")]));
         assert_eq!(world.ctl("node label 00000000000000ff zone-").await, 0);
-        assert_eq!(world.out.text(), "alpha zone removed, its agent's zone=a counts again\n");
+        assert_eq!(world.out.text(), "alpha zone removed; the agent's zone=a applies again\n");
         let mut world = World::new(labelled(&[]));
         assert_eq!(world.ctl("node label alpha zone-").await, 0);
-        assert_eq!(world.out.text(), "alpha zone stays: zone=a is its agent's own; zone= takes it out of use\n");
+        assert_eq!(
+            world.out.text(),
+            "alpha zone was not removed, because the agent sets zone=a; use zone= to override it with an empty value\n"
+        );
     }
 
     #[tokio::test]
@@ -359,7 +374,7 @@ alpha rack removed
         twins.nodes.push(twin);
         let mut world = World::new(twins);
         assert_eq!(world.ctl("node label alpha disk=ssd").await, 1);
-        let hint = "name one by its id: `00000000000000ff`, `00000000000000ee`";
+        let hint = "specify the node by its id: `00000000000000ff`, `00000000000000ee`";
         assert!(world.err.text().contains(hint), "{}", world.err.text());
         assert_eq!(world.ctl("node label 00000000000000ee disk=ssd").await, 0);
         let nothing = world.ctl("node label alpha").await;
@@ -374,8 +389,8 @@ alpha rack removed
         assert_eq!(world.ctl("node remove alpha --yes").await, 0);
         assert_eq!(world.out.text(), "node alpha (00000000000000ff) removed\n");
         let text = world.err.text();
-        assert!(text.starts_with("it had 2 tasks\nthese volumes are lost with it: shop/data\n"), "{text}");
-        assert!(text.contains("says how to join again"), "{text}");
+        assert!(text.starts_with("the node had 2 tasks\nthese volumes are lost with the node: shop/data\n"), "{text}");
+        assert!(text.contains("reports how to join again"), "{text}");
         assert_eq!(world.ctl("node remove 00000000000000ff -o json").await, 0);
         let json = world.out.text().split_once('\n').expect("two answers").1.to_owned();
         let json: serde_json::Value = serde_json::from_str(&json).expect("is JSON");
@@ -393,8 +408,8 @@ alpha rack removed
         let mut world = World::new(labelled(&[("disk", "ssd"), ("zone", "b")]));
         assert_eq!(world.ctl("describe node alpha").await, 0);
         let text = world.out.text();
-        assert!(text.contains("disk=ssd  (an operator's)\n"), "{text}");
-        assert!(text.contains("zone=b  (an operator's, over its agent's zone=a)\n"), "{text}");
+        assert!(text.contains("disk=ssd  (set by an operator)\n"), "{text}");
+        assert!(text.contains("zone=b  (set by an operator; overrides the agent's zone=a)\n"), "{text}");
         assert!(text.contains("at revision 41\n"), "{text}");
         assert_eq!(world.ctl("get nodes -o json").await, 0);
         let json = world.out.text()[text.len()..].to_owned();

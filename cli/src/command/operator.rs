@@ -12,7 +12,7 @@ use crate::time::{age_since, rfc3339};
 
 pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     session.client().await?.revoke_identity("operator", name).await?;
-    session.terminal.say(&format!("operator {name} is refused from now on"));
+    session.terminal.say(&format!("operator {name} can no longer access the cluster"));
     Ok(Exit::Done)
 }
 
@@ -40,9 +40,10 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
     };
     let items: Vec<Operator> = answer.identities.iter().map(operator).collect();
     if items.is_empty() {
-        session
-            .terminal
-            .say("no operators yet, only users who may open the server's socket; invite one with `ctl token create operator`");
+        session.terminal.say(
+            "no operators yet, so only users with access to the server's socket can use the cluster; \
+                 invite an operator with `ctl token create operator`",
+        );
     }
     let text = match output.format {
         Format::Json => to_json(&List { kind: "OperatorList", revision: answer.revision, items }),

@@ -26,7 +26,7 @@ pub async fn run(session: &mut Session, command: &PermissionCommand) -> Result<E
         session.terminal.say(&format!("granted {} to project {project}", words(&named)));
     } else {
         client.set_permissions(&project, &none, &named).await?;
-        let later = "running containers keep what they have, and no new ones get it";
+        let later = "running containers keep their permissions, but new containers do not get the revoked permissions";
         session.terminal.say(&format!("revoked {} from project {project}; {later}", words(&named)));
     }
     Ok(Exit::Done)

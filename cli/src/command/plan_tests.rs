@@ -57,13 +57,13 @@ shop: release 1 -> 2
       environment.TOKEN  changes; the value is not shown
       image              img:0 -> img:1
 
-at once:
+immediately:
    1  create shop/web.1 on alpha     because
 
 then, as each step succeeds:
    2  stop shop/web.1 (t1) on alpha  because
 
-happens now, whatever is applied:
+changes that happen whether or not you apply:
       create blog/web.1 on alpha  because
 ";
 

@@ -32,7 +32,7 @@ pub async fn run(session: &mut Session, args: &PortForwardArgs) -> Result<Exit, 
         let address = SocketAddr::new(args.address, local);
         let listener = TcpListener::bind(address).await.map_err(|error| {
             Failure::refused(format!("cannot listen on {address}: {error}"))
-                .hint(format!("name another local port as LOCAL:{port}, or write :{port} for any free one"))
+                .hint(format!("choose another local port with LOCAL:{port}, or use :{port} for any free port"))
         })?;
         lines += &format!("Forwarding from {} -> {name}:{port}\n", listener.local_addr()?);
         listeners.push(TcpListenerStream::new(listener).map_ok(move |socket| (socket, port)));

@@ -24,14 +24,17 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
         let will_build =
             container.pull != PullPolicy::Always && loaded.builds.values().any(|build| build.tags.contains(image));
         let why_not = if container.pull == PullPolicy::Never || container.has_fixed_image() {
-            "is not pulled: it is fixed, or has `pull_policy: never`".to_owned()
+            "is not pulled: it is pinned to an exact image, or has `pull_policy: never`".to_owned()
         } else if will_build
             && (cluster.was_built(image) || present.is_none_or(|p| p.image_digest.is_empty()) && !is_named)
         {
-            "is built by apply; `pull_policy: always` pulls it instead".to_owned()
+            "is built by `ctl apply`; set `pull_policy: always` to pull it instead".to_owned()
         } else if present.is_some_and(|present| !present.image_id.is_empty()) && !is_named {
             // On Docker Hub, the name of a local image may be somebody else's.
-            format!("came from no registry and is not pulled; to take the registry's, add `{name}` to this command")
+            format!(
+                "did not come from a registry and is not pulled; to pull it from the registry, add \
+                 `{name}` to this command"
+            )
         } else {
             images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest)));
             continue;
@@ -46,7 +49,9 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
             .await
         {
             Ok(pulled) if Some(&pulled.digest) == present => session.terminal.line(&format!("{image}: up to date"))?,
-            Ok(pulled) => session.terminal.line(&format!("{image}: {}, for the next apply", pulled.digest))?,
+            Ok(pulled) => {
+                session.terminal.line(&format!("{image}: {} will be used by the next `ctl apply`", pulled.digest))?
+            }
             Err(error) => failures.push(Failure::from(error).message),
         }
     }

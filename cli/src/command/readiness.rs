@@ -235,12 +235,12 @@ impl Judge {
         let project = snapshot.projects.iter().find(|p| p.name == self.goal.project);
         let name = &self.goal.project;
         match (project, self.goal.release) {
-            (None, _) => Some(format!("the project `{name}` was deleted meanwhile")),
+            (None, _) => Some(format!("the project `{name}` was deleted in the meantime")),
             (Some(p), _) if p.state() == Some(ServiceState::Deleting) => {
                 Some(format!("the project `{name}` is being deleted"))
             }
             (Some(p), Some(mine)) if p.release > mine => {
-                Some(format!("release {} of `{name}` was applied meanwhile", p.release))
+                Some(format!("release {} of `{name}` was applied in the meantime", p.release))
             }
             _ => None,
         }
@@ -477,9 +477,9 @@ fn crash_words(status: &v1::TaskStatus, words: &str) -> String {
         return words.to_owned();
     }
     let how = match (status.oom_killed, status.exit_code) {
-        (true, _) => "killed for lack of memory".to_owned(),
+        (true, _) => "killed because it ran out of memory".to_owned(),
         (false, Some(code)) => format!("exited with code {code}"),
-        (false, None) if words.is_empty() => "it ended".to_owned(),
+        (false, None) if words.is_empty() => "it exited".to_owned(),
         (false, None) => words.to_owned(),
     };
     format!("crash-looping: {how}, {} times in a row", status.failures_in_a_row)

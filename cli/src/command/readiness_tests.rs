@@ -161,7 +161,7 @@ fn running_out_of_memory_is_named() {
     let oom = with(crashing(1, "shop/web.1", 4), |_, status| status.oom_killed = true);
     let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![oom]);
     let troubles = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
-    assert_eq!(troubles[0].reason, "crash-looping: killed for lack of memory, 4 times in a row");
+    assert_eq!(troubles[0].reason, "crash-looping: killed because it ran out of memory, 4 times in a row");
 }
 
 #[test]

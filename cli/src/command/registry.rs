@@ -39,7 +39,7 @@ async fn login(session: &mut Session, args: &LoginArgs) -> Result<Exit, Failure>
     let project = args.project.as_deref().unwrap_or_default();
     let answer = session.client().await?.put_login(project, login).await?;
     if !answer.unverified.is_empty() {
-        session.terminal.notes([format!("the login could not be tried: {}", answer.unverified)]);
+        session.terminal.notes([format!("the login could not be verified: {}", answer.unverified)]);
     }
     session.terminal.say(&format!("stored the login for {}, {}", args.registry, for_whom(project)));
     Ok(Exit::Done)

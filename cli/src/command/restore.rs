@@ -28,11 +28,13 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     host_programs::check(&host, &args.host).await?;
     let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
     if has_quorum(&layout).await {
-        return Err(Failure::refused("this cluster has a leader, and would be split in two")
-            .hint("a single server is replaced with `ctl server remove` and `wherry cluster join --reset-server`")
-            .hint("to continue anyway, stop all servers first"));
+        return Err(Failure::refused(
+            "this cluster still has a leader, so this command would split it into two clusters",
+        )
+        .hint("to replace a single server, use `ctl server remove` and `wherry cluster join --reset-server`")
+        .hint("to continue anyway, stop all servers first"));
     }
-    let question = "Make this host the cluster's only server? All others must be stopped or lost.";
+    let question = "Make this host the cluster's only server? All other servers must be stopped or lost.";
     if !args.yes && !confirm(session, question, "nothing was changed")? {
         return Ok(Exit::Refused);
     }
@@ -52,9 +54,10 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     )
     .await?;
     let (client, ctl) = (Client::connect(&layout.api_socket()).await?, host_programs::local_ctl(&args.host, &layout));
-    session
-        .terminal
-        .say(&format!("this is the only server now; others join with a token of `{ctl} token create server`"));
+    session.terminal.say(&format!(
+        "this is the only server now; to add more servers, create a join token with `{ctl} \
+             token create server`"
+    ));
     // With a new authority no other node gets in by itself.
     let timeout = if args.new_key { Duration::ZERO } else { args.timeout };
     super::adopt::with(
@@ -89,8 +92,9 @@ pub(super) async fn lacks_server(layout: &Layout) -> bool {
 /// What `cluster init` offers on a node without a server.
 pub(super) fn offer(layout: &Layout, failure: Failure) -> Failure {
     let Some(set) = agent_files::assignments(layout) else { return failure };
-    failure.lines(set.tasks.values().map(|task| format!("it has {}.{}", task.service, task.slot))).hint(
-        "if all its servers are lost: `wherry server restore FILE`, or without a backup add --adopt, which takes over what runs",
+    failure.lines(set.tasks.values().map(|task| format!("this host has task {}.{}", task.service, task.slot))).hint(
+        "if all of the cluster's servers are lost, run `wherry server restore FILE`. If you have no backup, \
+         add --adopt to this command to take over the running containers",
     )
 }
 
@@ -99,7 +103,8 @@ pub(super) async fn rebuild(session: &mut Session, host: &Supervisor) -> Result<
     let layout = host.layout.clone();
     let known = agent_files::assignments(&layout).zip(agent_files::endpoints(&layout).and_then(|table| table.ranges));
     let (set, ranges) = known.ok_or_else(|| {
-        Failure::refused("this host knows no cluster to adopt").hint("run this on a host that was one of its nodes")
+        Failure::refused("this host has no record of a cluster to adopt")
+            .hint("run this command on a host that was a node of the lost cluster")
     })?;
     let words =
         ["rebuild".to_owned(), set.cluster.to_string(), ranges.containers.to_string(), ranges.services.to_string()];
@@ -110,12 +115,12 @@ pub(super) async fn rebuild(session: &mut Session, host: &Supervisor) -> Result<
 /// For `cluster join --reset-server`.
 pub(super) async fn reset(session: &mut Session, host: &Supervisor, token: Option<&JoinToken>) -> Result<(), Failure> {
     if token.is_none_or(|token| token.kind != TokenKind::Server) {
-        return Err(
-            Failure::usage("--reset-server needs a server's join token").hint("`ctl token create server` makes one")
-        );
+        return Err(Failure::usage("--reset-server needs a server's join token")
+            .hint("create the token with `ctl token create server`"));
     }
     if has_quorum(&host.layout).await {
-        return Err(Failure::refused("this host's server works").hint("take it out first, with `ctl server remove`"));
+        return Err(Failure::refused("this host's server is still working")
+            .hint("first remove the server from the cluster with `ctl server remove`"));
     }
     prepare_server(session, host, &["reset".as_ref()]).await
 }

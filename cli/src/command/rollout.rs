@@ -31,12 +31,12 @@ pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Fail
             Box::pin(super::lifecycle::run(session, args, v1::LifecycleAction::Restart)).await
         }
         RolloutCommand::Pause(args) => steer(session, args, v1::RolloutAction::Pause, "paused").await,
-        RolloutCommand::Resume(args) => steer(session, args, v1::RolloutAction::Resume, "goes on").await,
+        RolloutCommand::Resume(args) => steer(session, args, v1::RolloutAction::Resume, "resumed").await,
         RolloutCommand::Promote(args) if args.full => {
             steer(session, &args.steer, v1::RolloutAction::PromoteFull, "is promoted").await
         }
         RolloutCommand::Promote(args) => {
-            steer(session, &args.steer, v1::RolloutAction::Promote, "has ended its step, and continues").await
+            steer(session, &args.steer, v1::RolloutAction::Promote, "has advanced to the next step of its update").await
         }
         RolloutCommand::Abort(args) => {
             steer(session, args, v1::RolloutAction::Abort, "is aborted: the old version gets all requests").await
@@ -56,7 +56,7 @@ async fn find(
     let snapshot = client.snapshot("", 0).await?;
     let found = name::find(typed, &scope, &snapshot)?;
     if found.slot.is_some() {
-        return Err(Failure::usage(format!("`{found}` is one slot; rollouts apply to a whole service")));
+        return Err(Failure::usage(format!("`{found}` is a single replica; rollouts apply to a whole service")));
     }
     let service = snapshot.services.iter().find(|s| s.key.as_ref() == Some(&found.key)).cloned();
     let service = service.ok_or_else(|| Failure::refused(format!("service `{found}` does not exist")))?;
@@ -97,7 +97,7 @@ fn status_text(snapshot: &v1::Snapshot, service: &v1::Service, width: Option<usi
     let done = rollout.slots.iter().filter(|s| s.state() == Some(SlotState::Done)).count();
     let word = paint(crate::output::style::of_state(&rollout.state), &rollout.state);
     let mut text = format!(
-        "{head} release {} {word}: {done} of {} slots done, began {} ago\n",
+        "{head} release {} {word}: {done} of {} replicas done, started {} ago\n",
         rollout.release,
         rollout.slots.len(),
         age_since(snapshot.at_unix_ms, rollout.began_at_unix_ms)
@@ -109,9 +109,11 @@ fn status_text(snapshot: &v1::Snapshot, service: &v1::Service, width: Option<usi
         text.push_str(&format!("{}  {}\n", paint(DIM, "steps"), one_line(line)));
     }
     let order = match rollout.stop_first.as_str() {
-        "" if rollout.canary.is_some() => "all old containers run until the last step has passed".to_owned(),
-        "" => "the old container of a slot serves until the new one is done".to_owned(),
-        why => format!("the old container of a slot stops before the new one starts: {why}"),
+        "" if rollout.canary.is_some() => {
+            "all old containers run until the last step of the update has passed".to_owned()
+        }
+        "" => "each old container serves until its replacement has proved stable".to_owned(),
+        why => format!("each old container stops before its replacement starts: {why}"),
     };
     text.push_str(&format!("{}  {order}\n\n", paint(DIM, "order")));
     text.push_str(&slots(snapshot, &key, rollout).render(width));

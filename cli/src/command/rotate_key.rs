@@ -20,9 +20,10 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
     let ctl = session.ctl();
     let mut now = client.begin_key_rotation().await?;
     if args.waiting.no_wait {
-        session
-            .terminal
-            .say(&format!("the cluster replaces its sealing key; follow it with `{ctl} cluster rotate-key`"));
+        session.terminal.say(&format!(
+            "the cluster is replacing the sealing key, which encrypts secrets; follow the \
+                 progress with `{ctl} cluster rotate-key`"
+        ));
         return Ok(Exit::Done);
     }
     let end = Instant::now() + args.waiting.timeout;
@@ -37,15 +38,16 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
         }
         if Instant::now() >= end {
             let after = u64::try_from(args.waiting.timeout.as_millis()).unwrap_or(u64::MAX);
-            let message = format!("the sealing key is not replaced after {}", age(after));
-            return Err(Failure::new(Exit::TimedOut, message)
-                .lines(words)
-                .hint("the cluster keeps working on it: the same command follows it; wait longer with --timeout"));
+            let message = format!("the key rotation has not finished after {}", age(after));
+            return Err(Failure::new(Exit::TimedOut, message).lines(words).hint(
+                "the key rotation continues in the background; run the same command to follow it, and \
+                     use --timeout to wait longer",
+            ));
         }
         tokio::select! {
             () = sleep(POLL) => {}
             _ = &mut interrupt => {
-                let note = format!("stopped waiting; the cluster continues. `{ctl} cluster rotate-key` follows it");
+                let note = format!("stopped waiting; the key rotation continues. Follow it with `{ctl} cluster rotate-key`");
                 session.terminal.say(&paint(DIM, &note));
                 return Ok(Exit::Interrupted);
             }
@@ -56,16 +58,17 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
     let contents = now.contents;
     session
         .terminal
-        .say(&format!("the sealing key was replaced; {contents} secrets and keys are sealed with the new one"));
+        .say(&format!("the sealing key was replaced; {contents} secrets and keys are encrypted with the new key"));
     for server in &now.waits_for {
         let name = named(server);
-        session
-            .terminal
-            .say(&format!("server {name} is away: it removes the old key from its file when it comes back"));
+        session.terminal.say(&format!(
+            "server {name} is unreachable; it will remove the old key from its key file when it reconnects"
+        ));
     }
-    session
-        .terminal
-        .say("next: put a server's key file into your backup; older backups need the key file from their time");
+    session.terminal.say(
+        "next: back up the new key file from a server; older backups still need the key file that was \
+             in use when they were created",
+    );
     Ok(Exit::Done)
 }
 
@@ -73,7 +76,7 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
 fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
     let mut lines: Vec<String> = match now.phase() {
         Some(RotationState::Resealing) => {
-            vec![format!("{} of {} secrets and keys are still sealed with the old key", now.left, now.contents)]
+            vec![format!("{} of {} secrets and keys are still encrypted with the old key", now.left, now.contents)]
         }
         Some(RotationState::Forgetting) => {
             now.waits_for.iter().filter(|s| !s.away).map(|s| waits(s, "remove the old key")).collect()
@@ -92,11 +95,11 @@ fn lacks(ctl: &str, server: &v1::WaitsFor) -> String {
         return waits(server, "store the new key");
     }
     let (name, id) = (named(server), &server.server);
-    format!("waits for server {name}, which is away: bring it back, or `{ctl} server remove {id}`")
+    format!("waiting for server {name}, which is unreachable: bring it back online, or run `{ctl} server remove {id}`")
 }
 
 fn waits(server: &v1::WaitsFor, to: &str) -> String {
-    format!("waits for server {} to {to}; if it takes long, see its log", named(server))
+    format!("waiting for server {} to {to}; if this takes long, check that server's log", named(server))
 }
 
 fn named(server: &v1::WaitsFor) -> String {
@@ -136,12 +139,16 @@ mod tests {
         assert_eq!(world.ctl("cluster rotate-key").await, 0);
         assert_eq!(world.out.text(), "0123456789abcdef\n", "only the id");
         let notes = world.err.text();
-        let waits = "waits for server host-b (00000000000000b2), which is away: bring it back, or `ctl server remove \
+        let waits = "waiting for server host-b (00000000000000b2), which is unreachable: bring it back \
+                     online, or run `ctl server remove \
                      00000000000000b2`";
         assert_eq!(notes.matches(waits).count(), 1, "said once: {notes}");
-        assert!(notes.contains("2 of 3 secrets and keys are still sealed with the old key"), "{notes}");
-        assert!(notes.contains("waits for server host-b (00000000000000b2) to remove the old key"), "{notes}");
-        assert!(notes.contains("host-b (00000000000000b2) is away: it removes the old key from its file"), "{notes}");
+        assert!(notes.contains("2 of 3 secrets and keys are still encrypted with the old key"), "{notes}");
+        assert!(notes.contains("waiting for server host-b (00000000000000b2) to remove the old key"), "{notes}");
+        assert!(
+            notes.contains("host-b (00000000000000b2) is unreachable; it will remove the old key from its key file"),
+            "{notes}"
+        );
         // Begun once, then followed by its number.
         assert_eq!(world.script(|script| script.rotated.clone()), [0, 2, 2, 2, 2]);
     }
@@ -154,7 +161,7 @@ mod tests {
         assert_eq!(world.ctl("cluster rotate-key --timeout 1ms").await, crate::exit::Exit::TimedOut.code());
         let notes = world.err.text();
         assert!(notes.contains("the rotation is stuck: content x does not authenticate"), "{notes}");
-        assert!(notes.contains("the same command follows it"), "{notes}");
+        assert!(notes.contains("run the same command to follow it"), "{notes}");
         assert_eq!(world.out.text(), "");
     }
 
@@ -162,6 +169,6 @@ mod tests {
     async fn nobody_has_to_wait() {
         let mut world = world(vec![told("spreading")]);
         assert_eq!(world.ctl("cluster rotate-key --no-wait").await, 0);
-        assert!(world.err.text().contains("follow it with `ctl cluster rotate-key`"), "{}", world.err.text());
+        assert!(world.err.text().contains("follow the progress with `ctl cluster rotate-key`"), "{}", world.err.text());
     }
 }

@@ -57,7 +57,8 @@ async fn select(client: &Client, project: Option<&str>, asked: &str) -> Result<v
     let mut answer = client.gateway(project.unwrap_or_default(), if is_name { "" } else { host_of(asked) }).await?;
     answer.routes.retain(|route| !is_name || name(route) == asked || service(route) == asked);
     if answer.routes.is_empty() && !asked.is_empty() {
-        let hint = "`ctl get routes` lists them; `x-wherry: {http: {host: NAME}}` in a service adds one";
+        let hint = "list the routes with `ctl get routes`; to add a route, set `x-wherry: {http: {host: \
+             NAME}}` in a service";
         return Err(Failure::refused(format!("no route matches `{asked}`")).hint(hint));
     }
     Ok(answer)
@@ -72,7 +73,9 @@ pub async fn list(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure
         let answer = select(&client, args.scope.project.as_deref(), args.name.as_deref().unwrap_or_default()).await?;
         if shown.as_ref() != Some(&answer.routes) {
             match render(&answer, format, session.terminal.width).as_str() {
-                "" => session.terminal.say("no routes; `x-wherry: {http: {host: NAME}}` in a service adds one"),
+                "" => {
+                    session.terminal.say("no routes; to add a route, set `x-wherry: {http: {host: NAME}}` in a service")
+                }
                 text => session.terminal.print(text)?,
             }
         }
@@ -153,14 +156,17 @@ fn url_problem(asked: &str, routes: &[RouteStatus]) -> Option<(String, String)> 
     let (host, path) = (&host_of(asked).to_ascii_lowercase(), url.path());
     let input = RuleInput { host, path, method: &Method::GET, headers: &HeaderMap::new(), client: [0; 4].into() };
     if !routes.iter().any(|route| route.rule.parse().is_ok_and(|rule: Rule| rule.matches(&input))) {
-        return Some((format!("no rule matches a plain GET of {path}"), "such a request gets 404".to_owned()));
+        return Some((
+            format!("no routing rule matches a plain GET request for {path}"),
+            "the gateway responds to such a request with 404".to_owned(),
+        ));
     }
     let names = Vec::from_iter(routes.iter().flat_map(|route| &route.certificates).map(|c| c.name.as_str()));
     let has_own = names.iter().any(|name| name == host || Some(*name) == wildcard_of(host).as_deref());
     (url.scheme_str() == Some("https") && names.contains(&FALLBACK_CERTIFICATE) && !has_own).then(|| {
         (
-            format!("its route names no host, so there is no certificate for {host}"),
-            "clients warn, until the router's `tls.domains` names it".to_owned(),
+            format!("the route does not specify a host name, so there is no certificate for {host}"),
+            "clients show a certificate warning until you add the host name to the router's `tls.domains`".to_owned(),
         )
     })
 }
@@ -217,7 +223,7 @@ mod tests {
             ..Default::default()
         }];
         let cause = |url| url_problem(url, &routes).unwrap_or_default().0;
-        assert!(cause("http://a.test/x").contains("GET of /x"));
+        assert!(cause("http://a.test/x").contains("GET request for /x"));
         assert!(cause("https://a.test/api").contains("no certificate for a.test"));
         assert_eq!(["a.test", "http://a.test/api", "https://a.b.test/api"].map(cause), [""; 3]);
     }

@@ -53,7 +53,7 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
     let ctl = session.ctl();
     let unknown = |failure| Failure {
         hints: vec![format!(
-            "the command may still run: see `{ctl} ps {name}` and `{ctl} logs {name}` before you repeat it"
+            "the command may still be running: see `{ctl} ps {name}` and `{ctl} logs {name}` before you repeat it"
         )],
         ..failure
     };
@@ -91,7 +91,9 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
 
 fn one_off_name(of: &ResolvedName, chosen: Option<String>) -> Result<ResolvedName, Failure> {
     if of.slot.is_some() {
-        return Err(Failure::usage(format!("`{of}` is one slot")).hint("name the service, or use `ctl exec`"));
+        return Err(
+            Failure::usage(format!("`{of}` is a single replica")).hint("specify the service, or use `ctl exec`")
+        );
     }
     let random = getrandom::u32().unwrap_or_else(|_| std::process::id()) & 0xff_ffff;
     let service = chosen.unwrap_or_else(|| format!("{:.40}-run-{random:06x}", of.key.service.replace('.', "-")));
@@ -152,7 +154,7 @@ impl RunWatch<'_> {
     }
 
     fn removed(&self) -> Failure {
-        Failure::refused(format!("{} was removed meanwhile", self.name))
+        Failure::refused(format!("{} was removed in the meantime", self.name))
     }
 
     fn check_service(&self, snapshot: &v1::Snapshot) -> Result<(), Failure> {

@@ -21,7 +21,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
     for (text, replicas) in typed {
         let found = name::find(text, &scope, &snapshot)?;
         if found.slot.is_some() {
-            return Err(Failure::usage(format!("`{found}` is one slot; only a whole service can be scaled")));
+            return Err(Failure::usage(format!("`{found}` is a single replica; only a whole service can be scaled")));
         }
         changes.push((found, replicas));
     }
@@ -29,7 +29,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         snapshot.services.iter().any(|s| s.key.as_ref() == Some(&found.key) && s.scaling.is_some())
     };
     let note = match changes.iter().all(|(found, _)| is_autoscaled(found)) {
-        true => "autoscaling continues from this count",
+        true => "autoscaling continues from this replica count",
         false => "the next `ctl apply` restores the replica count from the Compose file",
     };
     let mut goals: BTreeMap<String, WaitGoal> = BTreeMap::new();
@@ -54,7 +54,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         if !done {
             return Ok(exit);
         }
-        session.terminal.say(&format!("{total} container{} as asked", plural(total)));
+        session.terminal.say(&format!("scaled to {total} container{}", plural(total)));
     }
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
@@ -65,12 +65,13 @@ fn empty_goal(project: &str) -> WaitGoal {
 }
 
 fn parse(text: &str) -> Result<(&str, u32), Failure> {
-    let wrong = || Failure::usage(format!("`{text}` is not SERVICE=N")).hint("for example `ctl scale web=3`");
+    let wrong =
+        || Failure::usage(format!("`{text}` must have the form SERVICE=N")).hint("for example `ctl scale web=3`");
     let (name, number) = text.split_once('=').ok_or_else(wrong)?;
     let replicas: u32 = number.parse().map_err(|_| wrong())?;
     let max = proto::limits::REPLICAS_MAX;
     if replicas > max {
-        return Err(Failure::usage(format!("`{text}`: at most {max} replicas are possible")));
+        return Err(Failure::usage(format!("`{text}`: at most {max} replicas are allowed")));
     }
     name::parse(name)?;
     Ok((name, replicas))

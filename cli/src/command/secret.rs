@@ -68,7 +68,7 @@ async fn create(session: &mut Session, args: &SecretCreateArgs) -> Result<Exit, 
 /// Unlike a pipe, this stores nothing of a command that fails half way.
 fn output_of(words: &[OsString]) -> Result<Vec<u8>, Failure> {
     let (program, arguments) =
-        words.split_first().ok_or_else(|| Failure::usage("name a file, or a command after `--`"))?;
+        words.split_first().ok_or_else(|| Failure::usage("specify a file, or a command after `--`"))?;
     let name = program.to_string_lossy();
     let failed =
         |why: &dyn std::fmt::Display| Failure::refused(format!("`{name}` has failed, so nothing was stored: {why}"));

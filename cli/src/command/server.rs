@@ -10,8 +10,8 @@ const EVENTS_READ: u32 = 1_000;
 pub async fn promote(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     let answer = session.client().await?.promote_server(name).await?;
     session.terminal.say(&match answer.changed {
-        true => format!("server {name} votes now"),
-        false => format!("server {name} votes already"),
+        true => format!("server {name} is now a voting member"),
+        false => format!("server {name} is already a voting member"),
     });
     session.terminal.say("next: `ctl get servers`");
     Ok(Exit::Done)
@@ -35,12 +35,12 @@ pub async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> 
         if !was_removed(&snapshot, name) {
             return Err(error.into());
         }
-        session.terminal.say(&format!("server {name} has been removed already"));
+        session.terminal.say(&format!("server {name} has already been removed"));
         return Ok(Exit::Done);
     }
     session
         .terminal
-        .say(&format!("server {name} is removed: stop it, and empty its data directory before it joins again"));
+        .say(&format!("server {name} is removed; stop the server, and empty its data directory before it joins again"));
     session.terminal.say("next: `ctl get servers`");
     Ok(Exit::Done)
 }

@@ -30,19 +30,20 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     let (contexts, programs) = (Contexts::of(&session.places), Programs::load(&args.source, &session.dir)?);
     let name = session.target.context.clone().unwrap_or_else(|| context_name(destination));
     name.parse::<proto::id::ProjectName>().map_err(|_| {
-        Failure::usage(format!("`{name}` cannot be the name of a context")).hint("choose one with --context NAME")
+        Failure::usage(format!("`{name}` is not a valid context name")).hint("choose a name with --context NAME")
     })?;
     let mut host =
         RemoteHost::reach(session, address(destination, &args.host), &programs, &check_flags(&args.host, true))?;
     if !host.report.is_member() && contexts.names().contains(&name) {
         return Err(Failure::refused(format!(
-            "context {name} exists, and is for another cluster than a new one on {destination}"
+            "context {name} already exists for another cluster, so it cannot be used for a new cluster on \
+             {destination}"
         ))
         .hint(format!("choose another name with --context NAME, or run `ctl context remove {name}`")));
     }
     if host.report.is_member() && host.report.server.is_none() {
-        return Err(Failure::refused(format!("{destination} is a node of a cluster already"))
-            .hint("to get a context for that cluster, name one of its servers"));
+        return Err(Failure::refused(format!("{destination} is already a node of a cluster"))
+            .hint("to get a context for that cluster, specify one of its servers"));
     }
     host.repair(session, args.yes)?;
     let mut flags = host_flags(&args.host);
@@ -64,10 +65,10 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     contexts.choose(&name)?;
     session
         .terminal
-        .line(&format!("the cluster on {destination} is ready, and ctl uses it from now on, as context {name}"))?;
+        .line(&format!("the cluster on {destination} is ready; ctl now uses it by default, as context {name}"))?;
     session
         .terminal
-        .say("next: `ctl apply`, or `ctl cluster add USER@HOST USER@HOST --server` to survive the loss of a host");
+        .say("next: deploy with `ctl apply`. To survive the loss of a host, add two servers with `ctl cluster add USER@HOST USER@HOST --server`");
     Ok(Exit::Done)
 }
 
@@ -90,7 +91,7 @@ async fn make_context(session: &mut Session, host: &RemoteHost, name: &str) -> R
     let socket = shell_word(&host.report.socket);
     let script =
         format!("{} token create operator --role admin --expires 10m --socket {socket}", shell_word(&host.copy()));
-    let text = host.ssh.ok("making a token for this machine", &script, std::io::empty())?.out;
+    let text = host.ssh.ok("creating a token for this machine", &script, std::io::empty())?.out;
     let token = JoinToken::read(&text, TokenKind::Operator).map_err(|error| Failure::refused(error.to_string()))?;
     // Behind NAT only ssh's name leads to the host; through a jump host or a tunnel only the host's own address may.
     let as_address = |name: String| match name.parse::<IpAddr>() {
@@ -103,7 +104,8 @@ async fn make_context(session: &mut Session, host: &RemoteHost, name: &str) -> R
     servers.dedup();
     contexts.join(name, servers.clone(), &token).await.map_err(|failure| match failure.exit {
         Exit::Unreachable => failure.hint(format!(
-            "the cluster runs, but this machine must reach {}; open that port, also at your provider, and run this again",
+            "the cluster is running, but this machine cannot reach {}; open that port on the host and in \
+             your provider's firewall, then run this command again",
             servers.join(" or ")
         )),
         _ => failure,
@@ -113,7 +115,8 @@ async fn make_context(session: &mut Session, host: &RemoteHost, name: &str) -> R
 
 pub async fn add(session: &mut Session, args: &ClusterAddArgs) -> Result<Exit, Failure> {
     if args.hosts.len() > 1 && (args.listen.is_some() || args.host.advertise_ip.is_some()) {
-        return Err(Failure::usage("--listen and --advertise-ip are for one host").hint("add the hosts one by one"));
+        return Err(Failure::usage("--listen and --advertise-ip can be used with only one host at a time")
+            .hint("add the hosts one by one"));
     }
     let (client, programs) = (session.client().await?, Programs::load(&args.source, &session.dir)?);
     // Only an admin may list them, and only an admin may make one.
@@ -122,8 +125,13 @@ pub async fn add(session: &mut Session, args: &ClusterAddArgs) -> Result<Exit, F
     let servers =
         Vec::from_iter(snapshot.servers.iter().map(|server| &*server.address).filter(|at| !at.is_empty())).join(",");
     if servers.is_empty() {
-        return Err(Failure::refused("other hosts cannot join this cluster: its server listens on no address")
-            .hint("`ctl cluster init USER@HOST` makes one that they can join, and `--context NAME` chooses another"));
+        return Err(Failure::refused(
+            "other hosts cannot join this cluster: its server does not listen on a network address",
+        )
+        .hint(
+            "create a cluster that hosts can join with `ctl cluster init USER@HOST`, or select \
+                 another cluster with `--context NAME`",
+        ));
     }
     let mut hosts: Vec<RemoteHost> = Vec::new();
     for destination in &args.hosts {
@@ -165,8 +173,11 @@ async fn join(
         return Ok(());
     }
     if host.report.server.is_some() && !is_server {
-        return Err(Failure::refused(format!("{} has a server that is not of this cluster", host.name()))
-            .hint("`wherry cluster leave` on that host takes it out of its own, and deletes its containers"));
+        return Err(Failure::refused(format!("{} has a server that does not belong to this cluster", host.name()))
+            .hint(
+                "to remove that host from its current cluster, run `wherry cluster leave` on it; this \
+                 deletes its containers",
+            ));
     }
     if !host.report.is_member() && !is_typed("--allow") {
         flags.push("--allow=cluster".to_owned());
@@ -215,7 +226,7 @@ async fn until_ready(client: &Client, host: &RemoteHost, with_server: bool) -> R
             None if tokio::time::Instant::now() < end => tokio::time::sleep(POLL).await,
             None => {
                 return Err(Failure::new(Exit::TimedOut, format!("{} has joined, but is not ready", host.name()))
-                    .hint("`ctl doctor` says why"));
+                    .hint("run `ctl doctor` to see why"));
             }
         }
     }

@@ -29,8 +29,10 @@ pub struct Item {
 /// `named`, or else that of the Compose file in the working directory.
 pub fn project(session: &Session, named: Option<&String>) -> Result<String, Failure> {
     let here = || manifest_loader::scope(session, &InProject::default()).here;
-    let none =
-        || Failure::usage("there is no Compose file here that names a project").hint("name one with `-p PROJECT`");
+    let none = || {
+        Failure::usage("no Compose file in this directory defines a project")
+            .hint("specify a project with `-p PROJECT`")
+    };
     named.filter(|name| !name.is_empty()).cloned().or_else(here).ok_or_else(none)
 }
 
@@ -77,7 +79,7 @@ pub async fn list(
         Format::Yaml => to_yaml(&list),
         Format::Name => list.items.iter().map(|item: &Item| format!("{}\n", item.name)).collect(),
         Format::Table | Format::Wide if list.items.is_empty() => {
-            session.terminal.say("there are none");
+            session.terminal.say("no entries found");
             String::new()
         }
         Format::Table | Format::Wide => {

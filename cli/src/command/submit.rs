@@ -71,18 +71,21 @@ pub async fn prepare(
     check_fields_are_known(client, cluster, &loaded.spec).await?;
     let stored = stored_secrets(session, cluster, loaded)?;
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
-        return Err(Failure::refused("this cluster takes no uploads, and a Windows path means nothing on its nodes")
-            .hint("upgrade the cluster, or replace the relative paths in `volumes` by absolute paths of the nodes"));
+        return Err(Failure::refused(
+            "this cluster does not support uploads, and Windows paths are not valid on its nodes",
+        )
+        .hint("upgrade the cluster, or replace the relative paths in `volumes` with absolute paths on the nodes"));
     }
     if cluster.is_dev && purpose == Purpose::Apply {
         check_host_paths(loaded)?;
     } else if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
         session
             .terminal
-            .notes(["relative paths are not uploaded until the cluster is upgraded: they mean paths on its nodes"]);
+            .notes(["relative paths are not uploaded until the cluster is upgraded: they refer to paths on \
+                 the cluster's nodes"]);
     }
     if !cluster.can_ship && !args.directories.is_empty() {
-        session.terminal.notes(["--directory has no effect here: relative paths stay paths of the host"]);
+        session.terminal.notes(["--directory has no effect here: relative paths still refer to paths on the host"]);
     }
     let mut paths = cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose()?;
     let rewritten = paths.as_ref().map(|paths| paths.rewritten(&loaded.spec));
@@ -110,7 +113,7 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
         let upgrade = if cluster.is_dev { "ctl dev --detach --upgrade" } else { "ctl cluster upgrade" };
         let what = if has_some { "jobs, standby copies and backups" } else { "`x-wherry.discovery`" };
         let failure = Failure::refused(format!("this cluster is too old for {what}; nothing was sent"));
-        return Err(failure.hint(format!("upgrade it with `{upgrade}`")));
+        return Err(failure.hint(format!("upgrade the cluster with `{upgrade}`")));
     }
     Ok(())
 }
@@ -122,7 +125,9 @@ fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> R
     let absent = Vec::from_iter(loaded.external.values().filter(|name| !cluster.secrets.contains_key(*name)));
     if !absent.is_empty() {
         let names = Vec::from_iter(absent.iter().map(|name| format!("`{name}`"))).join(", ");
-        let hint = |name| format!("store it with `{} secret create {name} FILE -p {}`", session.ctl(), cluster.project);
+        let hint = |name| {
+            format!("create the secret with `{} secret create {name} FILE -p {}`", session.ctl(), cluster.project)
+        };
         let failure = Failure::refused(format!("the cluster has no secret {names}; nothing was sent"));
         return Err(absent.iter().map(hint).fold(failure, Failure::hint));
     }
@@ -135,9 +140,9 @@ fn check_host_paths(loaded: &Loaded) -> Result<(), Failure> {
     for (name, service) in &loaded.spec.services {
         for (index, mount) in service.container.mounts.iter().enumerate() {
             let Some(path) = mount.needed_on_host().filter(|path| is_absent(path)) else { continue };
-            let message = format!("`{path}`, to be mounted at {}, is not on this host", mount.target);
+            let message = format!("`{path}` cannot be mounted at {}, because it is not on this host", mount.target);
             let field = format!("services.{name}.volumes[{index}]");
-            problems.push(problem_at(loaded, &field, message, "put it there, or correct the path"));
+            problems.push(problem_at(loaded, &field, message, "create the file or directory, or correct the path"));
         }
     }
     if problems.is_empty() {

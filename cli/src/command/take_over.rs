@@ -47,19 +47,21 @@ pub async fn begin(
     let prepared = Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, false)).await?;
     let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
     if plan.compose_node.is_empty() {
-        return Err(Failure::refused("the servers are too old for --take-over").hint("upgrade them"));
+        return Err(Failure::refused("the servers are too old for --take-over").hint("upgrade the servers"));
     }
     if let Some(slot) = plan.unplaced.first() {
         let service = slot.service.as_ref().map_or("", |key| &key.service);
         let lines = slot.filters.iter().map(|filter| format!("{}: {}", filter.example, filter.refusal));
-        return Err(Failure::refused(format!("`{service}` would have no node; nothing was changed")).lines(lines));
+        return Err(
+            Failure::refused(format!("no node would be able to run `{service}`; nothing was changed")).lines(lines)
+        );
     }
     let snapshot = client.snapshot("", 0).await?;
     let retired = Retired::new(spec.name.as_str(), &plan.compose_node, &snapshot);
     session.terminal.say("pulling images while Docker Compose still runs the project");
     pull(client, &spec, &plan, &snapshot).await?;
     prepared.grant(session, client).await?;
-    session.terminal.say(&format!("stopping the containers of Docker Compose on {}", retired.host));
+    session.terminal.say(&format!("stopping the Docker Compose containers on {}", retired.host));
     let applied = async {
         let depends_on = spec.services.iter().map(|(name, service)| {
             (name.to_string(), v1::StringList { items: service.depends_on.keys().map(ToString::to_string).collect() })
@@ -124,8 +126,10 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
     let nodes = client.volumes(project, false).await?.unwrap_or_default().retired_on;
     let [node] = &nodes[..] else {
         let how_many = if nodes.is_empty() { "no node has" } else { "several nodes have" };
-        return Err(Failure::refused(format!("{how_many} containers that were taken over from a project {project}"))
-            .hint(leaving_by_hand(&ctl, project)));
+        return Err(Failure::refused(format!(
+            "{how_many} containers that were taken over from a Docker Compose project named {project}"
+        ))
+        .hint(leaving_by_hand(&ctl, project)));
     };
     let retired = Retired::new(project, node, &client.snapshot("", 0).await?);
     client.take_over(retired.step(TakeOverStep::CheckRestore)).await?;
@@ -137,9 +141,10 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
     retired.delete(&client, None).await?;
     retired.restore_when_gone(session, &client, args.timeout).await?;
     session.terminal.line(&format!("Docker Compose runs project {project} on {} again", retired.host))?;
-    session
-        .terminal
-        .say("its containers are those from before the take-over; `docker compose up -d` there applies later changes");
+    session.terminal.say(
+        "the project uses the containers from before the take-over; to apply later changes, run \
+             `docker compose up -d` on that host",
+    );
     Ok(Exit::Done)
 }
 
@@ -162,8 +167,9 @@ impl Retired {
     pub fn explain(&self, session: &mut Session, exit: Exit) -> Exit {
         let (Retired { project, host, .. }, ctl) = (self, session.ctl());
         session.terminal.notes([format!(
-            "Compose's containers on {host} are stopped and renamed. `{ctl} hand-back {project}` returns to them. Do not \
-             run `docker compose up` there; `docker compose down`, without -v, removes them for good"
+            "Compose's containers on {host} are stopped and renamed. To switch back to them, run `{ctl} \
+             hand-back {project}`. Do not run `docker compose up` on that host. To remove them permanently, \
+             run `docker compose down` without -v"
         )]);
         exit
     }
@@ -191,7 +197,7 @@ impl Retired {
         match restored {
             Ok(()) => failure.lines([format!("Docker Compose runs project {project} on {host} again")]),
             Err(why) => failure
-                .lines([format!("the containers of Docker Compose on {host} could not be restored: {}", why.message)])
+                .lines([format!("the Docker Compose containers on {host} could not be restored: {}", why.message)])
                 .hint(format!("run `{} hand-back {project}`", session.ctl())),
         }
     }
@@ -213,7 +219,7 @@ impl Retired {
         if !matches!(ended, WaitOutcome::Done(_)) {
             let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;
             let again = format!("run `{} hand-back {}` again", session.ctl(), self.project);
-            return Err(Failure::new(exit, "the containers of Docker Compose are not started yet").hint(again));
+            return Err(Failure::new(exit, "the Docker Compose containers have not been started yet").hint(again));
         }
         client.take_over(self.step(TakeOverStep::Restore)).await
     }

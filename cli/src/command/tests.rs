@@ -151,7 +151,7 @@ async fn a_failed_pull_ends_apply_with_the_reason_and_the_next_command() {
     assert_eq!(world.ctl("apply").await, 1);
     let want = "\
 error: shop/web.1: image `img:1` cannot be pulled: manifest unknown
-  1 container of the earlier version still serves
+  1 container of the previous version is still serving
 hint: ctl why shop/web.1
 ";
     assert!(world.err.text().ends_with(want), "{}", world.err.text());
@@ -348,7 +348,7 @@ async fn a_deletion_that_waits_for_a_lost_node_names_it_and_what_ends_the_waitin
     snapshot.tasks.iter_mut().for_each(|task| task.node = "00000000000000ff".to_owned());
     let mut world = World::new(snapshot);
     assert_eq!(world.ctl("delete project shop --timeout 300ms").await, 4);
-    let want = "web: waiting 2 left: node alpha is lost; if it does not come back: `ctl node remove alpha`";
+    let want = "web: waiting 2 left: node alpha is lost; if it does not come back, run `ctl node remove alpha`";
     assert!(world.err.text().contains(want), "{}", world.err.text());
 }
 

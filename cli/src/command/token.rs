@@ -16,7 +16,7 @@ use crate::time::{age, age_since, rfc3339};
 pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exit, Failure> {
     let role = match (args.kind, args.role) {
         (Joining::Agent | Joining::Server, Some(_)) => {
-            return Err(Failure::usage("only operators and programs have a role; leave --role out"));
+            return Err(Failure::usage("only tokens for operators and programs have a role; remove --role"));
         }
         (Joining::Agent | Joining::Server | Joining::Program, None) => "",
         (_, None | Some(OperatorRole::Viewer)) => "viewer",
@@ -43,7 +43,11 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     session.terminal.line(&made.token)?;
     if let Some(file) = &args.ca_file {
         std::fs::write(session.dir.join(file), &made.authority).map_err(|error| {
-            Failure::refused(format!("token {} was made, but {} cannot be written: {error}", made.id, file.display()))
+            Failure::refused(format!(
+                "token {} was created, but {} cannot be written: {error}",
+                made.id,
+                file.display()
+            ))
         })?;
     }
     let times = match (args.kind, args.uses) {
@@ -51,19 +55,21 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         (_, 1) => "once".to_owned(),
         (_, uses) => format!("{uses} times"),
     };
-    let mut notes = vec![format!("token {}: {times}, within {valid}; it is not shown again", made.id)];
+    let mut notes = vec![format!("token {}: can be used {times}, expires in {valid}; it is not shown again", made.id)];
     notes.push(match (made.address.as_str(), args.kind) {
-        ("", Joining::Program) => "no program can connect yet: start this server with --listen IP".to_owned(),
+        ("", Joining::Program) => "API clients cannot connect yet: start this server with --listen IP".to_owned(),
         (address, Joining::Program) if role.is_empty() => {
-            format!("it reads only the metrics: https://{address}/metrics/targets")
+            format!("this token can only read metrics: https://{address}/metrics/targets")
         }
-        (address, Joining::Program) => format!("send it as `authorization: Bearer TOKEN` to https://{address}"),
+        (address, Joining::Program) => format!("send the token as `authorization: Bearer TOKEN` to https://{address}"),
         ("", _) => "other hosts cannot join yet: start this server with --listen IP".to_owned(),
         (address, Joining::Agent) => format!("on the other host: wherry cluster join {address} --token-file FILE"),
         (address, Joining::Server) => {
             format!("on the other host: wherry cluster join {address} --token-file FILE")
         }
-        (address, Joining::Operator) => format!("there: ctl context add NAME --server {address} --token-file FILE"),
+        (address, Joining::Operator) => {
+            format!("on the other machine: ctl context add NAME --server {address} --token-file FILE")
+        }
     });
     for note in notes {
         session.terminal.say(&paint(DIM, &note));
@@ -76,8 +82,11 @@ pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
     let is_bearer = |token: &v1::Token| token.kind == "program" || token.kind.starts_with("console-");
     let is_bearer = client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && is_bearer(t)));
     client.revoke_token(id).await?;
-    let effect =
-        if is_bearer { "it is refused from now on" } else { "those who already joined with it keep their access" };
+    let effect = if is_bearer {
+        "it is no longer accepted"
+    } else {
+        "hosts and operators that already joined with it keep their access"
+    };
     session.terminal.say(&format!("token {id} revoked: {effect}"));
     Ok(Exit::Done)
 }
@@ -120,7 +129,7 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
     let answer = session.client().await?.tokens().await?;
     let items: Vec<Token> = answer.tokens.iter().map(Token::from).collect();
     if items.is_empty() {
-        session.terminal.say("no join tokens; `ctl token create agent` makes one");
+        session.terminal.say("no tokens; create a join token with `ctl token create agent`");
     }
     let text = match output.format {
         Format::Json => to_json(&List { kind: "TokenList", revision: answer.revision, items }),

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure> {
     if args.since.is_some_and(|span| span > HISTORY_MAX) {
-        return Err(Failure::usage("nodes keep their usage for one day").hint("write --since 1d or less"));
+        return Err(Failure::usage("nodes keep resource usage data for only one day").hint("use --since 1d or less"));
     }
     let (scope, client) = (manifest_loader::scope(session, &args.scope), session.client().await?);
     let format = args.output.format;
@@ -40,7 +40,11 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
         Format::Wide => usage::table(&list.items, args.since.is_some()).render(None),
         Format::Table => usage::table(&list.items, args.since.is_some()).render(session.terminal.width),
     })?;
-    if problems.is_empty() { Ok(Exit::Done) } else { Err(Failure::refused("some figures are missing").lines(problems)) }
+    if problems.is_empty() {
+        Ok(Exit::Done)
+    } else {
+        Err(Failure::refused("some usage data is missing").lines(problems))
+    }
 }
 
 async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &Scope) -> Result<Exit, Failure> {
@@ -53,7 +57,7 @@ async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &
             problems.iter().chain(&notes).map(|p| cut(p, width)).chain(table.lines().map(str::to_owned)).collect();
         if lines.len() >= height {
             let more = lines.split_off(height.saturating_sub(2)).len();
-            lines.push(format!("and {more} more; --no-stream prints all"));
+            lines.push(format!("and {more} more; use --no-stream to show all rows"));
         }
         session.terminal.redraw(&erase, &lines.join("\n"))?;
         erase = format!("\x1b[{}A\x1b[J", lines.len());
@@ -71,7 +75,10 @@ async fn measure(
     let (nodes_only, only) = match (args.what.as_deref(), args.name.as_deref()) {
         (Some("nodes" | "node" | "no"), only) => (true, only),
         (None | Some("tasks" | "task" | "pods" | "pod"), only) | (only, None) => (false, only),
-        _ => return Err(Failure::usage("`top` takes one service").hint("`ctl top -p PROJECT` shows all of a project")),
+        _ => {
+            return Err(Failure::usage("`top` accepts only one service")
+                .hint("`ctl top -p PROJECT` shows all services of a project"));
+        }
     };
     let named = only.filter(|_| !nodes_only).map(|text| name::find(text, scope, &snapshot)).transpose()?;
     let node = only.filter(|_| nodes_only).map(|text| thing::node(text, &snapshot)).transpose()?;

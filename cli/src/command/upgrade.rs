@@ -23,13 +23,13 @@ const POLL: Duration = Duration::from_millis(300);
 
 pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exit, Failure> {
     if (args.local || args.undo) && session.target.context.is_some() && !session.env.contains_key("WHERRY_CONTEXT") {
-        return Err(Failure::usage("--local and --undo are about this machine, and take no --context")
-            .hint("run it on the host"));
+        return Err(Failure::usage("--local and --undo apply only to this machine, and cannot be used with --context")
+            .hint("run the command on the host itself"));
     }
     let is_implied = !args.local && !args.undo && means_this_host(session, args);
-    session.terminal.notes(
-        is_implied.then_some("only this host is upgraded; run the same on the others, or name them as USER@HOST"),
-    );
+    session.terminal.notes(is_implied.then_some(
+        "only this host is upgraded; run the same command on the other hosts, or specify them as USER@HOST",
+    ));
     if args.local || args.undo || is_implied {
         #[cfg(target_os = "linux")]
         return Box::pin(super::upgrade_host::run(session, args)).await;
@@ -42,10 +42,13 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     let addresses = addresses(&book, &snapshot, args)?;
     if let Some(away) = snapshot.servers.iter().find(|server| server.state != "ready").filter(|_| !args.force) {
         return Err(Failure::refused(format!(
-            "the server on {} is {}, so restarting another may stop the cluster",
+            "the server on {} is {}, so restarting another server may stop the cluster",
             away.hostname, away.state
         ))
-        .hint("bring it back, or remove it with `ctl server remove`; --force continues without it"));
+        .hint(
+            "bring that server back online, or remove it with `ctl server remove`; to upgrade without \
+             that server, use --force",
+        ));
     }
     let mut hosts = reach_all(session, &book, &snapshot, addresses, args)?;
     hosts.sort_by_key(|host| host.server_in(&snapshot).map(|server| server.role == ServerRole::Leader.as_str()));
@@ -57,13 +60,16 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     for (at, host) in hosts.iter().enumerate() {
         let left = Vec::from_iter(hosts[at + 1..].iter().map(RemoteHost::name)).join(", ");
         let upgraded = upgrade(session, &client, host, ready).await;
-        upgraded.map_err(|failure| failure.lines((!left.is_empty()).then(|| format!("not touched: {left}"))))?;
+        upgraded.map_err(|failure| {
+            failure.lines((!left.is_empty()).then(|| format!("these hosts were not upgraded: {left}")))
+        })?;
     }
     let others = members(&snapshot).into_iter().filter(|(id, _)| hosts.iter().all(|host| host.id() != Some(id)));
     let others = Vec::from_iter(others.map(|(_, name)| name));
-    session
-        .terminal
-        .notes((!others.is_empty()).then(|| format!("not named, and left as they are: {}", others.join(", "))));
+    session.terminal.notes(
+        (!others.is_empty())
+            .then(|| format!("these hosts were not specified, so they were not upgraded: {}", others.join(", "))),
+    );
     Ok(Exit::Done)
 }
 
@@ -100,8 +106,10 @@ fn addresses(book: &AddressBook, snapshot: &v1::Snapshot, args: &ClusterUpgradeA
     let members = members(snapshot);
     let unknown = Vec::from_iter(members.iter().filter(|(id, _)| !known.contains_key(*id)).map(|(_, name)| *name));
     if !unknown.is_empty() {
-        return Err(Failure::usage(format!("ctl does not know how to reach {}", unknown.join(", ")))
-            .hint("name all hosts once: `ctl cluster upgrade USER@HOST...`; on a host itself, add --local"));
+        return Err(Failure::usage(format!("ctl does not know how to reach {}", unknown.join(", "))).hint(
+            "specify all hosts once with `ctl cluster upgrade USER@HOST...`; to upgrade only the host \
+                 that you are logged in to, add --local",
+        ));
     }
     Ok(members.iter().filter_map(|(id, _)| known.get(*id).cloned()).collect())
 }
@@ -127,11 +135,11 @@ fn reach_all(
     let untouched = |failure: Failure| failure.lines(["nothing was upgraded".to_owned()]);
     for address in addresses {
         let host = RemoteHost::reach(session, address, &programs, &[])
-            .map_err(|failure| untouched(failure).hint("to leave a host out, name the others"))?;
+            .map_err(|failure| untouched(failure).hint("to skip a host, specify only the other hosts"))?;
         let is_member = host.node_in(snapshot).is_some() || host.server_in(snapshot).is_some();
         let Some(id) = host.id().filter(|_| is_member) else {
             let failure = Failure::refused(format!("{} is not a host of this cluster", host.name()));
-            return Err(untouched(failure).hint("if it was set up with --dir, give the same directory"));
+            return Err(untouched(failure).hint("if the host was set up with --dir, specify the same directory"));
         };
         book.add(id, &host.address)?;
         if host.problems().any(|finding| finding.level == Level::Error) && !args.force {
@@ -169,9 +177,9 @@ async fn upgrade(session: &mut Session, client: &Client, host: &RemoteHost, read
         if tokio::time::Instant::now() >= end {
             return Err(Failure::new(
                 Exit::TimedOut,
-                format!("{} has wherry {version}, but the cluster does not see that", host.name()),
+                format!("{} has wherry {version}, but the cluster does not report that version for it", host.name()),
             )
-            .hint("`ctl doctor` says why, and `wherry cluster upgrade --undo` on that host goes back"));
+            .hint("run `ctl doctor` to see why; to roll back, run `wherry cluster upgrade --undo` on that host"));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -50,7 +50,7 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     lock.try_lock().map_err(|_| Failure::refused("another upgrade is running on this host"))?;
     let new = if args.undo { layout.previous_program() } else { processes::program()? };
     if !new.is_file() {
-        return Err(Failure::refused(format!("there is no earlier program in {}", new.display())));
+        return Err(Failure::refused(format!("there is no previous wherry binary at {}", new.display())));
     }
     // The installed file may be this very program, and be replaced by the old one on the way.
     let new = if is_this_program(&new) { format!("/proc/{}/exe", std::process::id()).into() } else { new };
@@ -87,13 +87,15 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     keep_as_previous(layout, &replaced)?;
     if let Some(role) = still_down {
         return Err(Failure::refused(format!(
-            "wherry {version} is installed, but its {} has not come up",
+            "wherry {version} is installed, but its {} failed to start",
             role.word()
         )));
     }
     let stopped = [Role::Agent, Role::Server].into_iter().filter(|role| !roles.contains(role));
     let stopped = stopped.filter(|role| processes::id(layout, *role).is_some());
-    session.terminal.notes(stopped.map(|role| format!("the {} did not run, and was not started", role.word())));
+    session.terminal.notes(
+        stopped.map(|role| format!("the {} was not running before the upgrade, so it was not started", role.word())),
+    );
     let how = if outdated.is_empty() { "already" } else { "now" };
     session.terminal.line(&format!("this host {how} has wherry {version}, in {}", installation.program.display()))?;
     Ok(Exit::Done)
@@ -108,10 +110,14 @@ fn roles(host: &Supervisor) -> Result<Vec<Role>, Failure> {
     let roles = Vec::from_iter([Role::Agent, Role::Server].into_iter().filter(is_meant_to_run));
     match roles.is_empty() {
         false => Ok(roles),
-        true if agent_files::is_node(&host.layout) => Err(Failure::refused("Wherry does not run on this host")
-            .hint("start it with the `wherry cluster init` or `wherry cluster join` that set it up")),
-        true => Err(Failure::refused("this machine is not a host of a cluster")
-            .hint("run this on a host; if that was set up with --dir, give the same directory")),
+        true if agent_files::is_node(&host.layout) => Err(Failure::refused("Wherry is not running on this host").hint(
+            "start Wherry with the same `wherry cluster init` or `wherry cluster join` command that \
+                 set up this host",
+        )),
+        true => Err(Failure::refused("this machine is not a host of a cluster").hint(
+            "run this command on a host of the cluster; if the host was set up with --dir, specify \
+                 the same directory",
+        )),
     }
 }
 
@@ -185,7 +191,7 @@ async fn server_is_ready(layout: &Layout) -> Result<(), String> {
     let id = processes::id(layout, Role::Server);
     match servers.iter().find(|server| Some(&server.id) == id.as_ref()).map(|server| server.state.as_str()) {
         Some("ready") => Ok(()),
-        state => Err(format!("the server is {}", state.unwrap_or("not in its cluster"))),
+        state => Err(format!("the server is {}", state.unwrap_or("missing from the cluster's list of servers"))),
     }
 }
 
@@ -201,24 +207,30 @@ async fn put_back(
     let with_cause =
         |exit, outcome: &str| Failure { detail, hints, ..Failure::new(exit, format!("{outcome}: {message}")) };
     if !old.is_file() {
-        return with_cause(Exit::Refused, "the program has not come up");
+        return with_cause(Exit::Refused, "the new version failed to start");
     }
-    session.terminal.say("it has not come up; putting the old program back");
+    session.terminal.say("the new version failed to start; restoring the old version");
     let Err(of_old) = switch_to(session, host, touched, old).await else {
         let _ = discard(old);
-        return with_cause(Exit::RolledBack, "the program has not come up, and this host runs its old program again");
+        return with_cause(
+            Exit::RolledBack,
+            "the new version failed to start, so this host is running the old version again",
+        );
     };
     // A new server that ran even for a moment may have raised the data format. Then only it can open the data.
-    session.terminal.say("the old program has not come up either; trying the new one again");
+    session.terminal.say("the old version also failed to start; trying the new version again");
     let again = switch_to(session, host, touched, new).await;
     let _ = keep_as_previous(&host.layout, old);
     let outcome = match again {
-        Ok(()) => "this host runs the new program, but only since the second attempt",
-        Err(_) => "neither program comes up; the new one is installed, and containers keep running",
+        Ok(()) => "this host is running the new version, which started only on the second attempt",
+        Err(_) => {
+            "both the old and the new version failed to start; the new version is installed, and \
+             containers keep running"
+        }
     };
     with_cause(Exit::Refused, outcome)
-        .lines([format!("the old program: {of_old}")])
-        .hint("`wherry doctor --local` checks this host")
+        .lines([format!("the old version: {of_old}")])
+        .hint("check this host with `wherry doctor --local`")
 }
 
 async fn switch_to(session: &mut Session, host: &Supervisor, touched: &[Outdated], file: &Path) -> Result<(), Failure> {

@@ -54,7 +54,7 @@ impl Watch {
 
     /// The next snapshot. Fails if no server is reachable for the read timeout. Cancel-safe.
     pub async fn next(&mut self) -> Result<v1::Snapshot, CallError> {
-        let ended = CallError::Failed { what: WATCHING, message: "the reader ended".to_owned() };
+        let ended = CallError::Failed { what: WATCHING, message: "the stream of updates stopped".to_owned() };
         self.snapshots.recv().await.unwrap_or(Err(ended))
     }
 }
@@ -150,7 +150,9 @@ fn say_canaries(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision
         let is_new = service.modified > since_revision && rollout.failed_release == 0;
         terminal.notes(rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")));
         if rollout.awaits_promotion {
-            terminal.notes([format!("{name} waits for `ctl rollout promote {name}` or `ctl rollout abort {name}`")]);
+            terminal.notes([format!(
+                "{name} is waiting for you to run `ctl rollout promote {name}` or `ctl rollout abort {name}`"
+            )]);
         }
     }
 }
@@ -251,7 +253,7 @@ fn lost_node<'a>(snapshot: &'a v1::Snapshot, id: &str) -> Option<&'a str> {
 
 /// The message for a wait that is blocked by a lost node, with the command that unblocks it.
 fn lost_words(node: &str) -> String {
-    format!("node {node} is lost; if it does not come back: `ctl node remove {node}`")
+    format!("node {node} is lost; if it does not come back, run `ctl node remove {node}`")
 }
 
 /// Says which containers had to be killed since a revision, and what to do about it.
@@ -278,7 +280,10 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
         WaitOutcome::Done(_) => Ok(Exit::Done),
         WaitOutcome::Interrupted => {
             session.terminal.say("");
-            session.terminal.say(&paint(DIM, &format!("stopped waiting; the cluster continues. See `{ctl} ps`")));
+            session.terminal.say(&paint(
+                DIM,
+                &format!("stopped waiting; the operation continues in the background. See `{ctl} ps`"),
+            ));
             Ok(Exit::Interrupted)
         }
         WaitOutcome::Superseded(words) => Err(Failure::refused(words).hint(format!("see `{ctl} get events`"))),
@@ -292,9 +297,10 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
             // `what` is "KIND NAME", as `ctl why` takes it, except for a deletion.
             let is_thing = what.starts_with("project ") || what.starts_with("service ");
             let see = if is_thing { format!("why {what}") } else { "ps".to_owned() };
-            Err(Failure::new(Exit::TimedOut, message)
-                .lines(detail)
-                .hint(format!("the cluster keeps working on it: see `{ctl} {see}`; wait longer with --timeout")))
+            Err(Failure::new(Exit::TimedOut, message).lines(detail).hint(format!(
+                "the operation continues in the background; see `{ctl} {see}`, or use \
+                     --timeout to wait longer"
+            )))
         }
         WaitOutcome::Failed(troubles) => Err(failed(&ctl, &troubles)),
         WaitOutcome::RolledBack(taken) => Err(rolled_back(&ctl, &taken)),
@@ -303,7 +309,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
 
 fn rolled_back(ctl: &str, taken: &Rollback) -> Failure {
     let Rollback { release, to, trouble } = taken;
-    let message = format!("release {release} failed and was rolled back, release {to} runs again: {}", trouble.reason);
+    let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
     Failure::new(Exit::RolledBack, message)
         .lines(log_lines(trouble))
         .hint("fix the cause and apply again")
@@ -328,9 +334,9 @@ fn failed(ctl: &str, troubles: &[Trouble]) -> Failure {
     let old: usize = troubles.iter().map(|t| t.old_ready).max().unwrap_or(0);
     if old > 0 {
         let words = if old == 1 {
-            "container of the earlier version still serves"
+            "container of the previous version is still serving"
         } else {
-            "containers of the earlier version still serve"
+            "containers of the previous version are still serving"
         };
         failure = failure.lines([format!("{old} {words}")]);
     }

@@ -40,15 +40,15 @@ pub async fn docker(endpoint: &str) -> Result<(), Failure> {
         return Err(Failure::usage(format!(
             "the Docker Engine at `{endpoint}` is not on a unix socket of this machine"
         ))
-        .hint("write --docker unix:///var/run/docker.sock (DOCKER_HOST is used without it)"));
+        .hint("pass --docker unix:///var/run/docker.sock, which overrides DOCKER_HOST"));
     };
     let answer = match timeout(PING_DEADLINE, ping(path)).await {
         Ok(answer) => answer,
-        Err(_) => Err(std::io::Error::other(format!("no answer within {} s", PING_DEADLINE.as_secs()))),
+        Err(_) => Err(std::io::Error::other(format!("no response within {} s", PING_DEADLINE.as_secs()))),
     };
     answer.map_err(|e| {
-        Failure::refused(format!("the Docker Engine at {endpoint} does not answer: {e}"))
-            .hint("start it (`systemctl start docker`), or name its socket with --docker unix:///PATH")
+        Failure::refused(format!("the Docker Engine at {endpoint} is not responding: {e}"))
+            .hint("start Docker (`systemctl start docker`), or specify its socket with --docker unix:///PATH")
     })
 }
 
@@ -59,7 +59,7 @@ async fn ping(path: &str) -> std::io::Result<()> {
     stream.read_exact(&mut head).await?;
     match &head[8..] {
         b" 200" => Ok(()),
-        _ => Err(std::io::Error::other(format!("it said {:?}", String::from_utf8_lossy(&head)))),
+        _ => Err(std::io::Error::other(format!("unexpected response {:?}", String::from_utf8_lossy(&head)))),
     }
 }
 

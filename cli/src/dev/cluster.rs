@@ -125,8 +125,8 @@ impl Agent {
         let task = tokio::spawn(async move {
             let result = agent::run(config, stopped).await;
             let how = match &result {
-                Ok(()) => "the agent ended".to_owned(),
-                Err(error) => format!("the agent ended: {error}"),
+                Ok(()) => "the agent exited".to_owned(),
+                Err(error) => format!("the agent exited: {error}"),
             };
             say.send_replace(Some(how));
             result
@@ -169,7 +169,7 @@ impl Cluster {
         tokio::select! {
             error = self.server.lost() => error.into(),
             how = ended.wait_for(Option::is_some) => match how {
-                Ok(how) => anyhow!("{}", how.as_deref().unwrap_or("the agent ended")),
+                Ok(how) => anyhow!("{}", how.as_deref().unwrap_or("the agent exited")),
                 Err(_) => anyhow!("the agent stopped unexpectedly"),
             },
         }

@@ -50,7 +50,7 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     std::os::unix::process::CommandExt::arg0(&mut command, "ctl");
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
     crate::process::bound_log(&mut command);
-    command.spawn().map_err(|e| trouble("the process in the background cannot be started", &e))
+    command.spawn().map_err(|e| trouble("cannot start the background process", &e))
 }
 
 /// Detaches the background process from the terminal, so that Ctrl-C does not reach it.
@@ -86,7 +86,7 @@ pub fn build_of(process: i32) -> Option<Build> {
 /// Waits until the cluster's node is ready. `child`: the daemon, if we spawned it, to detect an early exit.
 pub async fn ready(home: &Home, config: &DevConfig, mut child: Option<&mut Child>) -> Result<Client, Failure> {
     let end = Instant::now() + READY_DEADLINE;
-    let mut last = "its socket is not there".to_owned();
+    let mut last = "the server's socket does not exist".to_owned();
     while Instant::now() < end {
         if let Some(status) = child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
             let message = format!("the dev cluster `{}` did not start ({status})", config.name);
@@ -121,8 +121,8 @@ pub async fn ready_unless_gone(home: &Home, config: &DevConfig) -> Result<Option
 /// Ends the process that runs the cluster, if one does, and waits until it is gone. Containers stay.
 pub async fn stop(home: &Home) -> Result<(), Failure> {
     let Some(id) = home.holder() else { return Ok(()) };
-    let failed = |why: String| Failure::refused(format!("process {id} that runs the cluster cannot be stopped: {why}"));
-    let pid = Pid::from_raw(id).ok_or_else(|| failed("it has no valid id".to_owned()))?;
+    let failed = |why: String| Failure::refused(format!("cannot stop the cluster's process {id}: {why}"));
+    let pid = Pid::from_raw(id).ok_or_else(|| failed("the process id is invalid".to_owned()))?;
     match kill_process(pid, Signal::TERM) {
         Ok(()) | Err(rustix::io::Errno::SRCH) => {}
         Err(e) => return Err(failed(e.to_string())),
@@ -130,9 +130,8 @@ pub async fn stop(home: &Home) -> Result<(), Failure> {
     let end = Instant::now() + GONE_DEADLINE;
     while home.holder() == Some(id) {
         if Instant::now() >= end {
-            return Err(
-                failed(format!("it still runs after {} s", GONE_DEADLINE.as_secs())).hint(format!("kill -9 {id}"))
-            );
+            return Err(failed(format!("the process is still running after {} s", GONE_DEADLINE.as_secs()))
+                .hint(format!("kill -9 {id}")));
         }
         sleep(POLL).await;
     }

@@ -52,8 +52,7 @@ impl Launch {
 
 /// Finds the multi-call binary `wherry`: this executable, or the one in the same directory.
 pub fn program() -> Result<PathBuf, Failure> {
-    let own =
-        std::env::current_exe().map_err(|e| Failure::refused(format!("ctl cannot find its own program file: {e}")))?;
+    let own = std::env::current_exe().map_err(|e| Failure::refused(format!("cannot find ctl's executable: {e}")))?;
     if own.file_name().is_some_and(|name| name == "wherry") {
         return Ok(own);
     }
@@ -61,8 +60,11 @@ pub fn program() -> Result<PathBuf, Failure> {
     if beside.is_file() {
         return Ok(beside);
     }
-    Err(Failure::refused(format!("{} is only ctl: a host needs `wherry`, which has all programs in it", own.display()))
-        .hint("take it from the tarball of a release, or from `make dist`"))
+    Err(Failure::refused(format!(
+        "{} contains only ctl; a host needs the `wherry` binary, which includes the server and the agent",
+        own.display()
+    ))
+    .hint("get `wherry` from a release tarball, or build it with `make dist`"))
 }
 
 /// Creates the host's directories with mode 0700.
@@ -128,7 +130,7 @@ pub fn prepare_server(layout: &Layout, words: &[&OsStr]) -> Result<String, Failu
     match said.split_once("error: ") {
         _ if output.status.success() => Ok(said),
         Some((_, cause)) => Err(Failure::refused(cause)),
-        None => Err(Failure::refused(format!("the orchestrator ended ({})", output.status)).lines([said])),
+        None => Err(Failure::refused(format!("the orchestrator exited ({})", output.status)).lines([said])),
     }
 }
 
@@ -160,7 +162,7 @@ async fn stop(layout: &Layout, role: Role, process: i32) -> Result<(), Failure> 
     let end = Instant::now() + GONE_DEADLINE;
     while running(layout, role) == Some(process) {
         if Instant::now() >= end {
-            let message = format!("the earlier {} (process {process}) does not stop", role.program());
+            let message = format!("the previous {} (process {process}) did not stop", role.program());
             return Err(Failure::new(Exit::TimedOut, message));
         }
         sleep(POLL).await;

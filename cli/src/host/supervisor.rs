@@ -107,7 +107,7 @@ impl Supervisor {
                 if let Some(how) = self.has_ended(*role, program) {
                     return Err(self.with_log(
                         Exit::Refused,
-                        format!("the {} ended{how}", role.program()),
+                        format!("the {} exited{how}", role.program()),
                         *role,
                         program,
                     ));
@@ -177,7 +177,7 @@ mod tests {
     #[tokio::test]
     async fn a_program_that_ends_is_told_with_its_last_words() {
         let failure = ended_with("error: of an earlier run\nport 7420 is taken\n").await;
-        assert_eq!(failure.message, "the orchestrator ended (exit status: 1)");
+        assert_eq!(failure.message, "the orchestrator exited (exit status: 1)");
         assert_eq!(failure.detail, ["  | error: of an earlier run", "  | port 7420 is taken"]);
         assert!(ended_with("first\nerror: the token was used\n").await.message.ends_with(": the token was used"));
     }

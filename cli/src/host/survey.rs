@@ -86,11 +86,11 @@ fn start_command(host: &Supervisor, asked: &HostSelection, has_server: bool) -> 
 fn of_program(host: &Supervisor, role: Role, runs: bool, start: &str) -> Finding {
     let (name, problem) = (role.word(), |message| Finding::new(role.word(), Level::Warning, message));
     match agent_files::session(&host.layout) {
-        _ if !runs && host.has_units => problem(format!("the {name} does not run"))
+        _ if !runs && host.has_units => problem(format!("the {name} is not running"))
             .remedy(format!("see `journalctl -u {0}`, and run `systemctl start {0}`", role.unit())),
-        _ if !runs => problem(format!("the {name} does not run")).remedy(format!("run `{start}`")),
-        Some(Err(why)) if role == Role::Agent => problem(format!("the agent has no session: {why}"))
-            .remedy("check that a server runs, and that this host reaches its port 7421"),
-        _ => Finding::new(name, Level::Ok, format!("the {name} runs")),
+        _ if !runs => problem(format!("the {name} is not running")).remedy(format!("run `{start}`")),
+        Some(Err(why)) if role == Role::Agent => problem(format!("the agent is not connected to a server: {why}"))
+            .remedy("check that a server is running, and that this host can reach the server's port 7421"),
+        _ => Finding::new(name, Level::Ok, format!("the {name} is running")),
     }
 }

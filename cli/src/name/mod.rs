@@ -49,7 +49,8 @@ impl Scope {
 /// Parses a name as typed.
 pub fn parse(text: &str) -> Result<TypedName, Failure> {
     text.parse().map_err(|e| {
-        Failure::usage(format!("`{text}` is not a valid service name: {e}")).hint("a name is [PROJECT/]SERVICE[.SLOT]")
+        Failure::usage(format!("`{text}` is not a valid service name: {e}"))
+            .hint("use the form [PROJECT/]SERVICE[.SLOT], where SLOT is the replica number")
     })
 }
 
@@ -109,8 +110,8 @@ fn anywhere<'a>(service: &str, keys: &[&'a v1::ServiceKey]) -> Result<&'a v1::Se
         }
         several => {
             let names: Vec<String> = several.iter().map(|k| full(k)).collect();
-            let message = format!("`{service}` is a service of {} projects", names.len());
-            Err(Failure::refused(message).hint(format!("name one: `{}`", names.join("`, `"))))
+            let message = format!("`{service}` exists in {} projects", names.len());
+            Err(Failure::refused(message).hint(format!("specify one of these services: `{}`", names.join("`, `"))))
         }
     }
 }
@@ -128,7 +129,7 @@ fn check_slot(found: &ResolvedName, snapshot: &v1::Snapshot) -> Result<(), Failu
     if exists {
         return Ok(());
     }
-    let message = format!("`{}` has no slot {slot}: it has {wanted} replica{}", full(&found.key), plural(wanted));
+    let message = format!("`{}` has no replica {slot}: it has {wanted} replica{}", full(&found.key), plural(wanted));
     Err(Failure::refused(message).hint(format!("see `ctl ps {}`", full(&found.key))))
 }
 
@@ -187,7 +188,11 @@ mod tests {
     #[test]
     fn names_without_a_project() {
         check("db", &Scope::default(), "shop/db");
-        check("web", &Scope::default(), "`web` is a service of 2 projects; name one: `shop/web`, `blog/web`");
+        check(
+            "web",
+            &Scope::default(),
+            "`web` exists in 2 projects; specify one of these services: `shop/web`, `blog/web`",
+        );
         check("web", &here("blog"), "blog/web");
         check("db", &here("blog"), "there is no service `blog/db`; did you mean `shop/db`?");
         check("db", &here("new"), "there is no service `new/db`; did you mean `shop/db`?");
@@ -207,8 +212,8 @@ mod tests {
 
     #[test]
     fn slots_must_exist() {
-        check("shop/web.4", &Scope::default(), "`shop/web` has no slot 4: it has 3 replicas; see `ctl ps shop/web`");
-        check("shop/db.0", &Scope::default(), "`shop/db` has no slot 0: it has 1 replica; see `ctl ps shop/db`");
+        check("shop/web.4", &Scope::default(), "`shop/web` has no replica 4: it has 3 replicas; see `ctl ps shop/web`");
+        check("shop/db.0", &Scope::default(), "`shop/db` has no replica 0: it has 1 replica; see `ctl ps shop/db`");
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub fn node<'a>(name: &str, snapshot: &'a v1::Snapshot) -> Result<&'a v1::Node, 
         several => {
             let ids: Vec<&str> = several.iter().filter_map(|n| Some(n.info.as_ref()?.id.as_str())).collect();
             let message = format!("{} nodes are called `{name}`", ids.len());
-            Err(Failure::refused(message).hint(format!("name one by its id: `{}`", ids.join("`, `"))))
+            Err(Failure::refused(message).hint(format!("specify the node by its id: `{}`", ids.join("`, `"))))
         }
     }
 }

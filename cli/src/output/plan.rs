@@ -114,7 +114,7 @@ impl Page {
         let is_narrow = matches!(self.shown, PlanDetail::Within(Some(columns)) if STEP_COLUMNS + widest > columns);
         for (index, change) in shown.iter().enumerate() {
             if index == 0 && !now.is_empty() {
-                self.heading("at once");
+                self.heading("immediately");
             }
             if index == now.len() {
                 self.heading(if now.is_empty() { "later" } else { "then, as each step succeeds" });
@@ -129,7 +129,7 @@ impl Page {
         if shown.len() < all.len() {
             self.line(DIM, &format!("      and {} more; -o wide shows all", all.len() - shown.len()));
         } else if answer.cut {
-            self.line(DIM, "      and so on: further steps are not predicted");
+            self.line(DIM, "      more steps follow, but the plan does not predict them");
         }
         self.elsewhere(&elsewhere);
     }
@@ -146,7 +146,7 @@ impl Page {
         if changes.is_empty() {
             return;
         }
-        self.heading("happens now, whatever is applied");
+        self.heading("changes that happen whether or not you apply");
         let limit = if self.shown == PlanDetail::Whole { usize::MAX } else { ELSEWHERE_SHOWN };
         for change in changes.iter().take(limit) {
             self.line(DIM, &format!("      {}  {}", change.change, change.reason));
@@ -168,11 +168,14 @@ impl Page {
         if by_service.is_empty() {
             return;
         }
-        self.heading("cannot be placed");
+        self.heading("cannot be scheduled");
         for (service, slots) in by_service {
             let [first, ..] = slots.as_slice() else { continue };
             let numbers: Vec<u32> = slots.iter().map(|s| s.slot).collect();
-            self.line(BAD, &format!("  {service} slot{} {}: {}", plural(numbers.len()), ranges(&numbers), first.why));
+            self.line(
+                BAD,
+                &format!("  {service} replica{} {}: {}", plural(numbers.len()), ranges(&numbers), first.why),
+            );
             if first.nodes > 1 {
                 let (word, number) =
                     (first.filters.iter().map(|f| f.filter.len()).max(), first.nodes.to_string().len());

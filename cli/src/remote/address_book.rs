@@ -44,7 +44,7 @@ impl AddressBook {
         };
         entries.map_err(|error| {
             Failure::refused(format!("cannot read {}: {error}", self.path.display()))
-                .hint("delete it, and name the hosts in the next `ctl cluster upgrade`")
+                .hint("delete the file, and list the hosts when you next run `ctl cluster upgrade`")
         })
     }
 

@@ -114,7 +114,7 @@ impl RemoteHost {
         let before = now_ms();
         let answer = self.host_command(&self.copy(), &["doctor", "--local", "-o", "json"], &self.check_flags, "")?;
         self.report = serde_json::from_str(&answer.out).map_err(|_| {
-            let hint = "the program must be of 0.3.0 or later, and static, as those of releases and of `make dist` are";
+            let hint = "use a static wherry binary of version 0.3.0 or later, from a release or from `make dist`";
             self.ssh.failure("checking the host", &answer).hint(hint)
         })?;
         let offset_ms = clock_offset_ms(self.report.at_unix_ms, before, now_ms());
@@ -155,7 +155,13 @@ impl RemoteHost {
             if !shown.contains(&finding) {
                 self.show(session, &finding);
             }
-            if yes || session.agrees(&format!("{}: run the command for {} there?", self.name(), finding.check)) {
+            if yes
+                || session.agrees(&format!(
+                    "{}: run the setup command for {} on that host?",
+                    self.name(),
+                    finding.check
+                ))
+            {
                 session.terminal.say(&format!("{}: setting up {}", self.name(), finding.check));
                 self.ssh.ok(&format!("setting up {}", finding.check), &finding.command, io::empty())?;
                 self.look()?;
@@ -165,7 +171,7 @@ impl RemoteHost {
         let Some(first) = errors.first() else { return Ok(()) };
         let failure = Failure::refused(format!("{} is not ready for Wherry: {}", self.name(), first.message));
         let can_fix = !yes && errors.iter().all(|finding| !finding.command.is_empty());
-        Err(if can_fix { failure.hint("--yes runs the commands above") } else { failure })
+        Err(if can_fix { failure.hint("add --yes to let ctl run the commands above") } else { failure })
     }
 }
 

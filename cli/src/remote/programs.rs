@@ -35,7 +35,7 @@ impl Programs {
     /// `dir` is the working directory.
     pub fn load(source: &ProgramSource, dir: &Path) -> Result<Programs, Failure> {
         if !source.sha256.is_empty() && source.sha256.len() != source.from.len() {
-            return Err(Failure::usage("give --sha256 once for each --from, or not at all"));
+            return Err(Failure::usage("pass --sha256 once for each --from, or omit --sha256"));
         }
         if let Some(wrong) =
             source.sha256.iter().find(|hex| hex.len() != 64 || !hex.chars().all(|c| c.is_ascii_hexdigit()))
@@ -58,8 +58,10 @@ impl Programs {
     pub fn for_host(&self, destination: &str, arch: &str) -> Result<&Program, Failure> {
         self.all.iter().find(|program| program.arch == arch).ok_or_else(|| {
             let tarball = format!("wherry-{}-linux-{arch}.tar.gz", proto::hello::VERSION);
-            Failure::refused(format!("{destination} needs wherry for Linux on {arch}, and ctl has none"))
-                .hint(format!("add --from with the path or URL of {tarball}, from a release or from `make dist`"))
+            Failure::refused(format!(
+                "{destination} needs wherry for Linux on {arch}, but ctl has no binary for that platform"
+            ))
+            .hint(format!("add --from with the path or URL of {tarball}, from a release or from `make dist`"))
         })
     }
 }
@@ -74,10 +76,12 @@ fn fetch(from: &str, given: Option<&String>, dir: &Path, scratch: &Path) -> Resu
         true => (scratch.with_extension("download"), scratch.with_extension("sha256")),
         false => (dir.join(from), dir.join(format!("{from}.sha256"))),
     };
-    let no_checksum = |why: String| Failure::refused(why).hint("give the checksum with --sha256");
+    let no_checksum = |why: String| Failure::refused(why).hint("specify the checksum with --sha256");
     if is_url && given.is_none() {
         if from.starts_with("http://") {
-            return Err(no_checksum(format!("{from} is not HTTPS, so a checksum from there proves nothing")));
+            return Err(no_checksum(format!(
+                "{from} does not use HTTPS, so a checksum downloaded from there cannot be trusted"
+            )));
         }
         download(&format!("{from}.sha256"), &checksum_file, CHECKSUM_FILE_MAX_BYTES)
             .map_err(|e| no_checksum(e.message))?;
@@ -92,7 +96,7 @@ fn fetch(from: &str, given: Option<&String>, dir: &Path, scratch: &Path) -> Resu
             let found = sha256(&file).map_err(unreadable(from))?;
             if !found.eq_ignore_ascii_case(&expected) {
                 return Err(Failure::refused(format!(
-                    "{from} is damaged: its SHA-256 is {found}, and should be {expected}"
+                    "{from} is damaged: its SHA-256 is {found}, but should be {expected}"
                 )));
             }
         }
@@ -125,10 +129,10 @@ fn unpack(tarball: &Path, to: &Path) -> io::Result<()> {
         let mut entry = entry?;
         if entry.header().entry_type().is_file() && entry.path()?.file_name().is_some_and(|name| name == "wherry") {
             let is_whole = io::copy(&mut entry, &mut File::create(to)?)? == entry.size();
-            return if is_whole { Ok(()) } else { Err(io::Error::other("it is cut short")) };
+            return if is_whole { Ok(()) } else { Err(io::Error::other("the file is truncated")) };
         }
     }
-    Err(io::Error::other("there is no program `wherry` in it"))
+    Err(io::Error::other("the archive contains no `wherry` binary"))
 }
 
 fn describe(path: PathBuf, name: &str) -> Result<Program, Failure> {
@@ -138,7 +142,7 @@ fn describe(path: PathBuf, name: &str) -> Result<Program, Failure> {
         [0x7f, b'E', b'L', b'F', .., 0xb7, 0] => "aarch64",
         _ => {
             return Err(Failure::refused(format!(
-                "{name} is neither a .tar.gz of a release nor a program for 64-bit Linux"
+                "{name} is neither a release tarball (.tar.gz) nor a binary for 64-bit Linux"
             )));
         }
     };
@@ -153,7 +157,7 @@ fn head(path: &Path, bytes: u64) -> io::Result<Vec<u8>> {
 fn sha256(path: &Path) -> io::Result<String> {
     let mut hash = Sha256::new();
     if io::copy(&mut File::open(path)?.take(PROGRAM_MAX_BYTES), &mut hash)? == PROGRAM_MAX_BYTES {
-        return Err(io::Error::other("it has 2 GiB or more"));
+        return Err(io::Error::other("the file is too large (2 GiB or more)"));
     }
     Ok(proto::digest::hex(&hash.finalize()))
 }
@@ -195,7 +199,7 @@ mod tests {
         assert_eq!([load(&good, Some(&good)), load(&arm_program(), None)], [expected.as_str(); 2]);
         assert_eq!(load(&good, None), "there is no f.sha256");
         assert!(load(&good[..good.len() - 1], Some(&good)).starts_with("f is damaged"));
-        assert!(load(&tarball("other"), Some(&tarball("other"))).ends_with("no program `wherry` in it"));
+        assert!(load(&tarball("other"), Some(&tarball("other"))).ends_with("contains no `wherry` binary"));
         assert!(load(b"<html>", None).starts_with("f is neither"));
     }
 }

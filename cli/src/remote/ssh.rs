@@ -54,16 +54,16 @@ impl Ssh {
     /// Logs in, and asks for the password of sudo if that needs one.
     pub fn connect(session: &mut Session, destination: &str) -> Result<Ssh, Failure> {
         if destination.is_empty() || destination.starts_with('-') || destination.contains(char::is_whitespace) {
-            return Err(Failure::usage(format!("`{destination}` is not a host"))
-                .hint("write USER@HOST, or ssh://USER@HOST:PORT"));
+            return Err(Failure::usage(format!("`{destination}` is not a valid SSH destination"))
+                .hint("use the form USER@HOST or ssh://USER@HOST:PORT"));
         }
         // The path of a socket must be short, and on macOS that of the temporary directory is not.
         let control = if cfg!(unix) { tempfile::tempdir_in("/tmp") } else { tempfile::tempdir() };
         let control =
-            control.map_err(|error| Failure::refused(format!("cannot make a temporary directory: {error}")))?;
+            control.map_err(|error| Failure::refused(format!("cannot create a temporary directory: {error}")))?;
         let (destination, privilege) = (destination.to_owned(), Privilege::Login);
         let mut ssh = Ssh { destination, arch: String::new(), address: None, privilege, control };
-        let facts = ssh.ok("looking at the host", "uname -sm && id -u && echo $SSH_CONNECTION", io::empty())?.out;
+        let facts = ssh.ok("inspecting the host", "uname -sm && id -u && echo $SSH_CONNECTION", io::empty())?.out;
         let words: Vec<&str> = facts.split_whitespace().collect();
         let ["Linux", arch, user, ..] = words[..] else {
             return Err(Failure::refused(format!("{} does not run Linux", ssh.destination)));
@@ -85,7 +85,7 @@ impl Ssh {
             }
             let prompt = || session.terminal.say_inline(&format!("[sudo] password for {}: ", self.destination));
             let Some(line) = crate::tty::hidden_line(prompt) else {
-                hint = "sudo needs a password there, which ctl asks for only on a terminal";
+                hint = "sudo needs a password on that host; run ctl in a terminal so that it can prompt you";
                 break;
             };
             let typed = line.split(|byte| b"\r\n".contains(byte)).next().unwrap_or_default();
@@ -130,7 +130,7 @@ impl Ssh {
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped());
-        let cannot = |error| Failure::refused(format!("cannot run ssh: {error}")).hint("install OpenSSH's client");
+        let cannot = |error| Failure::refused(format!("cannot run ssh: {error}")).hint("install the OpenSSH client");
         let mut child = command.spawn().map_err(cannot)?;
         let (stdin, mut input) = (child.stdin.take(), password.chain(input));
         let output = std::thread::scope(|scope| {
@@ -145,9 +145,9 @@ impl Ssh {
             Answer { code: output.status.code().unwrap_or(SSH_FAILED), out: begun.clone().unwrap_or_default(), err };
         match (answer.code, begun) {
             (SSH_FAILED, None) => Err(Failure { exit: Exit::Unreachable, ..self.failure("logging in", &answer) }
-                .hint(format!("`ssh {}` must work", shell_word(&self.destination)))),
+                .hint(format!("check that `ssh {}` works", shell_word(&self.destination)))),
             (SSH_FAILED, Some(_)) => Err(Failure { exit: Exit::TimedOut, ..self.failure("the connection", &answer) }
-                .hint("the command may still be running there; it is safe to run the same command again")),
+                .hint("the command may still be running on the host; it is safe to run the same command again")),
             // Such as the message of a cloud image that root may not log in.
             (_, None) => Ok(Answer { code: answer.code.max(1), err: out + &answer.err, ..answer }),
             _ => Ok(answer),

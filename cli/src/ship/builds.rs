@@ -47,7 +47,9 @@ impl LocalEngine {
     pub async fn find(session: &Session, shipment: Shipment<'_>) -> Result<LocalEngine, String> {
         let endpoint = dev_endpoint(shipment).unwrap_or_else(|| docker_config(session).endpoint());
         if endpoint.contains("://") && !endpoint.starts_with(SCHEME) {
-            return Err(format!("ctl reaches a Docker Engine only by {ENDPOINT_KIND}, and not at {endpoint}"));
+            return Err(format!(
+                "ctl can connect to a Docker Engine only through {ENDPOINT_KIND}, so it cannot use {endpoint}"
+            ));
         }
         let engine = Engine::at(&endpoint);
         Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine })
@@ -109,7 +111,7 @@ pub fn refuse_one_name_for_two(builds: &[SharedBuild]) -> Result<(), Failure> {
     for SharedBuild { spec, services } in builds {
         if let Some(other) = owners.insert(spec.tag(), &services[0]) {
             let why = format!("{other} and {} build different images under the name `{}`", services[0], spec.tag());
-            return Err(Failure::refused(why).hint("give each its own `image`, or leave `image` out"));
+            return Err(Failure::refused(why).hint("give each service its own `image` name, or omit `image`"));
         }
     }
     Ok(())
@@ -128,10 +130,14 @@ pub async fn build(
         return for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await;
     }
     if !cluster.can_ship {
-        let why =
-            format!("service {} has `build`, and the cluster is too old to take images from ctl", build.services[0]);
-        return Err(Failure::refused(why)
-            .hint("upgrade its servers and agents; or push the image, name it in `image`, and add --no-build"));
+        let why = format!(
+            "service {} has `build`, but the cluster's version is too old to take images from ctl",
+            build.services[0]
+        );
+        return Err(Failure::refused(why).hint(
+            "upgrade the cluster; or push the image to a registry, set `image` to its name, and add \
+                 --no-build",
+        ));
     }
     let (mut images, mut saved) = (Vec::new(), Vec::new());
     let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
@@ -142,14 +148,19 @@ pub async fn build(
         let is_native = Some(arch.as_str()) == native;
         let local = match (local, builder_for(shipment, arch)) {
             (_, Ok(node)) if !is_native => {
-                session.terminal.notes(local.as_ref().err().map(|why| format!("a node builds, because {why}")));
+                session
+                    .terminal
+                    .notes(local.as_ref().err().map(|why| format!("building on a cluster node, because {why}")));
                 images.push(on_node(session, shipment, node, build).await?);
                 continue;
             }
             (Ok(local), _) => local,
             (Err(why), refusal) => {
-                let failure = Failure::refused(format!("nothing can build {name} for {arch}")).lines([why.clone()]);
-                return Err(failure.hint(format!("start Docker here; or {}", refusal.err().unwrap_or_default())));
+                let failure = Failure::refused(format!("no Docker Engine is available to build {name} for {arch}"))
+                    .lines([why.clone()]);
+                return Err(
+                    failure.hint(format!("start Docker on this machine, or {}", refusal.err().unwrap_or_default()))
+                );
             }
         };
         let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
@@ -213,7 +224,7 @@ fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentN
     let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
     if !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
         return Err(format!(
-            "ask an admin for `ctl permission grant build -p {}`, so that a node builds",
+            "ask an admin to run `ctl permission grant build -p {}`, so that a node can build the image",
             cluster.project
         ));
     }
@@ -236,7 +247,7 @@ async fn on_node(
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
-    image.ok_or_else(|| Failure::refused("the server's answer cannot be understood"))
+    image.ok_or_else(|| Failure::refused("the server's response cannot be parsed"))
 }
 
 #[cfg(target_os = "linux")]
@@ -288,7 +299,7 @@ async fn run(
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
         let hint = match proto::login::is_refusal(&first) {
-            true => "for a private base image, run `docker login`, or `ctl registry login` with the project's -p",
+            true => "if the base image is private, run `docker login`, or run `ctl registry login` with -p PROJECT",
             false => "the running release is untouched",
         };
         Failure::refused(format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)

@@ -57,7 +57,8 @@ impl Deployment {
         let settings = answer.settings.unwrap_or_default();
         // To take a release for absent would turn its host paths into empty volumes.
         let unreadable = |error| {
-            Failure::refused(format!("the project's release cannot be read: {error}")).hint("compare `ctl version`")
+            Failure::refused(format!("the project's release cannot be read: {error}"))
+                .hint("check for a version mismatch with `ctl version`")
         };
         Ok(Deployment {
             project: project.clone(),

@@ -26,17 +26,17 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
     let keys = |wanted: &dyn Fn(Kind, bool) -> bool| {
         paths.iter().filter(|path| wanted(path.kind, path.is_written)).map(|path| path.key.clone()).collect()
     };
-    let unless = ", unless the project has that as a node's path already";
+    let unless = " (unless the project already uses them as host paths on a node)";
     add(
         "missing-paths",
-        "apply refuses what is no file or directory here: ",
+        "these paths must exist as files or directories on this machine: ",
         keys(&|kind, _| matches!(kind, Kind::MissingFile | Kind::Special)),
         unless,
     );
     let links = paths.iter().filter(|path| path.leads_to.is_some()).map(|path| path.key.clone()).collect();
-    add("links", "apply uploads nothing through a link that leads out of the project: ", links, "");
+    add("links", "`ctl apply` does not upload these symbolic links, which point outside the project: ", links, "");
     let has_content = |kind, is_written| is_written && matches!(kind, Kind::Directory | Kind::DataFile);
-    add("directories", "the first apply asks what to do with the content of ", keys(&has_content), "");
+    add("directories", "the first `ctl apply` will ask how to deploy the content of ", keys(&has_content), "");
     let built = loaded.builds.keys().map(ToString::to_string).collect();
     add("builds", "building ", built, " needs Docker on this machine, or a node that allows builds");
     add(
@@ -45,17 +45,32 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
         permissions(loaded).iter().map(ToString::to_string).collect(),
         "",
     );
-    add("secrets", "`ctl secret create` must have stored ", loaded.external.values().cloned().collect(), "");
+    add(
+        "secrets",
+        "these secrets must first be created with `ctl secret create`: ",
+        loaded.external.values().cloned().collect(),
+        "",
+    );
     let named = spec.volumes.values().filter_map(|volume| volume.docker_name.clone()).collect();
-    add("volumes", "no other project may own the volumes ", named, ", and external ones must exist");
+    add(
+        "volumes",
+        "these volumes must not belong to another project: ",
+        named,
+        "; external volumes must already exist",
+    );
     let ports = services().flat_map(|service| &service.ports).filter(|port| port.published != 0);
     let ports: BTreeSet<String> = ports.map(|port| port.published.to_string()).take(20).collect();
-    add("ports", "no other project may publish the ports ", ports, "");
+    add("ports", "these ports must not be published by another project: ", ports, "");
     let hosts = services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
-    add("routes", "no other project may have routes for ", hosts, "");
+    add("routes", "other projects must not have routes for ", hosts, "");
     let networks = services().flat_map(|service| &service.connectivity).flat_map(|c| c.networks.values());
     let addresses = networks.filter_map(|on| on.ipv4_address).map(|address| address.to_string()).collect();
-    add("addresses", "no other service, and no node's route, may have the addresses ", addresses, "");
+    add(
+        "addresses",
+        "these addresses must not be used by another service or by a node's network routes: ",
+        addresses,
+        "",
+    );
     let is_choosy = |service: &proto::spec::ServiceSpec| {
         service.placement != Default::default()
             || service.reservations != Default::default()
@@ -63,7 +78,12 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
     };
     let choosy =
         spec.services.iter().filter(|(_, service)| is_choosy(service)).map(|(name, _)| name.to_string()).collect();
-    add("placement", "some node must fit the placement and reservations of ", choosy, "");
+    add(
+        "placement",
+        "at least one node must satisfy the placement constraints and resource reservations of ",
+        choosy,
+        "",
+    );
     all
 }
 

@@ -77,15 +77,16 @@ pub async fn pin(
                 to_build.insert(image.clone());
             }
             Some(Local::Unsure(_)) if pinning.is_from_registry(name, image) => session.terminal.notes([format!(
-                "{name} takes `{image}` from its registry, not this machine's image of that name; push yours and run \
-                 `ctl pull`, or give it another name"
+                "{name} uses `{image}` from its registry, not the local image with the same name; to use the local \
+                 image, push it and run `ctl pull`, or give it another name"
             )]),
             _ => {}
         }
         if loaded.builds.contains_key(name) && !to_build.contains(image) && !shipment.args.no_build {
-            session
-                .terminal
-                .notes([format!("{name} uses image `{image}` as it is, as under Compose; --build builds it")]);
+            session.terminal.notes([format!(
+                "{name} uses the existing image `{image}`, as Docker Compose would; add --build to \
+                     rebuild the image"
+            )]);
         }
     }
     let all = builds::shared(loaded.builds.iter().filter(|(_, build)| to_build.contains(build.tag())));
@@ -105,7 +106,8 @@ pub async fn pin(
             // Unlike a service, it does not start now, so nothing else would tell.
             let image = &service.container.image;
             session.terminal.notes([format!(
-                "image `{image}` of the job {name} was not found; its runs fail unless their node can pull it"
+                "image `{image}` of the job {name} was not found; the job will fail unless its node can pull the \
+                 image"
             )]);
         }
     }
@@ -219,7 +221,7 @@ impl Pinning<'_> {
             if let Some((image, words)) = first {
                 let failure = match offered.insert(registry(image)) {
                     false => Failure::refused(format!(
-                        "{} refuses image `{image}` with this login too: {words}",
+                        "{} also denied access to image `{image}` with this login: {words}",
                         registry(image)
                     )),
                     true => match logins::offer(session, self.shipment, image, words).await {
@@ -234,7 +236,8 @@ impl Pinning<'_> {
             }
             let old = |name: &String| {
                 format!(
-                    "the registry did not say which image `{name}` has now (`pull_policy: always`): it keeps the one it has; apply again later"
+                    "could not check the registry for a newer image for service `{name}` (`pull_policy: always`), so the \
+                     current image is kept; run `ctl apply` again later"
                 )
             };
             session.terminal.server_notes(&Vec::from_iter(answer.unanswered.iter().map(old)));
@@ -258,18 +261,20 @@ impl Pinning<'_> {
                 id
             }
             _ if purpose == Purpose::Plan => {
-                session
-                    .terminal
-                    .notes([format!("image `{name}` is in no registry: apply uploads it from this machine")]);
+                session.terminal.notes([format!(
+                    "image `{name}` was not found in a registry, so `ctl apply` will upload it \
+                         from this machine"
+                )]);
                 image.id.clone()
             }
             _ => {
                 let saved = engine.save(session, name, &image.id).await?;
                 let arch = saved.manifest.platform.split('/').nth(1).unwrap_or_default();
                 if !cluster.nodes.is_empty() && cluster.nodes.iter().all(|node| node.arch != arch) {
-                    let why = format!("image `{name}` of this machine is for {arch}, and no node is");
+                    let why =
+                        format!("the local image `{name}` is built for {arch}, but no node has that architecture");
                     return Err(Failure::refused(why)
-                        .hint(format!("build it with `--platform linux/{}`", cluster.nodes[0].arch)));
+                        .hint(format!("build the image with `--platform linux/{}`", cluster.nodes[0].arch)));
                 }
                 // A release may have it already, under the id that it has in the other image store.
                 let same = cluster.artifact_with(&saved.manifest.config).map(|known| known.id.clone());
@@ -307,13 +312,13 @@ impl Pinning<'_> {
         let service = &build.services[0];
         if purpose == Purpose::Apply {
             let failure = || Failure::refused(format!("service {service}: image `{name}` has not been built"));
-            return last.ok_or_else(|| failure().hint("leave out --no-build, or run `ctl build` first"));
+            return last.ok_or_else(|| failure().hint("omit --no-build, or run `ctl build` first"));
         }
         let how = match &last {
-            Some(_) => format!("it takes image {name} as it was built last"),
-            None => format!("image {name} is not there yet"),
+            Some(_) => format!("the plan uses the most recent build of image {name}"),
+            None => format!("image {name} has not been built yet"),
         };
-        session.terminal.notes([format!("service {service}: plan does not build: {how}")]);
+        session.terminal.notes([format!("service {service}: `ctl plan` does not build images; {how}")]);
         Ok(last.unwrap_or_default())
     }
 }

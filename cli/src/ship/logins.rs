@@ -47,11 +47,11 @@ pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, w
     let (host, project) = (registry(image), &shipment.cluster.project);
     let own = docker_config(session).login(&host).await.inspect_err(|why| session.terminal.notes([why])).ok().flatten();
     let login = format!("`{} registry login {host} --username NAME --password-stdin -p {project}`", session.ctl());
-    let mut failure = Failure::refused(format!("{host} refuses image `{image}`: {words}"))
-        .hint(format!("check the name; if the image is private, run {login}"));
+    let mut failure = Failure::refused(format!("{host} denied access to image `{image}`: {words}"))
+        .hint(format!("check the image name; if the image is private, run {login}"));
     if let Some(own) = own {
         let question = format!(
-            "{host} refuses `{image}`. Store your login as {} in the cluster, for project {project}?",
+            "{host} denied access to `{image}`. Store your login (user {}) in the cluster for project {project}?",
             own.username
         );
         let is_wanted = shipment.args.with_registry_auth;
@@ -60,8 +60,10 @@ pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, w
             session.terminal.say(&format!("stored your login for {host}, for project {project}"));
             return Ok(());
         }
-        failure =
-            failure.hint(format!("or add --with-registry-auth, to store this machine's login as {}", own.username));
+        failure = failure.hint(format!(
+            "or add --with-registry-auth to store this machine's login (user {}) in the cluster",
+            own.username
+        ));
     }
     Err(failure)
 }

@@ -19,14 +19,17 @@ pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpe
     let (project, listed) = (&spec.name, needs::words(&words));
     if missing.is_empty() {
         if !cluster.is_admin && !given.is_empty() {
-            session.terminal.notes([format!("--allow {} grants nothing: that needs an admin", needs::words(&given))]);
+            session.terminal.notes([format!(
+                "--allow {} has no effect, because only an admin can grant permissions",
+                needs::words(&given)
+            )]);
         }
         return Ok((if cluster.is_admin { given } else { Grants::new() }, false));
     }
     let head = format!("project {project} needs permissions that it does not have");
     let lines = missing.iter().map(|(permission, what)| format!("{permission}: {what}"));
     let hint = match cluster.is_admin {
-        true => format!("add --allow {listed}; the cluster remembers it"),
+        true => format!("add --allow {listed}; the cluster remembers the granted permissions"),
         false => format!("ask an admin to run `ctl permission grant {listed} -p {project}`"),
     };
     if shipment.purpose == Purpose::Plan {
@@ -36,7 +39,8 @@ pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpe
     if cluster.is_admin && session.terminal.can_ask {
         session.terminal.say(&format!("{head}:"));
         lines.clone().for_each(|line| session.terminal.say_wrapped("  ", &line));
-        if session.agrees("Grant them? Whoever can deploy this project can then use them on the nodes.") {
+        if session.agrees("Grant these permissions? Anyone who can deploy this project can then use them on the nodes.")
+        {
             return Ok((&given | &words, false));
         }
     }
@@ -54,11 +58,11 @@ fn missing(cluster: &Deployment, spec: &ProjectSpec, granted: &Grants) -> Vec<(P
     for (name, service) in &spec.services {
         let asks =
             needs::asks(&service.container, &spec.volumes, &[]).into_iter().filter(|(word, _)| would_help(*word));
-        missing.extend(asks.map(|(permission, what)| (permission, format!("{name} asks for {what}"))));
+        missing.extend(asks.map(|(permission, what)| (permission, format!("{name} requests {what}"))));
     }
     if !cluster.is_admin && cluster.can_ship {
         let asks = needs::missing_grants(spec, cluster.release.as_ref(), granted).into_iter();
-        missing.extend(asks.map(|(name, permission, what)| (permission, format!("{name} asks for {what}"))));
+        missing.extend(asks.map(|(name, permission, what)| (permission, format!("{name} requests {what}"))));
     }
     missing
 }

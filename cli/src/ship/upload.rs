@@ -53,7 +53,7 @@ pub async fn artifact(
     }
     let layers = sent.map_err(|failure| {
         let exit = if failure.exit == Exit::Unreachable { failure.exit } else { Exit::Refused };
-        let again = "nothing was applied; the next apply continues after the last whole layer";
+        let again = "nothing was applied; the next `ctl apply` resumes the upload after the last complete layer";
         Failure::new(exit, format!("{name} cannot be uploaded: {}", failure.message)).hint(again)
     })?;
     let of = manifest.images.iter().map(|image| image.layers.len()).sum::<usize>();
@@ -109,7 +109,7 @@ async fn send(
         Err(error) = upload => Err(Failure::refused(error.to_string())),
         end = stream.output.next() => match end? {
             Output::End(_) => Ok(layers.clone()),
-            _ => Err(Failure::refused("the server's answer cannot be understood")),
+            _ => Err(Failure::refused("the server's response cannot be parsed")),
         }
     }
 }

@@ -103,7 +103,7 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
     let adopted = |service: &Arc<Service>| {
         let of_service = match before.service(&service.key) {
             Some(known) => difference(known, service),
-            None => format!("known only to its nodes: {}", service.spec.container.image),
+            None => format!("found only on its nodes: {}", service.spec.container.image),
         };
         let differences = [of_service].into_iter().filter(|text| !text.is_empty());
         let differences = differences
@@ -167,11 +167,11 @@ fn missing_content(state: &State, service: &Service) -> Option<String> {
 fn difference(old: &Service, new: &Service) -> String {
     let is_paused = new.rollout != old.rollout && new.rollout.as_ref().is_some_and(|rollout| !rollout.is_running());
     let differences = [
-        (new.is_stopped() && !old.is_stopped(), "runs nowhere: left stopped".to_owned()),
+        (new.is_stopped() && !old.is_stopped(), "not running on any node, so it stays stopped".to_owned()),
         (new.is_active() && !old.is_active(), "was started again".to_owned()),
         (new.spec_hash != old.spec_hash, format!("newer containers: {}", new.spec.container.image)),
         (new.replicas() != old.replicas(), format!("scaled from {} to {}", old.replicas(), new.replicas())),
-        (is_paused, "several versions: its update is paused".to_owned()),
+        (is_paused, "several versions are running, so its update is paused".to_owned()),
     ];
     let found: Vec<String> = differences.into_iter().filter_map(|(holds, text)| holds.then_some(text)).collect();
     if found.is_empty() && new.spec != old.spec { "newer settings".to_owned() } else { found.join("; ") }

@@ -80,10 +80,11 @@ pub fn needed_on<'a>(state: &'a State, key: &ArtifactKey, node: NodeId) -> Optio
 pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest) -> Result<(), String> {
     match state.artifact(&ArtifactKey::of(project, &manifest.id)) {
         Some(known) if known.manifest.layers() != manifest.layers() && state.live_holders(known).next().is_some() => {
-            Err(format!("the project has other layers under the id {}", manifest.id))
+            Err(format!("the project already has different layers with the id {}", manifest.id))
         }
         None if state.artifacts_of(project).count() >= ARTIFACTS_PER_PROJECT_MAX => Err(format!(
-            "the project has {ARTIFACTS_PER_PROJECT_MAX} images and uploads; those that no release uses go after an hour"
+            "the project has reached its limit of {ARTIFACTS_PER_PROJECT_MAX} images and uploads; any that no \
+             release uses are removed after an hour"
         )),
         _ => Ok(()),
     }
@@ -154,9 +155,9 @@ pub fn at_risk(state: &State, service: &Service) -> Vec<String> {
     let risk = |(id, name): (&str, &str)| {
         let artifact = state.artifact(&ArtifactKey::of(&service.key.project, id))?;
         match Vec::from_iter(state.live_holders(artifact))[..] {
-            [] => Some(format!("no node that is up has a copy of `{name}`; `ctl apply` sends it again")),
+            [] => Some(format!("no available node has a copy of `{name}`; run `ctl apply` to upload it again")),
             [only] if state.nodes().count() > 1 => Some(format!(
-                "only {} has a copy of `{name}`; another node gets one when it can",
+                "only {} has a copy of `{name}`; it will be copied to another node as soon as possible",
                 state.node_name(only)
             )),
             _ => None,

@@ -64,7 +64,7 @@ pub(crate) fn intrusions(before: &State, after: &State, project: &ProjectName) -
     ];
     let problem = |(key, what): Intrusion| FieldProblem {
         field: format!("services.{}", key.service),
-        message: format!("{what}, which needs a grant"),
+        message: format!("{what}, which needs permission from an admin"),
         hint: format!("an admin can run `ctl permission grant {} -p {project}`", Permission::CrossProject),
     };
     found.into_iter().flatten().map(problem).collect()
@@ -88,7 +88,12 @@ impl Change<'_> {
             found.map(|service| service.key.clone())
         };
         let key = proxy(self.after).filter(|_| proxy(self.before).is_none())?;
-        Some((key, "its image is a proxy, to which the gateway would leave the labels of all projects".to_owned()))
+        Some((
+            key,
+            "the service's image is a reverse proxy, so the gateway would stop serving the label-based routes of \
+             all projects"
+                .to_owned(),
+        ))
     }
 
     fn gateway_port(&self) -> Option<Intrusion> {
@@ -97,7 +102,7 @@ impl Change<'_> {
         free.into_iter().filter_map(|(obstacle, port)| port.filter(|_| obstacle.is_none())).find_map(|port| {
             let taker = self.after.services_of(self.project).find(|service| publishes(&service.spec, port))?;
             routes(self.before).find(|(key, route)| key.project != *self.project && was.to(route).is_none())?;
-            Some((taker.key.clone(), format!("it would take port {port} from the routes of another project")))
+            Some((taker.key.clone(), format!("the service would take port {port} from the routes of another project")))
         })
     }
 
@@ -140,7 +145,7 @@ impl Change<'_> {
             }
         };
         let ((claim, _), key) = new.into_iter().find(|((claim, _), _)| overlaps(claim))?;
-        Some((key, format!("its route for {claim:.100} could take requests from another project")))
+        Some((key, format!("the service's route for {claim:.100} could take requests from another project")))
     }
 
     fn forward_auth(&self) -> Option<Intrusion> {
@@ -148,7 +153,8 @@ impl Change<'_> {
         others.flat_map(|(key, route)| route.forward_auths().map(move |auth| (key, auth))).find_map(|(key, auth)| {
             let now = gateway::auth_service(self.after, key, auth).filter(|now| now.project == *self.project)?;
             let was_ours = gateway::auth_service(self.before, key, auth).is_some_and(|was| was.project == now.project);
-            (!was_ours).then(|| (now.clone(), "it would decide who may pass a route of another project".to_owned()))
+            (!was_ours)
+                .then(|| (now.clone(), "the service would control access to a route of another project".to_owned()))
         })
     }
 
@@ -163,10 +169,10 @@ impl Change<'_> {
         self.after.services_of(self.project).find_map(|service| {
             let what = networks::names(self.after, service).difference(&had).find_map(|(network, name)| {
                 if private.contains(network) && !was_on.contains(network) {
-                    return Some(format!("it would join `{network}`, the network of another project"));
+                    return Some(format!("the service would join `{network}`, the network of another project"));
                 }
                 (name.contains('.') && shared.contains(network))
-                    .then(|| format!("other projects on network `{network}` would reach it as {name}"))
+                    .then(|| format!("other projects on network `{network}` would reach the service as {name}"))
             })?;
             Some((service.key.clone(), what))
         })
@@ -178,6 +184,9 @@ impl Change<'_> {
         self.after.services().filter(|service| was != is && service.key.project != *self.project).find(|service| {
             networks::is_internal(self.after, service, &is) && !networks::is_internal(self.after, service, &was)
         })?;
-        Some((declaring.key.clone(), "its internal network would cut another project off from the outside".to_owned()))
+        Some((
+            declaring.key.clone(),
+            "the service's internal network would block another project's external network access".to_owned(),
+        ))
     }
 }

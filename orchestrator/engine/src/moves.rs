@@ -44,19 +44,24 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
     if state.is_bound(service, task) {
         let volumes = state.tying_volumes(task);
         if let Some(name) = volumes.iter().find(|v| v.is_path() || v.external).map(|volume| &volume.key.name) {
-            let hint = format!("if other nodes have that too, write `x-wherry: {{shared_storage: [{name}]}}`");
-            return Some(format!("it needs {} on this node; {hint}", describe(name)));
+            let hint = format!("if other nodes have the same data, set `x-wherry: {{shared_storage: [{name}]}}`");
+            return Some(format!("the task needs {} on this node; {hint}", describe(name)));
         }
         if let Some(volume) = volumes.iter().find(|v| v.key.slot().is_some() && !service.mounts(&v.docker_name)) {
-            let hint = format!("name it in the Compose file with `name: {}`, and move that", volume.docker_name);
-            return Some(format!("its anonymous volume `{}` is on this node; {hint}", volume.key.name));
+            let hint = format!(
+                "name the volume in the Compose file with `name: {}`, and move the named volume",
+                volume.docker_name
+            );
+            return Some(format!("the task's anonymous volume `{}` is on this node; {hint}", volume.key.name));
         }
         let names: Vec<String> = volumes.iter().map(|volume| format!(" `{}`", volume.key.name)).collect();
-        return Some(format!("its volume{} is on this node; see `ctl volume move`", names.join(",")));
+        return Some(format!("the task's volume{} is on this node; see `ctl volume move`", names.join(",")));
     }
     let is_shared = matches!(service.spec.failover.on_lost, Some(OnLost::Replace | OnLost::Fence));
     let written = task.written().filter(|_| !is_shared && !state.has_inventories())?;
-    Some(format!("it writes to {written}; if other nodes have that too, write `x-wherry: {{on_lost: replace}}`"))
+    Some(format!(
+        "the task writes to {written}; if other nodes have the same data, set `x-wherry: {{on_lost: replace}}`"
+    ))
 }
 
 /// Whether two tasks of a slot may not run at once, even on different nodes.
@@ -86,8 +91,8 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
     if volume.is_path() {
         let (title, host) = (key.title(), &node.info.hostname);
         return Err(format!(
-            "Wherry does not copy host paths; stop its services, copy the directory, and run `ctl volume use {title} \
-             --node {host}`"
+            "Wherry does not copy host paths; stop the services that use the path, copy the directory, and \
+                 run `ctl volume use {title} --node {host}`"
         ));
     }
     if let Some(other) =
@@ -101,7 +106,7 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
     for service in state.services().filter(|service| !service.removing && service.mounts(&volume.docker_name)) {
         let cannot = |why: String| Err(format!("{} could not run on {}: {why}", service.key, node.info.hostname));
         if service.is_global() {
-            let why = "it is global, and has a copy of its own on each node";
+            let why = "the service is global, and has a separate copy of the data on each node";
             match (volume.is_primary, service.is_stopped()) {
                 (true, true) => continue,
                 (true, false) => return cannot(format!("{why}; run `ctl stop {}` first", service.key)),
@@ -109,18 +114,22 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
             }
         }
         if let Some((need, there)) = restored_elsewhere(state, service, volume, to).filter(|_| !is_up) {
-            return cannot(format!("it also needs {need}, which is on {}", state.node_name(there)));
+            return cannot(format!("the service also needs {need}, which is on {}", state.node_name(there)));
         }
         if is_up && (1..=service.replicas()).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
-            return cannot("it also has an anonymous volume; give that a name in the Compose file".to_owned());
+            return cannot(
+                "the service also has an anonymous volume; give that volume a name in the Compose file".to_owned(),
+            );
         }
         for need in state.needs(service).iter().filter(|need| is_up && need.tie == Tie::Node) {
             match state.record_on(&service.key.project, &need.name, key.node).filter(|other| other.is_live()) {
                 Some(other) if other.is_path() || other.external => {
-                    return cannot(format!("it also needs {need}, which cannot be moved"));
+                    return cannot(format!("the service also needs {need}, which cannot be moved"));
                 }
                 Some(other) if volume.locked_until.is_some() && other.locked_until.is_none() => {
-                    return cannot(format!("it also needs {need}; name both in one `ctl volume move`"));
+                    return cannot(format!(
+                        "the service also needs {need}; list both volumes in one `ctl volume move` command"
+                    ));
                 }
                 _ => {}
             }

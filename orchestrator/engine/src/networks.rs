@@ -154,8 +154,8 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
         let (name, cut) = (&service.key.service, listed(cut.map(|other| other.key.to_string()).collect()));
         if !cut.is_empty() {
             notices.push(format!(
-                "service `{name}` no longer reaches {cut}: they share no network; to keep that, put both on one (between \
-                 projects with `external: true`)"
+                "service `{name}` no longer reaches {cut}: they share no network; to keep them connected, \
+                 attach them to the same network (use `external: true` across projects)"
             ));
         }
         notices.extend(others().find_map(|other| clash(&service.key, &is_on, other)));
@@ -169,12 +169,13 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
     notices.extend(lonely.iter().map(|network| format!("no other project is on the external network `{network}` yet")));
     if !outdated.is_empty() {
         let nodes = listed(outdated.into_iter().collect());
-        notices.push(format!("networks are not separated on {nodes}; upgrade the agent there"));
+        notices.push(format!("networks are not isolated from each other on {nodes}; upgrade the agent there"));
     }
     if !now_vip.is_empty() {
         notices.push(format!(
-            "each of these names now resolves to one stable address: {}; a program that needs every container's address \
-             (Prometheus' `dns_sd_configs`) must ask for `tasks.NAME`, or write `deploy.endpoint_mode: dnsrr`",
+            "each of these names now resolves to one stable address: {}; a program that needs every container's \
+             address (Prometheus' `dns_sd_configs`) must look up `tasks.NAME`, unless you set \
+             `deploy.endpoint_mode: dnsrr`",
             listed(now_vip)
         ));
     }
@@ -208,8 +209,8 @@ fn clash(key: &ServiceKey, networks: &Networks, other: &Membership<'_>) -> Optio
         let theirs = names(other.key, other.after.get(network)?);
         let name = names(key, aliases).into_iter().find(|name| theirs.contains(name))?;
         Some(format!(
-            "`{name}` on network `{network}` is also a name of {}; each project finds its own, others should ask for \
-             `{name}.{}`",
+            "`{name}` on network `{network}` is also a name of {}; each of these projects resolves it to its \
+             own service, and other projects should use `{name}.{}`",
             other.key, key.project
         ))
     })

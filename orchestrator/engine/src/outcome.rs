@@ -60,7 +60,7 @@ pub enum Rejection {
     NoNode(NodeId),
     /// The node cannot be removed because it is up and has tasks.
     #[error(
-        "node {node} answers and has {}: run `ctl node drain {node}` first",
+        "node {node} is still up and has {}: run `ctl node drain {node}` first",
 if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     )]
     NodeInUse {
@@ -73,7 +73,7 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     /// The state of a node or volume forbids the command. The text says why, and what to do.
     #[error("{0}")]
     WrongState(String),
-    #[error("project `{0}` is being deleted; apply it again once it is gone")]
+    #[error("project `{0}` is being deleted; apply it again once the deletion has finished")]
     Deleting(ProjectName),
     /// A concurrent apply changed the project.
     #[error(
@@ -97,9 +97,9 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
         expected: Revision,
     },
     /// The request id is too old to deduplicate. It may already have been applied, so it is not applied now.
-    #[error("the outcome of this request is no longer known; look at the present state before asking again")]
+    #[error("the outcome of this request is no longer known; check the current state before you retry")]
     Forgotten,
-    #[error("this request id was used for another call or other content; count `sequence` up for each change")]
+    #[error("this request id was already used for a different request; increment `sequence` for each change")]
     RequestIdReused,
     #[error("this cluster is already bootstrapped")]
     AlreadyBootstrapped,
@@ -110,33 +110,41 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
         /// The reason, and what to do instead.
         problem: String,
     },
-    #[error("the container range has no free subnet for another node")]
+    #[error("the cluster's IP range for containers has no free subnet for another node")]
     RangeExhausted,
     #[error(
-        "there is no join token {0:016x}: it was revoked or belongs to another cluster; make one with `ctl token create`"
+        "there is no join token {0:016x}: it was revoked or belongs to another cluster; create a new token with \
+         `ctl token create`"
     )]
     NoToken(u64),
     #[error(
-        "the join token is not genuine: its secret is not that of token {0:016x}; make one with `ctl token create`"
+        "the join token is invalid: its secret does not match token {0:016x}; create a new token with `ctl \
+         token create`"
     )]
     WrongSecret(u64),
     /// The join token has expired or is used up.
-    #[error("join token {id:016x} {why}; make another with `ctl token create`")]
+    #[error("join token {id:016x} {why}; create a new token with `ctl token create`")]
     TokenOver { id: u64, why: String },
     /// The join token is for a different kind of identity.
-    #[error("join token {id:016x} is not for {}; make one with `ctl token create {kind}`", with_article(kind))]
+    #[error(
+        "join token {id:016x} is not for {}; create a new token with `ctl token create {kind}`",
+        with_article(kind)
+    )]
     TokenKind {
         id: u64,
         /// The kind of identity that tried to enrol.
         kind: String,
     },
     /// The name or id is already enrolled with a different key.
-    #[error("{subject} is known with another key, and a token alone cannot replace that key; {remedy}")]
+    #[error(
+        "{subject} is already registered with a different key, and a token alone cannot replace that key; {remedy}"
+    )]
     Taken { subject: Subject, remedy: String },
     #[error("{0} is not enrolled")]
     NoIdentity(Subject),
     #[error(
-        "server {0} is not known, or was removed; one that was removed comes back with an empty data directory and a new join token"
+        "server {0} is not known, or was removed; to rejoin, a removed server needs an empty data directory and \
+         a new join token"
     )]
     NoServer(ServerId),
     #[error("this cluster already has a certificate authority")]
@@ -147,7 +155,7 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     )]
     NotFounded,
     /// The content was encrypted with a retired sealing key.
-    #[error("the secret was sealed with key {0}, which has since been replaced; try again")]
+    #[error("the secret was encrypted with key {0}, which has since been replaced; try again")]
     KeyRetired(String),
     /// The command does not match the current rotation's key or phase.
     #[error("no rotation to sealing key {0} is running, or it is in another phase")]
@@ -156,10 +164,13 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     #[error("server {0} has not confirmed the new sealing key yet")]
     KeyNotSpread(ServerId),
     /// The old sealing key cannot be retired yet, because data is still encrypted with it.
-    #[error("something is still sealed with key {0}")]
+    #[error("some data is still encrypted with key {0}")]
     StillSealed(String),
     /// The State is older than the command needs.
-    #[error("this needs state version {needed}, the cluster is at {present}; upgrade every server first")]
+    #[error(
+        "this operation needs state version {needed}, but the cluster is at version {present}; upgrade every server \
+         first"
+    )]
     TooNew { needed: u32, present: u32 },
 }
 

@@ -135,10 +135,10 @@ impl fmt::Display for Unplaceable {
         }
         if let Some(only) = &self.only {
             let why = self.refusals.values().map(|(_, words)| words.as_str()).next().unwrap_or_default();
-            let because = if self.has_data { "where its data are" } else { "whose slot it is" };
-            return write!(f, "{only}, {because}, cannot hold it: {why}");
+            let because = if self.has_data { "which has the task's data" } else { "which this replica belongs to" };
+            return write!(f, "{only}, {because}, cannot run it: {why}");
         }
-        write!(f, "0 of {} node{} can hold it: ", self.nodes, if self.nodes == 1 { "" } else { "s" })?;
+        write!(f, "0 of {} node{} can run it: ", self.nodes, if self.nodes == 1 { "" } else { "s" })?;
         for (i, (count, example)) in self.refusals.values().enumerate() {
             if i > 0 {
                 write!(f, "; ")?;

@@ -265,56 +265,65 @@ impl fmt::Display for Reason {
         match self {
             Reason::SlotEmpty => write!(f, "a replica is missing"),
             Reason::SpecChanged => {
-                write!(f, "its spec changed; the old one serves until the new one is ready")
+                write!(f, "the configuration changed; the old task serves until the new task is ready")
             }
             Reason::SpecChangedStopFirst => {
-                write!(f, "its spec changed; its successor starts once it has stopped")
+                write!(f, "the configuration changed; the new task starts once the old task has stopped")
             }
             Reason::Prepares { because } => {
-                write!(f, "its spec changed; the old one stops first, once this one is prepared: {because}")
+                write!(
+                    f,
+                    "the configuration changed; the new task is prepared now, but starts only after the old \
+                     task has stopped: {because}"
+                )
             }
             Reason::PredecessorStopped => write!(f, "the old task has stopped"),
-            Reason::NewTaskFailed => write!(f, "a task of the new spec failed"),
+            Reason::NewTaskFailed => write!(f, "a task with the new configuration failed"),
             Reason::NotReadyInTime { ms } => write!(f, "not ready within {} of its start", span(*ms)),
-            Reason::NotPlacedInTime { ms } => write!(f, "no node could hold it for {}", span(*ms)),
-            Reason::NoNodeNow => write!(f, "it is next to be updated, but no node can hold it now"),
-            Reason::TooManyFailed { failed, allowed } => write!(f, "failed slots: {failed}; allowed: {allowed}"),
-            Reason::OthersDone => write!(f, "all slots that did not fail are done"),
-            Reason::AllDone => write!(f, "every slot is done"),
+            Reason::NotPlacedInTime { ms } => write!(f, "no node could run the task for {}", span(*ms)),
+            Reason::NoNodeNow => write!(f, "this replica is next to be updated, but no node can run it now"),
+            Reason::TooManyFailed { failed, allowed } => write!(f, "failed replicas: {failed}; allowed: {allowed}"),
+            Reason::OthersDone => write!(f, "all replicas that did not fail are updated"),
+            Reason::AllDone => write!(f, "all replicas are updated"),
             Reason::PlacedDone { without_node } => {
-                write!(f, "every slot that has a node is done; slots that no node can hold: {without_node}")
+                write!(f, "all replicas that have a node are updated; replicas that no node can run: {without_node}")
             }
-            Reason::Superseded { by } => write!(f, "{by} is ready in its place"),
-            Reason::NeverReady => write!(f, "a later spec replaced it before it was ready"),
+            Reason::Superseded { by } => write!(f, "the replacement task {by} is ready"),
+            Reason::NeverReady => write!(f, "a newer configuration replaced the task before it was ready"),
             Reason::ScaledDown { replicas } => write!(f, "scaled down to {replicas}"),
-            Reason::Misplaced { because } => write!(f, "it is on the wrong node: {because}"),
-            Reason::ServiceStopped => write!(f, "an operator stopped its service"),
-            Reason::OneOffExpired => write!(f, "a one-off container that does not run is kept only for a while"),
-            Reason::ServiceRemoved => write!(f, "its service is being removed"),
-            Reason::ProjectDeleted => write!(f, "its project is being deleted"),
+            Reason::Misplaced { because } => write!(f, "the task is on the wrong node: {because}"),
+            Reason::ServiceStopped => write!(f, "an operator stopped the service"),
+            Reason::OneOffExpired => {
+                write!(f, "a one-off container that is not running is kept only for a limited time")
+            }
+            Reason::ServiceRemoved => write!(f, "the service is being removed"),
+            Reason::ProjectDeleted => write!(f, "the project is being deleted"),
             Reason::NodeLost { node } => write!(f, "{node} is lost"),
             Reason::EngineDown { node } => write!(f, "the Docker Engine of {node} is down"),
             Reason::NodeCameBack { node } => write!(f, "the earlier task still runs on {node}"),
-            Reason::KeptFailing { failures } => write!(f, "it failed {failures} times in a row on its node"),
+            Reason::KeptFailing { failures } => write!(f, "the task failed {failures} times in a row on its node"),
             Reason::LeaseExpired => write!(f, "no heartbeat for {}", span(LEASE_MS)),
-            Reason::HeardAgain => write!(f, "heard again"),
+            Reason::HeardAgain => write!(f, "the node is responding again"),
             Reason::ManySilent { silent, nodes } => write!(
                 f,
-                "{silent} of {nodes} nodes fell silent at once; nothing is replaced for {}, or until `ctl node confirm-lost`",
+                "{silent} of {nodes} nodes stopped responding at the same time; no tasks are replaced for {}, \
+                 or until you run `ctl node confirm-lost`",
                 span(BRAKE_MS)
             ),
-            Reason::StillSilent => write!(f, "still silent after {}", span(BRAKE_MS)),
-            Reason::OthersAnswer => write!(f, "the other nodes were only late"),
+            Reason::StillSilent => write!(f, "still not responding after {}", span(BRAKE_MS)),
+            Reason::OthersAnswer => {
+                write!(f, "the other nodes are responding again; their heartbeats were only delayed")
+            }
             Reason::FenceExpired { ms } => {
-                write!(f, "its lease of {} has expired, so its node has killed it", span(*ms))
+                write!(f, "the task's `on_lost: fence` lease of {} has expired, so its node has killed it", span(*ms))
             }
             Reason::NodeDraining { node } => write!(f, "{node} is being drained"),
             Reason::HostShuttingDown { node } => write!(f, "{node} is shutting down"),
             Reason::DiskFull { node } => write!(f, "the disk of {node} is full"),
-            Reason::Rebalancing => write!(f, "tasks are spread evenly over the nodes"),
-            Reason::MoveFailed => write!(f, "it cannot run on the node it was to move to"),
-            Reason::VolumeAbandoned => write!(f, "its volumes were abandoned while its node was lost"),
-            Reason::VolumeLocked => write!(f, "its volume is being copied"),
+            Reason::Rebalancing => write!(f, "tasks are being rebalanced across the nodes"),
+            Reason::MoveFailed => write!(f, "the task cannot run on the destination node"),
+            Reason::VolumeAbandoned => write!(f, "the task's volumes were abandoned while its node was lost"),
+            Reason::VolumeLocked => write!(f, "the task's volume is being copied"),
             Reason::LockExpired => write!(f, "the copy was not finished"),
             Reason::DependencyMet { dependency, condition } => {
                 let word = match condition {
@@ -324,14 +333,17 @@ impl fmt::Display for Reason {
                 };
                 write!(f, "`{dependency}` is {word}")
             }
-            Reason::DependencyAbsent { dependency } => write!(f, "`{dependency}` is not there and not required"),
-            Reason::NothingLeft => write!(f, "its last task has gone"),
+            Reason::DependencyAbsent { dependency } => write!(f, "the optional dependency `{dependency}` is absent"),
+            Reason::NothingLeft => write!(f, "its last task has been removed"),
             Reason::Unreferenced => write!(f, "nothing refers to it any more"),
-            Reason::StoppedBefore => write!(f, "its task has already stopped"),
-            Reason::NeverMade => write!(f, "this cluster's state does not know it; kept until an operator decides"),
-            Reason::ContainerGone => write!(f, "the container is gone"),
-            Reason::Preempted { by } => write!(f, "it yields to {by}, whose project has a higher priority"),
-            Reason::AffinityBroken { because } => write!(f, "it leaves its earlier node: {because}"),
+            Reason::StoppedBefore => write!(f, "the container's task has already stopped"),
+            Reason::NeverMade => write!(
+                f,
+                "the cluster has no record of this container; it is kept until an operator decides what to do with it"
+            ),
+            Reason::ContainerGone => write!(f, "the container no longer exists"),
+            Reason::Preempted { by } => write!(f, "the task makes room for {by}, whose project has a higher priority"),
+            Reason::AffinityBroken { because } => write!(f, "the task is moving off its previous node: {because}"),
         }
     }
 }

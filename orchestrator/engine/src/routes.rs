@@ -31,9 +31,8 @@ impl Obstacles {
         let labels = match settings.labels {
             LabelRoutes::On => None,
             LabelRoutes::Off => Some("the gateway's setting `labels` is off".to_owned()),
-            LabelRoutes::Auto => {
-                find(&|spec| is_label_proxy(&spec.container.image)).map(|key| format!("labels are left to {key}"))
-            }
+            LabelRoutes::Auto => find(&|spec| is_label_proxy(&spec.container.image))
+                .map(|key| format!("routes defined by labels are left to the proxy {key}")),
         };
         Obstacles {
             labels,

@@ -19,7 +19,7 @@ pub(crate) fn describe_exit(status: &TaskStatus) -> String {
         None => "exit code unknown".to_owned(),
     };
     if status.oom_killed {
-        words.push_str(", killed for memory");
+        words.push_str(", out of memory");
     }
     // Skip the agent's message if it only repeats the exit code.
     let says_more = |code: i32| status.cause() != Cause::Exit(code);

@@ -20,17 +20,20 @@ const TRAILER_BYTES: usize = 4;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// Shorter than the smallest frame.
-    #[error("only {len} bytes are left of a record, the rest is missing")]
+    #[error("a record is truncated: only {len} bytes remain")]
     Truncated { len: usize },
     /// The content is not what was written.
-    #[error("checksum is {found:08x} where {expected:08x} was written: the bytes were changed after they were stored")]
+    #[error("the checksum is {found:08x} instead of {expected:08x}: the data changed after it was stored")]
     Checksum { expected: u32, found: u32 },
     /// The frame's format is unknown.
-    #[error("written by a newer version of wherry (format {found}, this one knows {FORMAT}); upgrade this server")]
+    #[error(
+        "written by a newer version of wherry (format {found}, but this server supports {FORMAT}); upgrade this server"
+    )]
     NewerFormat { found: u8 },
     /// The content needs a State version that this binary lacks.
     #[error(
-        "written by a newer version of wherry (state version {found}, this one knows {STATE_VERSION}); upgrade this server"
+        "written by a newer version of wherry (state version {found}, but this server supports \
+         {STATE_VERSION}); upgrade this server"
     )]
     Newer { found: u32 },
     /// The checksum and version are valid, but the content cannot be decoded.

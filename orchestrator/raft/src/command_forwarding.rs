@@ -118,7 +118,7 @@ async fn pass(
     let answer = tokio::select! {
         answer = transport.propose(leader, passed, timeout) => answer,
         true = replaced, if waiting.iter().all(|one| one.is_recognised) => {
-            Err(TransportError::Unreachable { to: leader.id, cause: "another server leads now".to_owned() })
+            Err(TransportError::Unreachable { to: leader.id, cause: "another server is now the leader".to_owned() })
         }
     };
     match answer {
@@ -130,7 +130,7 @@ async fn pass(
             }
         }
         Ok(became) => {
-            let cause = format!("the leader answered {} of {} commands", became.each.len(), commands);
+            let cause = format!("the leader responded to {} of {} commands", became.each.len(), commands);
             answer_all(waiting, &ProposeError::Unknown { cause });
         }
         Err(error) => unanswered(waiting, &error),

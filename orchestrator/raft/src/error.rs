@@ -17,8 +17,9 @@ pub enum RaftError {
     InUse { dir: PathBuf },
     /// The `server-id` file exists, but the Raft log is missing.
     #[error(
-        "{} belongs to server {id}, but its log in {} is gone or empty: a server that lost its log cannot come back under its old id. \
-         Restore the directory from a backup, or remove the server from the cluster (ctl server remove {id}), empty the directory and join it again",
+        "{} belongs to server {id}, but its log in {} is missing or empty: a server that lost its log \
+             cannot rejoin under its old id. Restore the directory from a backup, or remove the server from \
+             the cluster (ctl server remove {id}), empty the directory and join it again",
         dir.display(), store.display()
     )]
     Wiped {
@@ -29,8 +30,8 @@ pub enum RaftError {
     },
     /// The `server-id` file and the Raft log belong to different servers.
     #[error(
-        "{} says server {file}, but the log in {} was written by server {stored}: two directories were mixed, or the file is damaged. \
-         Restore both from the same backup",
+        "{} identifies server {file}, but the log in {} was written by server {stored}: two directories were \
+         mixed, or the file is damaged. Restore both from the same backup",
         file_path.display(), store.display()
     )]
     Mixed {
@@ -42,14 +43,15 @@ pub enum RaftError {
         stored: ServerId,
     },
     /// The `server-id` file cannot be parsed.
-    #[error("{} holds no server id ({cause}); restore it from a backup, or remove it: the log beside it knows the id", path.display())]
+    #[error("{} holds no server id ({cause}); restore it from a backup, or remove it: the id is also stored in the Raft \
+         log", path.display())]
     BadIdentity { path: PathBuf, cause: String },
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The database cannot be opened or read.
-    #[error("the log's database in {} cannot be opened ({cause}); nothing was changed. {REPLACE_SERVER}", path.display())]
+    #[error("the Raft log's database in {} cannot be opened ({cause}); nothing was changed. {REPLACE_SERVER}", path.display())]
     Database { path: PathBuf, cause: String },
-    #[error("{what} of the log in {} is damaged: {cause}. Nothing was changed. {REPLACE_SERVER}", path.display())]
+    #[error("{what} of the Raft log in {} is damaged: {cause}. Nothing was changed. {REPLACE_SERVER}", path.display())]
     Damaged {
         /// The database's directory.
         path: PathBuf,
@@ -66,33 +68,34 @@ pub enum RaftError {
         source: CodecError,
     },
     /// No usable snapshot covers the purged part of the log.
-    #[error("snapshot {} is unusable ({cause}), and the log does not reach back far enough to do without it. {REPLACE_SERVER}", path.display())]
+    #[error("snapshot {} is unusable ({cause}), and the Raft log lacks the older entries needed to rebuild the state. \
+         {REPLACE_SERVER}", path.display())]
     SnapshotLost {
         /// The newest snapshot, or the directory if there is none.
         path: PathBuf,
         cause: String,
     },
     /// Snapshots without the log that they belong to.
-    #[error("{} holds snapshots, but there is no log beside it. {REPLACE_SERVER}", path.display())]
+    #[error("{} contains snapshots, but the Raft log is missing. {REPLACE_SERVER}", path.display())]
     StraySnapshots { path: PathBuf },
     #[error("this server already belongs to a cluster; start it without --bootstrap")]
     AlreadyInitialised,
-    #[error("the members cannot be changed: {cause}")]
+    #[error("the cluster's server membership cannot be changed: {cause}")]
     Membership { cause: String },
-    #[error("raft settings are unusable: {cause}")]
+    #[error("the Raft settings are invalid: {cause}")]
     Settings { cause: String },
     /// Raft cannot continue; the process must exit.
-    #[error("the log has stopped: {cause}")]
+    #[error("the Raft log has stopped: {cause}")]
     Fatal {
         /// The first error.
         cause: String,
     },
-    #[error("the log was shut down")]
+    #[error("the Raft log was shut down")]
     Stopped,
 }
 
-const REPLACE_SERVER: &str = "Restore a backup if this was the only server (`wherry server restore`); else remove the \
-    server from the cluster and join it again (`wherry cluster join --reset-server`)";
+const REPLACE_SERVER: &str = "Restore a backup if this was the only server (`wherry server restore`); otherwise remove the server from the \
+     cluster and join it again (`wherry cluster join --reset-server`)";
 
 impl RaftError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RaftError {
@@ -115,16 +118,16 @@ impl RaftError {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
     /// Nothing was written: ask the leader.
-    #[error("this server does not lead{}", hint(leader.as_ref()))]
+    #[error("this server is not the leader{}", hint(leader.as_ref()))]
     NotLeader {
         /// The current leader, if known.
         leader: Option<Peer>,
     },
     /// The command may or may not commit. Retrying with the same request id is safe.
-    #[error("the outcome is unknown ({cause}); ask again under the same request id")]
+    #[error("the outcome is unknown ({cause}); retry with the same request id")]
     Unknown { cause: String },
     /// Nothing was written: the command does not fit into one log entry.
-    #[error("the command has {bytes} bytes, at most {max} fit into a log entry; split it")]
+    #[error("the command has {bytes} bytes, but at most {max} fit into a log entry; split it")]
     TooLarge { bytes: usize, max: usize },
     /// Nothing was written: the leader found that the caller lacks permission.
     #[error("{why}")]
@@ -134,28 +137,28 @@ pub enum ProposeError {
         why: String,
     },
     /// Nothing was written: this server is going down.
-    #[error("the log was shut down")]
+    #[error("the Raft log was shut down")]
     Stopped,
 }
 
 /// Why a linearizable read failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    #[error("this server does not lead{}", hint(leader.as_ref()))]
+    #[error("this server is not the leader{}", hint(leader.as_ref()))]
     NotLeader {
         /// The current leader, if known.
         leader: Option<Peer>,
     },
     /// A majority did not answer in time.
-    #[error("a majority of the servers did not answer ({cause}); try again")]
+    #[error("a majority of the servers did not respond ({cause}); try again")]
     NoQuorum { cause: String },
-    #[error("the log was shut down")]
+    #[error("the Raft log was shut down")]
     Stopped,
 }
 
 fn hint(leader: Option<&Peer>) -> String {
     match leader {
-        Some(peer) => format!(", {} at {} does", peer.id, peer.address),
+        Some(peer) => format!("; the leader is {} at {}", peer.id, peer.address),
         None => ", and no leader is known".to_owned(),
     }
 }

@@ -172,7 +172,7 @@ impl RaftHandle {
                 (Some(cause), _) => RaftError::Fatal { cause },
                 (None, Some(openraft::error::Fatal::Stopped)) => RaftError::Stopped,
                 (None, Some(fatal)) => RaftError::Fatal { cause: fatal.to_string() },
-                (None, None) => RaftError::Fatal { cause: "its task ended".to_owned() },
+                (None, None) => RaftError::Fatal { cause: "its background task exited".to_owned() },
             },
         }
     }
@@ -263,12 +263,12 @@ impl RaftHandle {
     ) -> Result<Applied, ProposeError> {
         let answered = tokio::time::timeout(self.0.timeout, async {
             to.send(what).await.map_err(|_| ProposeError::Stopped)?;
-            let gone = |_| ProposeError::Unknown { cause: "the log was shut down meanwhile".to_owned() };
+            let gone = |_| ProposeError::Unknown { cause: "the Raft log was shut down during the request".to_owned() };
             outcome.await.map_err(gone)?
         });
         match answered.await {
             Ok(result) => result,
-            Err(_) => Err(ProposeError::Unknown { cause: format!("no outcome within {:?}", self.0.timeout) }),
+            Err(_) => Err(ProposeError::Unknown { cause: format!("no result within {:?}", self.0.timeout) }),
         }
     }
 
@@ -376,7 +376,7 @@ impl RaftHandle {
             }
             Ok(Err(CoreError::APIError(e))) => Err(ReadError::NoQuorum { cause: e.to_string() }),
             Ok(Err(CoreError::Fatal(_))) => Err(ReadError::Stopped),
-            Err(_) => Err(ReadError::NoQuorum { cause: format!("no answer within {:?}", self.0.timeout) }),
+            Err(_) => Err(ReadError::NoQuorum { cause: format!("no response within {:?}", self.0.timeout) }),
         }
     }
 

@@ -84,7 +84,7 @@ impl Meter {
             tracing::warn!(
                 took_ms = took.as_millis(),
                 limit_ms = self.alarm_above.as_millis(),
-                "the disk is slow: leadership is at risk"
+                "the disk is slow, which may cause the cluster to lose its leader"
             );
         }
     }

@@ -41,7 +41,7 @@ pub enum PeerError {
     Wire(#[from] WireError),
     #[error(transparent)]
     Stopped(#[from] TransportError),
-    #[error("the snapshot did not arrive whole: {0}")]
+    #[error("the snapshot is incomplete or damaged: {0}")]
     Broken(String),
 }
 
@@ -97,7 +97,7 @@ impl PeerReceiver {
     pub async fn take_lead(&self, from: ServerId) -> Result<(), TransportError> {
         let vote = self.present_vote().await?;
         if !vote.committed || vote.leader_id.voted_for() != Some(from.0) {
-            let cause = format!("server {from} does not lead this server and cannot hand over leadership");
+            let cause = format!("server {from} is not this server's leader, so it cannot hand over leadership");
             return Err(TransportError::Unreachable { to: self.id, cause });
         }
         tokio::time::sleep((self.timing.lease() + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
@@ -109,7 +109,7 @@ impl PeerReceiver {
                 return Ok(());
             }
         }
-        Err(TransportError::Unreachable { to: self.id, cause: "the voters did not agree".to_owned() })
+        Err(TransportError::Unreachable { to: self.id, cause: "the voting servers did not agree".to_owned() })
     }
 
     /// This server's current Raft vote, which names its candidate or leader.

@@ -175,7 +175,7 @@ async fn in_time<T>(
             Err(TransportError::Stopped { to, cause: status.message().to_owned() })
         }
         Ok(Err(status)) => Err(unreachable(to, explain_status(&status))),
-        Err(_) => Err(unreachable(to, format!("no answer within {timeout:?}"))),
+        Err(_) => Err(unreachable(to, format!("no response within {timeout:?}"))),
     }
 }
 

@@ -72,7 +72,10 @@ impl Log {
             Ok(Ok(written)) => answer_each(proposals, written.data),
             // Unknown even if openraft names a new leader: the entry may have been replicated and still commit.
             Ok(Err(e)) => answer_all(proposals, &unknown(e.to_string())),
-            Err(_) => answer_all(proposals, &unknown(format!("no majority answered within {:?}", self.timeout))),
+            Err(_) => answer_all(
+                proposals,
+                &unknown(format!("a majority of the servers did not respond within {:?}", self.timeout)),
+            ),
         }
     }
 }

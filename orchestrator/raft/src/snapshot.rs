@@ -147,7 +147,7 @@ impl Snapshots {
         let Some(meta) = held(&self.kept).newest.clone() else { return Ok(None) };
         let path = self.path(&meta);
         if let Err(error) = SnapshotFile::open(&path).and_then(|file| file.check()) {
-            tracing::error!(path = %path.display(), %error, "snapshot is damaged; writing a new one");
+            tracing::error!(path = %path.display(), %error, "snapshot is damaged; writing a new snapshot");
             self.replace(&meta, now)?;
         }
         self.newest()
@@ -201,7 +201,7 @@ fn newest_usable(
     log_begins: u64,
 ) -> Result<Option<SnapshotRecord>, RaftError> {
     let mut damaged = Vec::new();
-    let (mut blamed, mut cause) = (dir.to_owned(), "there is none".to_owned());
+    let (mut blamed, mut cause) = (dir.to_owned(), "no snapshot exists".to_owned());
     while let Some(file) = files.last().filter(|(next, _)| *next >= log_begins).copied() {
         let path = dir.join(file_name(file));
         let frame = fs::read(&path).map_err(RaftError::io("read", &path))?;
@@ -226,7 +226,7 @@ fn newest_usable(
 }
 
 fn note_damage(path: &Path, error: &CodecError) -> (PathBuf, String) {
-    tracing::error!(path = %path.display(), %error, "snapshot is damaged, looking for an older one");
+    tracing::error!(path = %path.display(), %error, "snapshot is damaged; looking for an older snapshot");
     (path.to_owned(), error.to_string())
 }
 

@@ -100,17 +100,22 @@ impl SyncedPosition {
         if let Some(synced) = self.last {
             let ends = last.map_or("it is empty".to_owned(), |last| format!("it ends at entry {}", last.index));
             if last.is_none_or(|last| last.index < synced.index) {
-                return Some(format!("{ends}, and entry {} had been synced", synced.index));
+                return Some(format!("{ends}, but entry {} had been synced to disk", synced.index));
             }
             if let Some(term) = term_at(synced.index).filter(|term| *term != synced.term) {
                 let (index, was) = (synced.index, synced.term);
-                return Some(format!("its entry {index} is of term {term}, and one of term {was} had been synced"));
+                return Some(format!(
+                    "its entry {index} has term {term}, but an entry with term {was} had been synced to disk"
+                ));
             }
         }
         let synced = self.vote?;
         match vote {
             Some(vote) if vote.is_at_least(&synced) => None,
-            _ => Some(format!("its vote is older than the one of term {} that had been synced", synced.term())),
+            _ => Some(format!(
+                "its stored vote is older than the vote for term {} that had been synced to disk",
+                synced.term()
+            )),
         }
     }
 }
@@ -188,14 +193,14 @@ mod tests {
         // The marked entry was purged, so a snapshot covers it.
         assert_eq!(reached.missing(Some(at(5, 20)), vote, |_| None), None);
         let missing = |last, vote| reached.missing(last, vote, same).unwrap();
-        assert_eq!(missing(Some(at(3, 8)), vote), "it ends at entry 8, and entry 9 had been synced");
-        assert_eq!(missing(None, vote), "it is empty, and entry 9 had been synced");
-        let older = "its vote is older than the one of term 4 that had been synced";
+        assert_eq!(missing(Some(at(3, 8)), vote), "it ends at entry 8, but entry 9 had been synced to disk");
+        assert_eq!(missing(None, vote), "it is empty, but entry 9 had been synced to disk");
+        let older = "its stored vote is older than the vote for term 4 that had been synced to disk";
         for vote in [None, Some(VoteRecord::new(3, 8, true)), Some(VoteRecord::new(4, 7, true))] {
             assert_eq!(missing(Some(at(3, 9)), vote), older);
         }
         let other = reached.missing(Some(at(4, 9)), vote, |_| Some(4)).unwrap();
-        assert_eq!(other, "its entry 9 is of term 4, and one of term 3 had been synced");
+        assert_eq!(other, "its entry 9 has term 4, but an entry with term 3 had been synced to disk");
     }
 
     #[test]

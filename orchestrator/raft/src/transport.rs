@@ -16,7 +16,7 @@ pub enum TransportError {
     #[error("server {to} cannot be reached: {cause}")]
     Unreachable { to: ServerId, cause: String },
     /// The peer replied that its Raft node has stopped.
-    #[error("server {to} cannot answer: {cause}")]
+    #[error("server {to} cannot respond: {cause}")]
     Stopped { to: ServerId, cause: String },
 }
 
@@ -71,7 +71,7 @@ impl NoPeers {
     pub(super) fn refuse<T>(to: &Peer) -> Result<T, TransportError> {
         Err(TransportError::Unreachable {
             to: to.id,
-            cause: "this server has no address for other servers; start it with --listen".to_owned(),
+            cause: "this server has no address that other servers can connect to; start it with --listen".to_owned(),
         })
     }
 }

@@ -100,9 +100,9 @@ pub enum ForwardError {
 /// Why a message cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    #[error("this is server {found}, the message is for {wanted}: the address now belongs to another server")]
+    #[error("this is server {found}, but the message is for {wanted}: the address now belongs to another server")]
     Astray { found: ServerId, wanted: ServerId },
-    #[error("the message has format {0}, this server knows {FORMAT}; upgrade it")]
+    #[error("the message has format {0}, but this server supports {FORMAT}; upgrade this server")]
     Newer(u32),
     #[error("the message cannot be read: {0}")]
     Unreadable(#[from] CodecError),

@@ -22,7 +22,7 @@ pub(super) struct Bearer {
 }
 
 fn refused(why: &str) -> Status {
-    Status::unauthenticated(format!("{why}; `ctl token create program` makes one"))
+    Status::unauthenticated(format!("{why}; create a new token with `ctl token create program`"))
 }
 
 fn unknown() -> Status {
@@ -49,10 +49,14 @@ impl Bearer {
         let text = words.unwrap_or_default().1;
         let (text, since) = text.split_once(SINCE_REVISION).unwrap_or((text, ""));
         if since.parse().is_ok_and(|since: u64| state.revision().0 < since) {
-            return Err(Status::unavailable("this server has not learned of the session yet; ask again"));
+            return Err(Status::unavailable(
+                "this server has not received your console session from the leader yet; try again",
+            ));
         }
         let shown = JoinToken::read(text, TokenKind::Program).ok();
-        let shown = shown.ok_or_else(|| refused("`authorization` must be `Bearer` and a whole program token"))?;
+        let shown = shown.ok_or_else(|| {
+            refused("the `authorization` header must be `Bearer` followed by a complete program token")
+        })?;
         let known = state.token(shown.id).filter(|t| same(t.hash.as_bytes(), sha256_hex(&shown.secret).as_bytes()));
         known.map(|token| Some(Bearer { id: token.id, expires: token.expires })).ok_or_else(unknown)
     }

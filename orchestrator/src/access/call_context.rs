@@ -83,7 +83,7 @@ impl CallContext {
         if request.extensions().get::<ViaGateway>().is_some()
             && !matches!(caller, Caller::Console { .. } | Caller::Nobody)
         {
-            return Err(Status::unauthenticated("this address takes only sessions of the console; sign in"));
+            return Err(Status::unauthenticated("this address accepts only console sessions; sign in to the console"));
         }
         if let (Some(peer), Some(_)) = (peer, bearer) {
             peer.promote();
@@ -171,7 +171,10 @@ impl CallContext {
         rights::allow(&present, &self.path)?;
         match present == self.caller {
             true => Ok(()),
-            false => Err(Status::permission_denied(format!("the rights of {} have changed: call again", self.caller))),
+            false => Err(Status::permission_denied(format!(
+                "the access rights of {} have changed; send the request again",
+                self.caller
+            ))),
         }
     }
 

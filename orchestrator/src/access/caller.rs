@@ -44,7 +44,8 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
         Subject::Agent(node) if state.was_node_removed(*node) => removed(state, *node),
         // Its agent tries the next server, and this one again.
         Subject::Agent(node) if !state.is_node_revoked(*node) => Status::unavailable(format!(
-            "this server does not know {subject}: it may be behind the others; if this lasts, join again with a fresh token"
+            "this server has no record of {subject}, possibly because it lags behind the other servers; if the \
+             error persists, join again with a fresh token"
         )),
         _ => Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token")),
     }
@@ -63,7 +64,7 @@ pub fn removed(state: &State, node: NodeId) -> Status {
 
 /// The error for a server from before a restore. It makes that server stop for good.
 fn replaced(server: &Subject) -> Status {
-    let mut status = Status::unauthenticated(format!("{server} is from before the cluster was restored"));
+    let mut status = Status::unauthenticated(format!("{server} joined before the cluster was restored"));
     status.metadata_mut().insert(proto::SERVER_REPLACED, MetadataValue::from_static("1"));
     status
 }
@@ -77,7 +78,8 @@ impl Caller {
         let subject = &name.subject;
         if Some(name.cluster) != state.cluster() || name.epoch > state.epoch() {
             return Err(Status::unauthenticated(format!(
-                "the certificate of {subject} belongs to cluster {} epoch {}, not to this cluster; check the address",
+                "the certificate of {subject} belongs to cluster {} (restore epoch {}), not to this cluster; \
+                 check the address",
                 name.cluster, name.epoch.0
             )));
         }
@@ -95,7 +97,7 @@ impl Caller {
         let known = state.identity(subject).ok_or_else(|| unknown(state, subject))?;
         if known.key != *key {
             return Err(Status::unauthenticated(format!(
-                "{subject} has a new key, and this certificate is for the old one; join again with a fresh token"
+                "{subject} has a new key, and this certificate is for the old key; join again with a fresh token"
             )));
         }
         Caller::known(subject, &known.grant)

@@ -60,7 +60,9 @@ pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardErro
         rights::allow(&caller, &format!("/wherry.v1.Control/{}", requester.call))?;
         match caller.project() == requester.project.as_ref() {
             true => Ok(()),
-            false => Err(Status::permission_denied(format!("the rights of {caller} have changed: call again"))),
+            false => Err(Status::permission_denied(format!(
+                "the access rights of {caller} have changed; send the request again"
+            ))),
         }
     });
     authorized.map_err(|status| ForwardError::Forbidden {

@@ -58,7 +58,7 @@ pub async fn keep(mut noted: Noted, raft: RaftHandle, clock: Arc<dyn Clock>, sto
         let Some(left_out) = pace.take(&asker.who, clock.monotonic_ms()) else { continue };
         let left_out = left_out + noted.dropped.swap(0, Ordering::Relaxed);
         if left_out > 0 {
-            note.detail = format!("({left_out} earlier refusals were not recorded) {}", note.detail);
+            note.detail = format!("({left_out} earlier denied requests were not recorded) {}", note.detail);
         }
         if let Err(error) = raft.propose_by(asker.clone(), None, Command::NoteAccess { note }).await {
             tracing::warn!(who = asker.who, %error, "cannot record a denied call in the audit log");

@@ -343,12 +343,14 @@ pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
     Err(match caller {
         _ if row(call).is_none() => Status::unimplemented(format!("this server has no method {call}")),
         Caller::Nobody => Status::unauthenticated(format!(
-            "{name} needs a certificate or a bearer token, and none was shown; see `ctl token create --help`"
+            "{name} needs a certificate or a bearer token, and the request has neither; see `ctl token create --help`"
         )),
-        _ if call.starts_with(METRICS) => Status::permission_denied("metrics need a program token without --project"),
-        Caller::Program { role: None, .. } => {
-            Status::permission_denied(format!("{caller} may only read the metrics; make a token with --role"))
+        _ if call.starts_with(METRICS) => {
+            Status::permission_denied("reading metrics requires a program token that was created without --project")
         }
+        Caller::Program { role: None, .. } => Status::permission_denied(format!(
+            "{caller} may only read the metrics; for other requests, create a token with --role"
+        )),
         _ if let Some(role) = caller.role() => {
             let role = role.as_str();
             Status::permission_denied(format!("{caller} is a {role}, and a {role} may not call {name}; ask an admin"))

@@ -33,13 +33,17 @@ pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
     }
     if state.was_removed(id) {
         return Err(Status::unauthenticated(format!(
-            "{subject} was removed; join it again with an empty data directory and a new join token"
+            "{subject} was removed from the cluster; join that server again with an empty data directory and a \
+             new join token"
         )));
     }
     match OF_THE_LOG.contains(&call) {
         true => Ok(()),
         // The sender may have just joined. On retry this server will know it, or another server will be the leader.
-        false => Err(not_leading(&format!("{subject} is not known here: it was removed, or this server is behind"))),
+        false => Err(not_leading(&format!(
+            "this server has no record of {subject}: either {subject} was removed, or this server lags behind the \
+             other servers"
+        ))),
     }
 }
 

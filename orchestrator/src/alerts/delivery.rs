@@ -69,8 +69,9 @@ impl Alerting {
     }
 
     async fn send(&self, state: &State, channel: &AlertChannel, batch: &[Notification]) -> Result<(), Undelivered> {
-        let blob =
-            state.blob(&channel.url).ok_or_else(|| Undelivered::from("its URL is lost; add the channel again"))?;
+        let blob = state.blob(&channel.url).ok_or_else(|| {
+            Undelivered::from("the stored URL of the alert channel is missing; add the channel again")
+        })?;
         let url = Zeroizing::new(unsalted(&self.sealer.unseal(blob).map_err(Undelivered::from)?));
         let receiver = Receiver::parse(&url, Some(channel.channel_type)).map_err(Undelivered::from)?;
         Box::pin(receiver.send(&state.cluster().map(|id| id.short()).unwrap_or_default(), batch)).await
@@ -84,7 +85,7 @@ impl Alerting {
             subject: name.to_owned(),
             project: channel.project.clone(),
             summary: format!("this is a test of channel {name}"),
-            cause: "somebody has run `ctl alert test`".to_owned(),
+            cause: "a user ran `ctl alert test`".to_owned(),
             next: "nothing".to_owned(),
             command: "ctl get alerts".to_owned(),
             affected: Default::default(),

@@ -37,7 +37,7 @@ pub fn login(url: &Url) -> Option<(String, String)> {
 }
 
 fn envelope(url: &Url) -> Result<Envelope, String> {
-    const FORM: &str = "write `?from=ADDRESS&to=ADDRESS,ADDRESS`";
+    const FORM: &str = "use the format `?from=ADDRESS&to=ADDRESS,ADDRESS`";
     let (mut from, mut to, mut is_plain) = (None, Vec::new(), false);
     // Not as a form's query: there a plus, as in ops+alerts@example.com, would be a space.
     for (name, value) in url.query().unwrap_or_default().split('&').filter_map(|pair| pair.split_once('=')) {
@@ -48,11 +48,11 @@ fn envelope(url: &Url) -> Result<Envelope, String> {
             "from" => from = Some(address(&value)?),
             "to" => to.extend(value.split(',').map(address).collect::<Result<Vec<_>, _>>()?),
             "tls" if value == "off" && url.scheme() == "smtp" => is_plain = true,
-            _ => return Err(format!("has an unknown parameter; {FORM}, and with smtp:// perhaps `&tls=off`")),
+            _ => return Err(format!("has an unknown parameter; {FORM} (smtp:// URLs also accept `&tls=off`)")),
         }
     }
     if is_plain && login(url).is_some() {
-        return Err("would send its password unencrypted; remove `tls=off`".to_owned());
+        return Err("would send the SMTP password unencrypted; remove `tls=off`".to_owned());
     } else if !(1..=RECIPIENTS_MAX).contains(&to.len()) {
         return Err(format!("needs 1 to {RECIPIENTS_MAX} recipients; {FORM}"));
     }
@@ -80,5 +80,5 @@ pub async fn send(url: &Url, cluster: &str, batch: &[Notification]) -> Result<()
         transport = transport.credentials(Credentials::new(user, password));
     }
     let sent = tokio::time::timeout(SENT_WITHIN, transport.build::<Tokio1Executor>().send(message)).await;
-    Ok(sent.map_err(|_| format!("no answer within {} s", SENT_WITHIN.as_secs()))?.map(drop)?)
+    Ok(sent.map_err(|_| format!("no response within {} s", SENT_WITHIN.as_secs()))?.map(drop)?)
 }

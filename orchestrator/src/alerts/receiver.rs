@@ -57,18 +57,22 @@ impl Receiver {
         if text.len() > CHANNEL_URL_MAX_BYTES {
             return Err(format!("is longer than {CHANNEL_URL_MAX_BYTES} bytes"));
         }
-        let url = Url::parse(text).map_err(|error| format!("is no URL such as https://HOST/PATH ({error})"))?;
+        let url = Url::parse(text)
+            .map_err(|error| format!("is not a valid URL ({error}); use the format https://HOST/PATH"))?;
         let channel_type = channel_type.unwrap_or_else(|| recognise(&url));
-        let needs =
-            |name: &str| parameter(&url, name).map(drop).ok_or(format!("needs `?{name}=...` for {channel_type}"));
+        let needs = |name: &str| {
+            parameter(&url, name)
+                .map(drop)
+                .ok_or(format!("needs the parameter `?{name}=...` for a channel of type {channel_type}"))
+        };
         match (channel_type, url.scheme()) {
-            _ if url.host_str().is_none_or(str::is_empty) => return Err("names no host".to_owned()),
+            _ if url.host_str().is_none_or(str::is_empty) => return Err("has no host name".to_owned()),
             (ChannelType::Email, "smtp" | "smtps") => email::check(&url)?,
             (ChannelType::Email, _) => return Err("must begin with smtp:// or smtps:// for email".to_owned()),
             (ChannelType::Telegram, "http" | "https") => needs("chat_id")?,
             (ChannelType::PagerDuty, "http" | "https") => needs("routing_key")?,
             (_, "http" | "https") => {}
-            _ => return Err("must begin with https:// or http://; for email, with smtp:// or smtps://".to_owned()),
+            _ => return Err("must begin with https:// or http:// (or with smtp:// or smtps:// for email)".to_owned()),
         }
         Ok(Receiver { channel_type, url })
     }
@@ -147,7 +151,9 @@ fn judge(answer: &Response<Bytes>) -> Result<(), Undelivered> {
         false => String::from_utf8_lossy(answer.body()),
     };
     Err(Undelivered {
-        message: format!("the receiver answered {status}: {}", said.trim()).trim_end_matches([':', ' ']).to_owned(),
+        message: format!("the receiver responded with {status}: {}", said.trim())
+            .trim_end_matches([':', ' '])
+            .to_owned(),
         retry_after: in_body.or(in_header).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
         is_final: matches!(status, StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY),
     })

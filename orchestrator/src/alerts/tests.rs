@@ -178,7 +178,7 @@ async fn a_refusal_says_when_to_try_again_and_never_repeats_the_url() {
         Some(Duration::from_millis(250))
     );
     let echo = refused("404 Not Found\nCannot POST /hook/secret-path with secret-token\x1b[2J").await;
-    assert_eq!(echo.message, "the receiver answered 404 Not Found: Cannot POST /hook/*** with *** [2J");
+    assert_eq!(echo.message, "the receiver responded with 404 Not Found: Cannot POST /hook/*** with *** [2J");
     assert!(refused("302 Found|Location: /elsewhere").await.message.ends_with("redirects are not followed"));
     assert!(refused("413 Payload Too Large").await.is_final && !echo.is_final);
 }
@@ -215,14 +215,14 @@ fn a_url_tells_its_type_or_what_it_lacks() {
         ("http://10.0.0.9:9093/api/v2/alerts", "alertmanager"),
         ("https://hooks.slack.com.example.com/", "webhook"),
         ("smtps://a:b@mail.example.com?from=a@example.com&to=ops+alerts@example.com", "email"),
-        ("https://api.telegram.org/bot1:A/sendMessage", "needs `?chat_id=...`"),
-        ("https://events.pagerduty.com/v2/enqueue", "needs `?routing_key=...`"),
+        ("https://api.telegram.org/bot1:A/sendMessage", "needs the parameter `?chat_id=...`"),
+        ("https://events.pagerduty.com/v2/enqueue", "needs the parameter `?routing_key=...`"),
         ("smtp://mail.example.com?to=b@example.com", "needs a sender"),
         ("smtp://mail.example.com?from=a@example.com&to=b@example.com%0d%0aBcc:c@example.com", "invalid address"),
         ("smtp://a:b@mail.example.com?from=a@example.com&to=b@example.com&tls=off", "password unencrypted"),
-        ("file:///etc/passwd", "names no host"),
+        ("file:///etc/passwd", "has no host name"),
         ("ftp://example.com/", "must begin with https://"),
-        ("example.com/hook", "is no URL"),
+        ("example.com/hook", "is not a valid URL"),
     ] {
         assert!(told(url).contains(words), "{url}: {}", told(url));
     }

@@ -57,14 +57,22 @@ impl Alerts for Api {
         let (call, request) = admit_change(request)?;
         let (name, project) = (request.name, project(&request.project)?);
         if name.len() > NAME_MAX_BYTES || !is_docker_name(&name) {
-            return Err(wrong_field("name", "may have only up to 63 letters, digits, `.`, `_` and `-`", ""));
+            return Err(wrong_field(
+                "name",
+                "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
+                "",
+            ));
         }
-        let unknown = || wrong_field("type", "is unknown", "see `ctl alert add --help`");
+        let unknown = || wrong_field("type", "is not a known alert channel type", "see `ctl alert add --help`");
         let asked = Some(&request.r#type).filter(|word| !word.is_empty());
         let asked = asked.map(|word| ChannelType::parse(word).ok_or_else(unknown)).transpose()?;
         let receiver = Receiver::parse(&request.url, asked).map_err(|why| wrong_field("url", &why, ""))?;
         if receiver.channel_type == ChannelType::Heartbeat && project.is_some() {
-            return Err(wrong_field("project", "cannot be set for a heartbeat, which is the whole cluster's", ""));
+            return Err(wrong_field(
+                "project",
+                "cannot be set for a heartbeat channel, because a heartbeat covers the whole cluster",
+                "",
+            ));
         }
         let channel = AlertChannel {
             channel_type: receiver.channel_type,
@@ -91,10 +99,14 @@ impl Alerts for Api {
         let name = admit(request)?.name;
         self.read_barrier().await?;
         let state = self.present();
-        let none = || Status::not_found(format!("there is no channel `{name:.80}`; `ctl alert list` shows them"));
+        let none = || {
+            Status::not_found(format!(
+                "there is no channel `{name:.80}`; list the alert channels with `ctl alert list`"
+            ))
+        };
         let channel = state.alerts().channels.get(&name).ok_or_else(none)?;
         let sent = Box::pin(self.alerting().test(&state, &name, channel)).await;
-        sent.map_err(|why| Status::failed_precondition(format!("{} did not take the message: {why}", channel.host)))?;
+        sent.map_err(|why| Status::failed_precondition(format!("{} did not accept the message: {why}", channel.host)))?;
         Ok(Response::new(v1::TestChannelResponse {}))
     }
 
@@ -106,7 +118,8 @@ impl Alerts for Api {
             return Err(wrong_field("for_ms", "is longer than a year", ""));
         } else if !is_subject(&state, &subject) && !state.alerts().silences.contains_key(&subject) {
             let why = format!(
-                "`{subject:.80}` is no host, project, PROJECT/SERVICE or certificate; `ctl get alerts` shows subjects"
+                "`{subject:.80}` is not a host, project, PROJECT/SERVICE or certificate; run `ctl get alerts` to \
+                 see the subject of each alert"
             );
             return Err(Status::not_found(why));
         }
@@ -114,7 +127,7 @@ impl Alerts for Api {
         let is_shared = subject.is_empty() || state.is_cluster_subject(&subject);
         if is_shared && !call.caller().is_admin() {
             let why = Status::permission_denied(
-                "only an admin may silence a host or everything; name a project or a service",
+                "only an admin may silence a host or the whole cluster; specify a project or a service",
             );
             return Err(call.refused("", String::new(), why));
         }

@@ -47,7 +47,7 @@ impl Api {
         tokio::spawn(async move {
             let stored = tokio::select! {
                 stored = Box::pin(api.store(&project, &manifest, put, inputs, &sender)) => stored,
-                () = api.stop.cancelled() => Err(Status::unavailable("the server is going down")),
+                () = api.stop.cancelled() => Err(Status::unavailable("the server is shutting down")),
                 () = sender.closed() => return,
             };
             // The client may have gone.
@@ -66,7 +66,9 @@ impl Api {
     ) -> Result<(), Status> {
         let end = Instant::now() + SESSIONS_BACK_WITHIN;
         let mut delivery = loop {
-            let mut begun = Err(Status::failed_precondition("no node is up that can keep it; see `ctl get nodes`"));
+            let mut begun = Err(Status::failed_precondition(
+                "no node is available to store the image or upload; check the nodes with `ctl get nodes`",
+            ));
             for node in artifacts::candidates(&self.present(), project, manifest).into_iter().take(NODES_OFFERED) {
                 begun = Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone()).await;
                 if begun.is_ok() {
@@ -81,7 +83,10 @@ impl Api {
         delivery.add_mirror(put.sizes).await;
         let layers = Vec::from_iter(delivery.wanted.iter().filter(|layer| !delivery.has_source(layer)).cloned());
         let ready = v1::StreamReady { layers: layers.clone(), ..Default::default() };
-        outputs.send(Ok(Output::Ready(ready).into())).await.map_err(|_| Status::cancelled("the client has gone"))?;
+        outputs
+            .send(Ok(Output::Ready(ready).into()))
+            .await
+            .map_err(|_| Status::cancelled("the client disconnected"))?;
         for layer in delivery.wanted.clone() {
             match layers.contains(&layer) {
                 true => pass_on_layer(&mut inputs, &mut delivery).await?,
@@ -123,7 +128,11 @@ impl Api {
     ) -> Result<v1::Artifact, Status> {
         let project = self.may_build(call, &request.project)?;
         if !request.built_as.starts_with(&format!("{}:", repository(&project))) {
-            return Err(refusal::wrong_field("built_as", &format!("must be in {}", repository(&project)), ""));
+            return Err(refusal::wrong_field(
+                "built_as",
+                &format!("must be an image in the repository {}", repository(&project)),
+                "",
+            ));
         }
         let node = named(&self.present(), &request.node)?;
         let manifest = self.artifacts.import(&project, node, &request.built_as, &request.name).await?;
@@ -138,7 +147,7 @@ impl Api {
         state
             .artifact(key)
             .map(|found| artifact_view(&state, found))
-            .ok_or_else(|| Status::not_found("it is forgotten"))
+            .ok_or_else(|| Status::not_found("the image or upload is no longer stored in the cluster"))
     }
 
     fn may_build(&self, call: &CallContext, project: &str) -> Result<ProjectName, Status> {
@@ -147,7 +156,7 @@ impl Api {
             return Ok(project);
         }
         let why = format!(
-            "project {project} may not build on nodes; ask an admin for `ctl permission grant build -p {project}`"
+            "project {project} may not build on nodes; ask an admin to run `ctl permission grant build -p {project}`"
         );
         Err(call.refused(project.as_str(), String::new(), Status::permission_denied(why)))
     }
@@ -169,7 +178,7 @@ async fn pass_on_layer(inputs: &mut Inputs, delivery: &mut Delivery<'_>) -> Resu
         match next.map_err(|_| Status::deadline_exceeded("the upload has stalled"))??.and_then(|next| next.input) {
             Some(data @ Input::Data(_)) => delivery.send(data).await?,
             Some(eof @ Input::Eof(_)) => return delivery.send(eof).await,
-            _ => return Err(Status::invalid_argument("the upload ends in the middle of a layer")),
+            _ => return Err(Status::invalid_argument("the upload ended in the middle of an image layer")),
         }
     }
 }

@@ -52,7 +52,7 @@ impl Api {
         let kind: BlobKind = enumerated("kind", request.kind).map_err(super::changes::invalid)?;
         let content = Zeroizing::new(request.content);
         if content.len() > BLOB_MAX_BYTES {
-            let message = format!("{} bytes, at most {BLOB_MAX_BYTES} are allowed", content.len());
+            let message = format!("the content is {} bytes, but at most {BLOB_MAX_BYTES} are allowed", content.len());
             return Err(refusal::wrong_field("content", &message, "keep large files in a volume or in the image"));
         }
         let digest = self.sealer.digest(&self.present(), kind, &content).map_err(|e| unsealed(&e))?;

@@ -48,10 +48,18 @@ impl Api {
     ) -> Result<v1::ApplyProjectResponse, Status> {
         let id = request.request;
         if request.take_over {
-            return Err(super::refusal::wrong_field("take_over", "is only for a plan", "see `Tasks.TakeOver`"));
+            return Err(super::refusal::wrong_field(
+                "take_over",
+                "can be set only in a plan request",
+                "see `Tasks.TakeOver`",
+            ));
         }
         if !request.grant.is_empty() {
-            return Err(super::refusal::wrong_field("grant", "is only for a plan", "see `Projects.SetPermissions`"));
+            return Err(super::refusal::wrong_field(
+                "grant",
+                "can be set only in a plan request",
+                "see `Projects.SetPermissions`",
+            ));
         }
         let (command, mut notices) = spec::admit(request, &self.present(), call)?;
         notices.extend(spec::advice(&command, &self.present(), self.place.dev));

@@ -77,10 +77,16 @@ impl Api {
         let mut verdict = route_verdict(state, all, key, route, now);
         if let (Some(own), "ready") = (&own, verdict.state)
             && let Some(flaw) = ((1..now.0).contains(&own.expires_at_unix_ms).then(|| "has expired".to_owned()))
-                .or_else(|| uncovered_name(pem.as_ref()?, route.claims()).map(|host| format!("is not for {host}")))
+                .or_else(|| {
+                    uncovered_name(pem.as_ref()?, route.claims()).map(|host| format!("is not valid for {host}"))
+                })
         {
             let cause = format!("the certificate in secret `{}` {flaw}", own.name);
-            verdict = RouteVerdict { state: "degraded", cause, next: "replace its file and apply".to_owned() };
+            verdict = RouteVerdict {
+                state: "degraded",
+                cause,
+                next: "replace the certificate file, then run `ctl apply`".to_owned(),
+            };
         }
         let resolved = state.gateway().resolve(route);
         let managed = all.managed_names(&resolved).into_iter().map(|name| {

@@ -106,7 +106,7 @@ impl Api {
             stream.output.message().await.ok().flatten().and_then(|message| message.output).ok_or(StreamError::Silent)
         };
         match tokio::time::timeout(ANSWER_WITHIN, ask).await.unwrap_or(Err(StreamError::Silent)) {
-            Ok(Output::End(end)) => Err(format!("cannot answer: {}", end.problem)),
+            Ok(Output::End(end)) => Err(format!("cannot respond: {}", end.problem)),
             answer => answer.map_err(|error| error.to_string()),
         }
     }

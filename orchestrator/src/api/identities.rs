@@ -32,7 +32,7 @@ impl Api {
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Status> {
         let state = self.present();
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
+        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
         let (id, secret) = draw()?;
         let ((kind, grant), _) = both(grant(&request, id), both(check_uses(&request), check_lifetime(&request)))?;
         let made = self.clock.wall();
@@ -67,7 +67,8 @@ impl Api {
         call: &CallContext,
         request: v1::RevokeTokenRequest,
     ) -> Result<v1::ChangeResponse, Status> {
-        let wrong = || refusal::wrong_field("id", "16 hexadecimal digits", "`ctl token list` shows them");
+        let wrong =
+            || refusal::wrong_field("id", "must be 16 hexadecimal digits", "list the token IDs with `ctl token list`");
         let id = u64::from_str_radix(&request.id, 16).map_err(|_| wrong())?;
         changes::changed(&self.change(call, request.request, Command::RevokeToken { id }).await?)
     }
@@ -85,7 +86,11 @@ impl Api {
     ) -> Result<v1::ChangeResponse, Status> {
         let text = format!("{}/{}", request.kind, request.name);
         let subject: Subject = text.parse().map_err(|e: proto::identity::NotAName| {
-            refusal::wrong_field("name", &e.to_string(), "`ctl get operators` and `ctl get nodes -o wide` show them")
+            refusal::wrong_field(
+                "name",
+                &e.to_string(),
+                "list the identities with `ctl get operators` and `ctl get nodes -o wide`",
+            )
         })?;
         changes::changed(&self.change(call, request.request, Command::RevokeIdentity { subject }).await?)
     }
@@ -97,9 +102,16 @@ fn wrong(field: &str, message: impl ToString) -> Status {
 
 fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
     match (request.kind.as_str(), request.uses) {
-        ("program", 2..) => Err(wrong("uses", "a program's token can be used any number of times; leave it out")),
+        ("program", 2..) => Err(wrong(
+            "uses",
+            "cannot be set for a program token, which can be used any number of times; omit this option",
+        )),
         ("program", _) | (_, 1..=USES_MAX) => Ok(()),
-        _ => Err(refusal::wrong_field("uses", &format!("between 1 and {USES_MAX}"), "make several tokens")),
+        _ => Err(refusal::wrong_field(
+            "uses",
+            &format!("must be between 1 and {USES_MAX}"),
+            "if you need more uses, create several tokens",
+        )),
     }
 }
 
@@ -111,7 +123,7 @@ fn check_lifetime(request: &v1::CreateTokenRequest) -> Result<(), Status> {
     if (1..=max_ms).contains(&request.valid_ms) {
         return Ok(());
     }
-    let message = format!("must be in the future, by at most {} days", max_ms / 86_400_000);
+    let message = format!("must be in the future, and at most {} days from now", max_ms / 86_400_000);
     Err(errors::invalid(vec![v1::FieldProblem {
         field: "expires".to_owned(),
         ..errors::problem("valid_ms", &message, hint)
@@ -125,12 +137,14 @@ fn optional<T: FromStr<Err: ToString>>(field: &str, text: &str) -> Result<Option
 fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
     match request.kind.as_str() {
         "agent" | "server" if !(request.role.is_empty() && request.project.is_empty() && request.name.is_empty()) => {
-            Err(wrong("kind", "agents and servers have no role, project or name"))
+            Err(wrong("kind", "agent and server tokens cannot have a role, project or name"))
         }
         "agent" => Ok((TokenKind::Agent, Grant::Agent)),
         "server" => Ok((TokenKind::Server, Grant::Server)),
         "operator" | "program" => grant_with_role(request, id),
-        other => Err(wrong("kind", format!("`{other}` is not agent, operator, server or program"))),
+        other => {
+            Err(wrong("kind", format!("`{other}` is not a kind of token; use agent, operator, server or program")))
+        }
     }
 }
 
@@ -140,9 +154,11 @@ fn grant_with_role(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKi
     let ((role, project), name) = both(rights, name.parse::<OperatorName>().map_err(|e| wrong("name", e)))?;
     match (request.kind.as_str(), role, &project) {
         (_, Some(OperatorRole::Admin), Some(_)) => {
-            Err(wrong("project", "an admin is not restricted to a project; make a deployer"))
+            Err(wrong("project", "the admin role cannot be restricted to a project; use the deployer role instead"))
         }
-        ("operator", None, _) | (_, None, Some(_)) => Err(wrong("role", "is missing: admin, deployer or viewer")),
+        ("operator", None, _) | (_, None, Some(_)) => {
+            Err(wrong("role", "is missing; specify admin, deployer or viewer"))
+        }
         ("operator", Some(role), _) => Ok((TokenKind::Operator, Grant::Operator { role, project, name })),
         _ => Ok((TokenKind::Program, Grant::Program { name, role, project })),
     }

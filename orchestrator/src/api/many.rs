@@ -39,7 +39,9 @@ impl Api {
             async move {
                 let answer = match change?.change {
                     Some(change) => api.make(&stream_call, change).await,
-                    None => Err(Status::invalid_argument("this server does not know this kind of change; upgrade it")),
+                    None => Err(Status::invalid_argument(
+                        "this server does not support this kind of change; upgrade the server",
+                    )),
                 };
                 Ok(v1::ChangeAnswer {
                     answer: Some(answer.unwrap_or_else(|why| Answer::Refused(crate::errors::to_message(&why)))),
@@ -47,7 +49,7 @@ impl Api {
             }
         });
         let farewell = stream::once(async move {
-            stopped.is_cancelled().then(|| Err(Status::unavailable("this server is going down; ask another")))
+            stopped.is_cancelled().then(|| Err(Status::unavailable("this server is shutting down; try another server")))
         });
         Ok(Box::pin(answers.buffered(UNDER_WAY).chain(farewell.filter_map(std::future::ready))))
     }

@@ -62,10 +62,14 @@ pub(super) fn named(state: &State, text: &str) -> Result<NodeId, Status> {
         ([id], _) => Ok(*id),
         // Let the engine reject the unknown id, so that the attempt is audited.
         ([], Some(id)) => Ok(id),
-        ([], None) => Err(Status::not_found(format!("there is no node `{text}`; `ctl get nodes` shows them"))),
+        ([], None) => Err(Status::not_found(format!("there is no node `{text}`; list the nodes with `ctl get nodes`"))),
         (several, _) => {
             let ids: Vec<String> = several.iter().map(ToString::to_string).collect();
-            let message = format!("{} nodes are called `{text}`: name one by its id: {}", ids.len(), ids.join(", "));
+            let message = format!(
+                "{} nodes are called `{text}`; specify the node by one of these IDs: {}",
+                ids.len(),
+                ids.join(", ")
+            );
             Err(super::refusal::wrong_field("node", &message, ""))
         }
     }
@@ -115,8 +119,9 @@ mod tests {
         assert_eq!(find("0000000000000001"), Ok(NodeId(1)), "an id before a name");
         assert_eq!(find("00000000000000ff"), Ok(NodeId(0xff)), "refused by the engine");
         assert!(find("2").is_err() && find("+000000000000002").is_err(), "an id has all its digits");
-        assert_eq!(find("beta"), Err("there is no node `beta`; `ctl get nodes` shows them".to_owned()));
-        let several = "node: 2 nodes are called `twin`: name one by its id: 0000000000000002, 0000000000000003";
+        assert_eq!(find("beta"), Err("there is no node `beta`; list the nodes with `ctl get nodes`".to_owned()));
+        let several =
+            "node: 2 nodes are called `twin`; specify the node by one of these IDs: 0000000000000002, 0000000000000003";
         assert_eq!(find("twin"), Err(several.to_owned()));
     }
 }

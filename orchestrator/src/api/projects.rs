@@ -39,7 +39,7 @@ impl Projects for Api {
         self.read_barrier().await?;
         let state = self.present();
         if state.version() < SHIPPING {
-            return Err(Status::unimplemented("some servers are too old for this; upgrade them"));
+            return Err(Status::unimplemented("some servers are too old for this feature; upgrade those servers"));
         }
         Ok(Response::new(deployment(&state, &project(&request.project)?, call.caller().is_admin())))
     }
@@ -155,7 +155,8 @@ fn scope(call: &CallContext, text: &str) -> Result<Option<ProjectName>, Status> 
     if !text.is_empty() {
         return project(text).map(Some);
     }
-    let why = || Status::permission_denied("only an admin may change what all projects share; name a project");
+    let why =
+        || Status::permission_denied("only an admin may change settings that all projects share; specify a project");
     if call.caller().is_admin() { Ok(None) } else { Err(call.refused("", String::new(), why())) }
 }
 
@@ -172,14 +173,18 @@ fn registry(field: &str, written: &str) -> Result<String, Status> {
     let host = normal_registry(written);
     let is_host = is_plain(&host) && proto::image_name::registry(&format!("{host}/image")) == host;
     let is_host = is_host && host.chars().all(|c| c.is_ascii_alphanumeric() || ".-_:[]".contains(c));
-    is_host
-        .then_some(host)
-        .ok_or_else(|| wrong_field(field, "is no registry", "write its host, such as ghcr.io or docker.io"))
+    is_host.then_some(host).ok_or_else(|| {
+        wrong_field(
+            field,
+            "is not a valid registry name",
+            "specify the registry's host name, such as ghcr.io or docker.io",
+        )
+    })
 }
 
 fn secret_name(name: String) -> Result<String, Status> {
     let is_name = is_plain(&name) && is_docker_name(&name);
-    is_name.then_some(name).ok_or_else(|| wrong_field("name", "may have only letters, digits, `.`, `_` and `-`", ""))
+    is_name.then_some(name).ok_or_else(|| wrong_field("name", "may contain only letters, digits, `.`, `_` and `-`", ""))
 }
 
 fn checked_login(login: Option<v1::Login>) -> Result<v1::Login, Status> {
@@ -188,7 +193,7 @@ fn checked_login(login: Option<v1::Login>) -> Result<v1::Login, Status> {
         return Err(wrong_field("login.username", "is empty, too long or has control characters", ""));
     }
     if !(1..=PASSWORD_MAX_BYTES).contains(&login.password.len()) {
-        return Err(wrong_field("login.password", &format!("must have 1 to {PASSWORD_MAX_BYTES} bytes"), ""));
+        return Err(wrong_field("login.password", &format!("must be 1 to {PASSWORD_MAX_BYTES} bytes long"), ""));
     }
     Ok(v1::Login { registry: registry("login.registry", &login.registry)?, ..login })
 }

@@ -44,7 +44,8 @@ impl Api {
             };
             nodes.extend(capable.into_iter().filter(fits).take(NODES_FOR_NEW_IMAGE));
         }
-        let first = *nodes.first().ok_or_else(|| Status::failed_precondition("no node is up that can pull it"))?;
+        let first =
+            *nodes.first().ok_or_else(|| Status::failed_precondition("no node is available to pull the image"))?;
         let access = Some(self.logins(call, project).for_node(&image, &state.node_name(first)).await?);
         let answer =
             self.ask_registry(first, v1::ImageQuestion { image: image.clone(), access, ..Default::default() }).await;
@@ -68,13 +69,13 @@ impl Api {
     /// Fails if the registry refuses the login. Returns why it could not be asked; empty if it has accepted.
     pub(super) async fn try_login(&self, login: &v1::Login) -> Result<String, Status> {
         let node = self.present().nodes().find(|node| artifacts::is_capable(node)).map(|node| node.info.id);
-        let Some(node) = node else { return Ok("no node is up that can ask the registry".to_owned()) };
+        let Some(node) = node else { return Ok("no node is available to contact the registry".to_owned()) };
         let access = Some(v1::RegistryAccess { login: Some(login.clone()), host_logins: false });
         let problem = self.ask_registry(node, v1::ImageQuestion { access, ..Default::default() }).await.problem;
         if is_refusal(&problem) {
             let registry = &login.registry;
             return Err(Status::failed_precondition(format!(
-                "{registry} refuses this login, so it is not stored: {problem}"
+                "{registry} rejected the credentials, so they were not stored: {problem}"
             )));
         }
         Ok(problem)
@@ -83,7 +84,7 @@ impl Api {
     async fn ask_registry(&self, node: NodeId, question: v1::ImageQuestion) -> v1::ImageAnswer {
         let answers =
             self.switchboard.ask_images(node, vec![v1::ImageQuestion { in_registry: true, ..question }]).await;
-        let problem = format!("node {} did not answer in time", self.present().node_name(node));
+        let problem = format!("node {} did not respond in time", self.present().node_name(node));
         answers.and_then(|mut answers| answers.pop()).unwrap_or(v1::ImageAnswer { problem, ..Default::default() })
     }
 }

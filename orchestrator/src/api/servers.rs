@@ -56,15 +56,26 @@ fn safety(view: &View) -> String {
     let spare = (answering).saturating_sub(voters.len() / 2 + 1);
     match (voters.len(), spare) {
         (0 | 1, _) if view.members.len() <= 1 => {
-            "1 voter: losing its disk loses the cluster's state; containers keep running".to_owned()
+            "1 voter: if this server's disk is lost, the cluster's state is lost, but containers keep running"
+                .to_owned()
         }
-        (0 | 1, _) => "1 voter: losing it stops changes; add servers until there are 3".to_owned(),
+        (0 | 1, _) => {
+            "1 voter: if the only voting server fails, the cluster cannot accept changes; add servers until there \
+             are 3"
+                .to_owned()
+        }
         (all, _) if answering * 2 <= all => {
-            format!("{answering} of {all} voters answer: nothing can be changed")
+            format!("{answering} of {all} voting servers are reachable: the cluster cannot accept changes")
         }
-        (all, 0) => format!("{answering} of {all} voters answer: losing one more stops changes"),
-        (all, 1) => format!("{answering} of {all} voters answer: any one may be lost"),
-        (all, more) => format!("{answering} of {all} voters answer: any {more} may be lost"),
+        (all, 0) => format!(
+            "{answering} of {all} voting servers are reachable: if one more fails, the cluster cannot accept changes"
+        ),
+        (all, 1) => format!(
+            "{answering} of {all} voting servers are reachable: the cluster tolerates the loss of any one server"
+        ),
+        (all, more) => format!(
+            "{answering} of {all} voting servers are reachable: the cluster tolerates the loss of any {more} servers"
+        ),
     }
 }
 
@@ -109,7 +120,8 @@ impl Api {
     ) -> Result<v1::ChangeResponse, Status> {
         let (state, seen) = self.seen_by_leader()?;
         let id = named(&state, &request.server)?;
-        let member = seen.member(id).ok_or_else(|| not_now(&format!("server {id} is not a member yet")))?;
+        let member =
+            seen.member(id).ok_or_else(|| not_now(&format!("server {id} is not a member of the cluster yet")))?;
         if member.votes {
             return Ok(v1::ChangeResponse { revision: state.revision().0, changed: false });
         }
@@ -122,13 +134,16 @@ impl Api {
             let others = seen.members.iter().filter(|m| m.votes && m.id != seen.own);
             let Some(leaves) = others.max_by_key(|m| (m.silent, m.is_behind, m.id)) else {
                 return Err(not_now(
-                    "two voters are no safer than one; add a third server, and both are promoted automatically",
+                    "two voting servers are no safer than one; add a third server, and both non-voting servers \
+                     are promoted automatically",
                 ));
             };
             voters.remove(&leaves.id);
         }
         if !seen.could_decide(&voters) {
-            return Err(not_now("too few of the new voters are reachable to form a quorum"));
+            return Err(not_now(
+                "after this change, too few voting servers would be reachable to form a majority (quorum)",
+            ));
         }
         let chosen = self.change(call, request.request, Command::PromoteServer { id }).await?;
         self.raft.set_voters(voters).await.map_err(|e| Status::unavailable(e.to_string()))?;
@@ -145,12 +160,12 @@ impl Api {
         let mut left = seen.voters();
         if left.remove(&id) {
             if left.is_empty() {
-                return Err(not_now("this server is the only voter and cannot be removed; add servers first"));
+                return Err(not_now("the only voting server cannot be removed; add more servers first"));
             }
             if !seen.could_decide(&left) {
                 return Err(not_now(&format!(
-                    "of the {} voters that would stay only {} answer, and {} are needed: the cluster would lose its \
-                     quorum; bring one back, or add a server first",
+                    "the cluster would lose its quorum: of the {} remaining voting servers, only {} can be \
+                     reached, and {} are needed; bring an unreachable server back online, or add a server first",
                     left.len(),
                     seen.answering(&left),
                     left.len() / 2 + 1
@@ -159,11 +174,13 @@ impl Api {
         }
         if id == self.raft.id() {
             return match self.raft.hand_over().await {
-                Some(next) => Err(not_leading(&format!("server {} leads now", next.id))),
+                Some(next) => Err(not_leading(&format!("server {} is now the leader", next.id))),
                 None if self.raft.leadership().borrow().leading().is_none() => {
-                    Err(not_leading(&"an election is under way"))
+                    Err(not_leading(&"the servers are electing a new leader"))
                 }
-                None => Err(not_now("this server is the leader, and no other server took over; try again")),
+                None => Err(not_now(
+                    "this server is the leader and could not transfer leadership to another server; try again",
+                )),
             };
         }
         changes::changed(&self.change(call, request.request, Command::RemoveServer { id }).await?)
@@ -187,7 +204,7 @@ impl Api {
 
     fn seen_by_leader(&self) -> Result<(std::sync::Arc<State>, View), Status> {
         if self.raft.leadership().borrow().leading().is_none() {
-            return Err(not_leading(&"this server does not lead"));
+            return Err(not_leading(&"this server is not the leader"));
         }
         let state = self.present();
         let seen = view(&self.raft, &state);
@@ -211,8 +228,10 @@ fn named(state: &State, text: &str) -> Result<ServerId, Status> {
     let found: Vec<ServerId> = state.servers().filter(fits).map(|server| server.info.id).collect();
     match found[..] {
         [id] => Ok(id),
-        [] => Err(Status::not_found(format!("there is no server `{text}`; `ctl get servers` shows them"))),
-        _ => Err(Status::invalid_argument(format!("several servers are called `{text}`: name one by its id"))),
+        [] => Err(Status::not_found(format!("there is no server `{text}`; list the servers with `ctl get servers`"))),
+        _ => {
+            Err(Status::invalid_argument(format!("several servers are called `{text}`; specify the server by its ID")))
+        }
     }
 }
 
@@ -231,11 +250,14 @@ mod tests {
             let members = (1..).zip(members).map(|(id, (votes, answers))| member(id, *votes, *answers)).collect();
             safety(&View { own: ServerId(1), members, unfinished: None })
         };
-        assert!(of(&[(true, true)]).contains("losing its disk"));
+        assert!(of(&[(true, true)]).contains("this server's disk is lost"));
         assert!(of(&[(true, true), (false, true)]).contains("add servers until there are 3"));
-        assert!(of(&[(true, true); 3]).ends_with("any one may be lost"));
-        assert!(of(&[(true, true), (true, true), (true, false)]).ends_with("losing one more stops changes"));
-        assert!(of(&[(true, true), (true, false), (true, false)]).ends_with("nothing can be changed"));
-        assert!(of(&[(true, true); 5]).ends_with("any 2 may be lost"));
+        assert!(of(&[(true, true); 3]).ends_with("tolerates the loss of any one server"));
+        assert!(
+            of(&[(true, true), (true, true), (true, false)])
+                .ends_with("if one more fails, the cluster cannot accept changes")
+        );
+        assert!(of(&[(true, true), (true, false), (true, false)]).ends_with(": the cluster cannot accept changes"));
+        assert!(of(&[(true, true); 5]).ends_with("tolerates the loss of any 2 servers"));
     }
 }

@@ -104,7 +104,7 @@ fn mounts(spec: &ContainerSpec) -> BTreeMap<String, String> {
         let source = match &mount.source {
             MountSource::Volume { name, .. } => format!("volume {name}"),
             MountSource::Anonymous => "an anonymous volume".to_owned(),
-            MountSource::Bind { path, .. } => format!("{path} of the host"),
+            MountSource::Bind { path, .. } => format!("host path {path}"),
             MountSource::Image { reference, .. } => format!("image {reference}"),
             MountSource::Upload(upload) => format!("{} as it was uploaded", upload.name),
             MountSource::Tmpfs { .. } => "tmpfs".to_owned(),

@@ -103,7 +103,9 @@ impl Api {
         };
         let (call, open) = admit_change(Request::from_parts(metadata, extensions, open))?;
         let Some((action, detail)) = open.action.as_ref().and_then(|action| Some((action, detail(action)?))) else {
-            return Err(Status::invalid_argument("`open` must have the action that the call is named after"));
+            return Err(Status::invalid_argument(
+                "the action in the `open` message must match the API method that was called",
+            ));
         };
         let (node, _, host) = self.open_audited(&call, &open, action, detail).await?;
         Ok(Response::new(self.relay(inputs, node, host)))
@@ -158,9 +160,9 @@ impl Api {
             let last = tokio::select! {
                 status = to_agent(inputs, &node.input) => Err(status),
                 end = to_operator(&mut node.output, &sender) => {
-                    end.ok_or_else(|| Status::aborted(format!("the connection to node {host} broke")))
+                    end.ok_or_else(|| Status::aborted(format!("the connection to node {host} was lost")))
                 }
-                () = stop.cancelled() => Err(Status::unavailable("the server is going down")),
+                () = stop.cancelled() => Err(Status::unavailable("the server is shutting down")),
                 () = sender.closed() => return,
             };
             drop(node);
@@ -217,8 +219,8 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
             let explained = explain::task(state, task);
             (explained.state.as_str(), explained.reason)
         }
-        None if service.spec.job.is_some() => ("a job", "name one of its runs".to_owned()),
-        None if service.is_asleep() => ("sleeping", format!("`ctl start {key}` wakes it")),
+        None if service.spec.job.is_some() => ("a job", "specify one of the job's runs".to_owned()),
+        None if service.is_asleep() => ("sleeping", format!("run `ctl start {key}` to start the service")),
         None if service.spec.replicas == 0 && !service.is_global() => ("scaled to 0", String::new()),
         None => {
             let explained = explain::service(state, service);

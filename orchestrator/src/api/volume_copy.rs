@@ -57,7 +57,9 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
     if copy.live {
         let volume = state.volume(&key).filter(|_| !copy.write);
         let volume = volume.ok_or_else(|| {
-            Status::failed_precondition("only a volume that a task has used can be read live; leave out --live")
+            Status::failed_precondition(
+                "--live works only for a volume that a task has used; run the command without --live",
+            )
         })?;
         let group = Group::of_one(volume);
         group.check_readable(state).map_err(Status::failed_precondition)?;
@@ -67,7 +69,9 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
     let volume = state.volume(&key).filter(|volume| volume.locked_until.is_some());
     let volume = volume.ok_or_else(|| Status::failed_precondition("the volume does not exist, or is not locked"))?;
     if !copy.write && state.is_missing(volume) {
-        return Err(Status::failed_precondition("the volume is missing: what its node has now is not its data"));
+        return Err(Status::failed_precondition(
+            "the volume is missing: its node no longer has the volume's original data",
+        ));
     }
     let mut node = key.node;
     if copy.write && !copy.to_node.is_empty() {
@@ -76,7 +80,8 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
     }
     let is_old = state.node(node).is_some_and(|node| !node.info.features.contains(proto::node::FEATURE_VOLUMES));
     if copy.write && is_old {
-        let why = format!("the agent of {} cannot verify an archive; upgrade it first", state.node_name(node));
+        let why =
+            format!("the agent on node {} cannot verify an archive; upgrade the agent first", state.node_name(node));
         return Err(Status::failed_precondition(why));
     }
     let labels = volume_labels(state, &key.project, &key.name);

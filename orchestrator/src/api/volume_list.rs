@@ -37,7 +37,7 @@ impl Api {
             match answer {
                 Ok(Output::DataSizes(answer)) => drop(sizes.insert(node.info.id.to_string(), answer.sizes)),
                 other => response.problems.extend(other.err().map(|why| {
-                    format!("node {} {why}; its volumes are listed as it last reported them", node.info.hostname)
+                    format!("node {} {why}; the list shows the volumes that the node last reported", node.info.hostname)
                 })),
             }
         }

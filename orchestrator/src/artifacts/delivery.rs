@@ -44,10 +44,12 @@ impl<'a> Delivery<'a> {
     ) -> Result<Delivery<'a>, Status> {
         let action = v1::PutArtifactAction { project: project.to_string(), manifest: Some(manifest.into()), sizes };
         let mut call = artifacts.open(node, Action::PutArtifact(action)).await?;
-        let Output::Ready(ready) = call.next(SILENCE_MAX).await? else { return Err(call.failed(&"it is not ready")) };
+        let Output::Ready(ready) = call.next(SILENCE_MAX).await? else {
+            return Err(call.failed(&"the agent did not confirm that it is ready for the transfer"));
+        };
         let listed = manifest.layers();
         if ready.layers.iter().any(|layer| !listed.contains(layer.as_str())) {
-            return Err(call.failed(&"it asks for a layer of something else"));
+            return Err(call.failed(&"the agent requested a layer that is not part of this image or upload"));
         }
         let delivery = Delivery { artifacts, project, manifest, node, call, mirror: None, wanted: ready.layers };
         if !delivery.wanted.is_empty() {
@@ -105,7 +107,7 @@ impl<'a> Delivery<'a> {
     }
 
     pub async fn send_from_holder(&mut self, layer: &str) -> Result<(), Status> {
-        let mut failure = Status::not_found(format!("no node that is up has layer {layer}"));
+        let mut failure = Status::not_found(format!("no available node has layer {layer}"));
         for (source, id) in self.sources(layer) {
             // Until the first byte is passed on, another holder can take over.
             let first = async {
@@ -156,7 +158,7 @@ impl<'a> Delivery<'a> {
 
     async fn record_holder(mut self) -> Result<(), Status> {
         let Output::End(_) = self.call.next(DISK_WITHIN).await? else {
-            return Err(self.call.failed(&"it is not done"));
+            return Err(self.call.failed(&"the agent did not confirm that the transfer is complete"));
         };
         let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node };
         self.artifacts.record(self.project, change).await

@@ -79,7 +79,7 @@ impl Artifacts {
 
     /// Has the holders confirm that they still have it, and then makes the copies that are missing.
     pub async fn keep(&self, key: &ArtifactKey) -> Result<(), Status> {
-        let gone = || Status::not_found(format!("no node that is up has {}", key.id));
+        let gone = || Status::not_found(format!("no available node has {}", key.id));
         let artifact = self.available(key).ok_or_else(gone)?;
         let holders = Vec::from_iter(self.state().live_holders(&artifact).take(proto::limits::ARTIFACT_COPIES));
         let confirmations = holders.iter().map(|node| self.copy(&key.project, &artifact.manifest, *node));
@@ -109,7 +109,7 @@ impl Artifacts {
     /// The record; if there is none, the first node that has the image in its engine stores it.
     async fn find(&self, key: &ArtifactKey, name: &str) -> Result<Arc<Artifact>, Status> {
         let _turn = self.turn(key, None).await;
-        let mut failure = Status::not_found("no node that is up has it");
+        let mut failure = Status::not_found("no available node has the image");
         let mut nodes = artifacts::import_nodes(&self.state(), &key.project).into_iter().take(NODES_TRIED);
         loop {
             if let Some(artifact) = self.available(key) {

@@ -44,7 +44,7 @@ pub(super) struct AcmeClient {
 /// The HMAC key of an external account binding, which authorities hand out in either alphabet of Base64.
 pub fn eab_key(text: &str) -> Result<Vec<u8>, &'static str> {
     let key = BASE64_URL_SAFE_NO_PAD.decode(text.trim().trim_end_matches('=').replace('+', "-").replace('/', "_"));
-    key.ok().filter(|key| !key.is_empty()).ok_or("`acme-eab-key` must be the HMAC key in Base64, and nothing else")
+    key.ok().filter(|key| !key.is_empty()).ok_or("`acme-eab-key` must contain only the Base64-encoded HMAC key")
 }
 
 impl AcmeClient {
@@ -118,7 +118,7 @@ impl AcmeClient {
             if let Some(value) = record
                 && let Err(error) = dns_hook::run(&self.store.data_dir, "cleanup", name, &value).await
             {
-                tracing::warn!(name, %error, "a TXT record was left behind");
+                tracing::warn!(name, %error, "cannot remove the TXT record of a DNS challenge");
             }
             proven?;
         }
@@ -145,7 +145,7 @@ impl AcmeClient {
     async fn begin_or_continue(&self, name: &str) -> Result<(Order, BlobDigest), Failure> {
         let (account, current) = (self.account().await?, self.store.get(name)?);
         if let Some(AcmeOrder { url, key, .. }) = current.order {
-            tracing::info!(name, url, "continuing an order");
+            tracing::info!(name, url, "resuming a certificate order");
             return Ok((account.order(url).await?, key));
         }
         let names = [Identifier::Dns(name.to_owned())];
@@ -177,7 +177,7 @@ impl AcmeClient {
         record: &mut Option<String>,
     ) -> Result<(), Failure> {
         let mut authorizations = order.authorizations();
-        let mut authorization = authorizations.next().await.ok_or("the order has no authorization")??;
+        let mut authorization = authorizations.next().await.ok_or("the certificate order has no authorization")??;
         if authorization.status == AuthorizationStatus::Pending {
             let challenge = authorization.challenge(match kind {
                 ChallengeKind::Http => ChallengeType::Http01,
@@ -204,7 +204,11 @@ impl AcmeClient {
         match order.poll_ready(&POLLING).await {
             Ok(OrderStatus::Ready) => Ok(()),
             Err(error) if asked_wait().is_some() => Err(error.into()),
-            other => Err(objection(order).await.or(other.err()).unwrap_or(Error::Str("the order is invalid")).into()),
+            other => Err(objection(order)
+                .await
+                .or(other.err())
+                .unwrap_or(Error::Str("the certificate order is invalid"))
+                .into()),
         }
     }
 
@@ -258,7 +262,8 @@ impl AcmeClient {
     pub(super) async fn follow_hint(self: Arc<Self>, name: String) {
         let followed = async {
             let current = self.store.get(&name)?;
-            let id = x509::identifier(&self.store.blob(&current.content.chain)?).ok_or("it names no authority")?;
+            let id = x509::identifier(&self.store.blob(&current.content.chain)?)
+                .ok_or("the certificate does not identify its certificate authority")?;
             let (hint, wait) = self.account().await?.renewal_info(&id).await?;
             self.next_hints().insert(name.clone(), Instant::now() + wait.clamp(HINTS_EVERY_MIN, HINTS_EVERY_MAX));
             let window = hint.suggested_window;
@@ -270,7 +275,7 @@ impl AcmeClient {
             self.store.update(&name, |current| current.renew_at = renew_at).await
         };
         if let Err(error) = Box::pin(followed).await {
-            tracing::debug!(name, %error, "no renewal hint");
+            tracing::debug!(name, %error, "cannot get the suggested renewal time from the certificate authority");
         }
     }
 }

@@ -15,13 +15,16 @@ const DONE_WITHIN: Duration = Duration::from_secs(600);
 
 pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
     let path = data_dir.join(FILE);
-    let missing = || format!("wildcards and DNS-01 need the program {} on every server", path.display()).into();
+    let missing = || {
+        format!("wildcard certificates and DNS-01 challenges need the program {} on every server", path.display())
+            .into()
+    };
     path.is_file().then_some(()).ok_or_else(missing)
 }
 
 /// `verb` is `present` or `cleanup`. Its output may hold credentials, and goes only to the server's own log.
 pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) -> Result<(), Failure> {
-    let cannot = |error: std::io::Error| Failure::from(format!("cannot make the directory {HOME}: {error}"));
+    let cannot = |error: std::io::Error| Failure::from(format!("cannot create the directory {HOME}: {error}"));
     let data_dir = std::path::absolute(data_dir).map_err(cannot)?;
     let home = data_dir.join(HOME);
     tokio::fs::DirBuilder::new().recursive(true).mode(0o700).create(&home).await.map_err(cannot)?;
@@ -34,9 +37,9 @@ pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) ->
     command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
     let why = match tokio::time::timeout(DONE_WITHIN, command.status()).await {
         Ok(Ok(status)) if status.success() => return Ok(()),
-        Ok(Ok(status)) => format!("ended with {status}; its output is in the leader's log"),
+        Ok(Ok(status)) => format!("failed with {status}; the program's output is in the leader's log"),
         Ok(Err(error)) => format!("cannot be run: {error}"),
-        Err(_) => format!("did not end within {DONE_WITHIN:?}"),
+        Err(_) => format!("did not finish within {DONE_WITHIN:?}"),
     };
     Err(format!("`{FILE} {verb}` {why}").into())
 }

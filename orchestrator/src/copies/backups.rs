@@ -38,14 +38,19 @@ pub fn sealed_text(repository: &v1::Repository) -> String {
 impl Copier {
     fn target(&self, name: &str) -> Result<Arc<BackupTarget>, Status> {
         let unknown = || {
-            Status::not_found(format!("there is no backup target `{name:.80}`; `ctl backup target list` shows them"))
+            Status::not_found(format!(
+                "there is no backup target `{name:.80}`; list the targets with `ctl backup target list`"
+            ))
         };
         self.state().backup_target(name).cloned().ok_or_else(unknown)
     }
 
     fn restic(&self, target: &BackupTarget, command: Restic) -> Result<Step, Status> {
-        let unreadable =
-            || Status::failed_precondition("the keys of the target cannot be read; add it again with --replace");
+        let unreadable = || {
+            Status::failed_precondition(
+                "the credentials of the backup target cannot be read; add the target again with --replace",
+            )
+        };
         let blob = self.state().blob(&target.repository).cloned().ok_or_else(unreadable)?;
         let content = self.sealer.unseal(&blob).map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (location, password, environment) = serde_json::from_str(&unsalted(&content)).map_err(|_| unreadable())?;
@@ -72,7 +77,9 @@ impl Copier {
     pub(crate) async fn find(&self, request: &v1::RestoreBackupRequest) -> Result<v1::BackupSnapshot, Status> {
         let mut listed = self.list(&request.target).await?.into_iter();
         let found = listed.find(|snapshot| snapshot.id == request.snapshot && snapshot.project == request.project);
-        found.ok_or_else(|| Status::not_found("the project has no such snapshot; `ctl backup list` shows them"))
+        found.ok_or_else(|| {
+            Status::not_found("the project has no such snapshot; list the snapshots with `ctl backup list`")
+        })
     }
 
     pub(crate) async fn list(&self, name: &str) -> Result<Vec<v1::BackupSnapshot>, Status> {
@@ -96,7 +103,9 @@ impl Copier {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
         let state = self.state();
         let now = group.in_state(&state);
-        let now = now.filter(|now| now.first().is_live()).ok_or("it has moved or was removed meanwhile".to_owned());
+        let now = now
+            .filter(|now| now.first().is_live())
+            .ok_or("the volume was moved or removed before the backup started".to_owned());
         let checked = now
             .and_then(|now| now.check_readable(&state).and(backup::check_complete(&state, &now)))
             .and(backup::check(&state, group.project(), &policy.target, group.node()));
@@ -177,7 +186,8 @@ impl Copier {
         };
         let name = format!("restore-{}", proto::digest::short_hash(&names));
         let mirror = Mirror { node: destination(to)?.node, name, generation: self.state().revision() };
-        let busy = || Status::failed_precondition("these volumes are being restored already; wait for that");
+        let busy =
+            || Status::failed_precondition("these volumes are already being restored; wait for the restore to finish");
         let _claim = self.claims.try_claim(&mirror.name).ok_or_else(busy)?;
         progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, self.state().node_name(mirror.node)));
         let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
@@ -209,8 +219,9 @@ fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::T
             .tasks_of(&key)
             .filter(|t| t.node == group.node() && t.is_wanted() && t.status.phase == Phase::Running);
         let task = running.min_by_key(|task| !task.status.is_ready()).map(|task| task.id.0);
-        let task = task
-            .ok_or_else(|| Status::failed_precondition(format!("a hook cannot run, because {key} is not running")))?;
+        let task = task.ok_or_else(|| {
+            Status::failed_precondition(format!("a backup hook cannot run, because {key} is not running"))
+        })?;
         Ok(v1::TaskHook { task, hook: Some(hook.into()) })
     };
     hooks.iter().map(locate).collect()

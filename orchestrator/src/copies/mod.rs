@@ -114,7 +114,7 @@ impl Copier {
         match message {
             Some(Output::End(end)) => Err(Status::failed_precondition(format!("{}: {}", host(), end.problem))),
             Some(output) => Ok(output),
-            None => Err(Status::aborted(format!("the connection to {} broke", host()))),
+            None => Err(Status::aborted(format!("the connection to {} was lost", host()))),
         }
     }
 

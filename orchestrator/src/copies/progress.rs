@@ -35,7 +35,7 @@ impl Progress {
             let Some(sender) = &self.0 else { return work.await };
             tokio::select! {
                 biased;
-                () = sender.closed() => Err(Status::cancelled("the operator has left")),
+                () = sender.closed() => Err(Status::cancelled("the client disconnected")),
                 done = work => done,
             }
         }

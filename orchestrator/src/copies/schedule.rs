@@ -86,7 +86,7 @@ impl Copier {
         };
         Some(Box::pin(async move {
             if let Err(status) = Box::pin(self.perform(work)).await {
-                tracing::info!(cause = status.message(), "a copy has failed");
+                tracing::info!(cause = status.message(), "a backup or standby operation failed");
             }
             drop(claims);
         }))
@@ -128,7 +128,7 @@ impl Copier {
             {
                 sweeps.push(Box::pin(async move {
                     if let Err(status) = self.sweep(node).await {
-                        tracing::info!(cause = status.message(), "unused copies were not deleted");
+                        tracing::info!(cause = status.message(), "cannot delete unused volume copies");
                         sleep(SWEEP_AGAIN_AFTER).await;
                     }
                     drop(claim);

@@ -25,7 +25,12 @@ const REPORT_AWAITED: Duration = Duration::from_secs(5);
 impl Copier {
     pub(crate) async fn move_volumes(&self, group: &Group, to: NodeId, progress: &Progress) -> Result<(), Status> {
         let (standby, own) = (group.mirror_name(CopyKind::Standby.as_str()), group.mirror_name("move"));
-        let busy = || Status::failed_precondition(format!("{} is being moved already; wait for that", group.title()));
+        let busy = || {
+            Status::failed_precondition(format!(
+                "{} is already being moved; wait for the move to finish",
+                group.title()
+            ))
+        };
         let _own = self.claims.try_claim(&own).ok_or_else(busy)?;
         progress.say(format!("copying {} to {} while its services run", group.title(), self.state().node_name(to)));
         let has_standby =
@@ -47,7 +52,7 @@ impl Copier {
         let (name, _standby) = progress.cancellable(ahead).await?;
         let state = self.state();
         let now = group.in_state(&state);
-        let now = now.ok_or_else(|| Status::failed_precondition("a volume was removed meanwhile"))?;
+        let now = now.ok_or_else(|| Status::failed_precondition("a volume was removed during the operation"))?;
         now.check_move(&state, to).map_err(Status::failed_precondition)?;
         let last = Box::pin(async { Ok(self.transfer(group, to, name, CaptureMode::Idle).await?.0) });
         self.switch(group, same_names(&state, group), SwitchCause::Move, progress, last).await
@@ -78,7 +83,7 @@ impl Copier {
         last_step: impl Future<Output = Result<Mirror, Status>>,
     ) -> Result<(), Status> {
         self.commit(CopyChange::Lock { set: group.set(), prolong: false }).await?;
-        progress.say("stopping the tasks that have the volume; they start again afterwards".to_owned());
+        progress.say("stopping the tasks that use the volume; they will be restarted afterwards".to_owned());
         let stopped = async {
             self.until(|state| group.volumes().iter().all(|volume| state.is_volume_at_rest(volume))).await;
             last_step.await
@@ -151,7 +156,8 @@ impl Copier {
 
 fn outcome_unknown(cause: &Status) -> Status {
     Status::aborted(format!(
-        "{}; that node replaces all of the volumes or none before it starts a task on them; repeat the command to be sure",
+        "{}; the result is unknown. The node replaces either all of the volumes or none of them before it starts \
+         a task that uses them. Run the command again to make sure that they are replaced",
         cause.message()
     ))
 }

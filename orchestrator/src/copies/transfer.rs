@@ -34,7 +34,7 @@ impl Copier {
         let mirror = Mirror { node: to, name: name.to_owned(), generation: Revision(capture.generation) };
         let mut receiver = self.open(to, name, Step::Receive(v1::ReceiveStep {})).await?;
         let Output::MirrorListener(listener) = self.next(to, &mut receiver.output).await? else {
-            return Err(Status::aborted("the receiving node has not said where it listens"));
+            return Err(Status::aborted("the receiving node did not report the address that it listens on"));
         };
         let mut sender =
             self.open(from, name, Step::Send(v1::SendStep { capture: Some(capture), to: Some(listener) })).await?;
@@ -51,7 +51,7 @@ impl Copier {
             received
         };
         let ((result, at), _) = tokio::try_join!(sending, receiving)?;
-        tracing::debug!(volumes = group.title(), ?result, "copied to another node");
+        tracing::debug!(volumes = group.title(), ?result, "copied volume data to another node");
         Ok((mirror, v1::MirrorResult { age_ms: result.age_ms + self.now().since_ms(at), ..result }))
     }
 

@@ -27,7 +27,9 @@ pub(super) fn admit(state: &State, node: NodeId, hello: &v1::Hello) -> Result<()
         false if recovery.holds(node) => "wait",
         false => return Ok(()),
     };
-    let mut status = Status::failed_precondition("the cluster was restored; this node waits for `ctl cluster adopt`");
+    let mut status = Status::failed_precondition(
+        "the cluster was restored; this node is waiting for an admin to run `ctl cluster adopt`",
+    );
     status.metadata_mut().insert(proto::ADOPTION, MetadataValue::from_static(next));
     Err(status)
 }
@@ -47,7 +49,7 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
     let statuses: BTreeMap<_, _> = statuses.collect::<Result<_, _>>().map_err(invalid)?;
     let state = raft.state().borrow().clone();
     if !is_awaited(&state, info.id) || Some(set.cluster) != state.cluster() || set.epoch >= state.epoch() {
-        return Err(Status::failed_precondition("the cluster has not asked for this inventory"));
+        return Err(Status::failed_precondition("the cluster did not request this node's list of tasks"));
     }
     let earlier = state.recovery().into_iter().flat_map(|recovery| recovery.found_on(info.id));
     if set.tasks.len() + earlier.filter(|task| !set.tasks.contains_key(&task.assignment.task)).count() > TASKS_MAX {

@@ -157,7 +157,7 @@ impl Inner {
         let noted = self.raft.propose_by(call.asker(), None, Command::NoteAccess { note }).await;
         let why = |e: &dyn std::fmt::Display| {
             Status::unavailable(format!(
-                "a secret is sent only after the access is written to the audit log, and that failed: {e}"
+                "the secret was not sent, because the access could not be recorded in the audit log: {e}"
             ))
         };
         match noted {
@@ -171,7 +171,8 @@ impl Inner {
     fn unsealed(&self, digest: &BlobDigest) -> Result<Zeroizing<Vec<u8>>, Status> {
         let read = || {
             let blob = self.state.borrow().blob(digest).cloned();
-            let blob = blob.ok_or_else(|| Status::not_found(format!("no content {digest}")))?;
+            let blob =
+                blob.ok_or_else(|| Status::not_found(format!("the cluster has no content with digest {digest}")))?;
             Ok::<_, Status>(self.sealer.unseal(&blob))
         };
         let opened = match read()? {
@@ -221,7 +222,9 @@ impl Agents for Dispatcher {
             let why = Status::permission_denied(format!("no task of node {node} mounts content {digest}"));
             return Err(call.refused("", format!("content/{digest}"), why));
         };
-        let blob = state.blob(&digest).ok_or_else(|| Status::not_found(format!("no content {digest}")))?;
+        let blob = state
+            .blob(&digest)
+            .ok_or_else(|| Status::not_found(format!("the cluster has no content with digest {digest}")))?;
         if blob.kind == BlobKind::Secret {
             self.inner.note_secret(&call, note).await?;
         }
@@ -330,7 +333,7 @@ fn outgoing(
             let next = tokio::select! {
                 biased;
                 () = fence.cancelled() => {
-                    let _ = sender.send(Err(Status::aborted("a later session of this node took over"))).await;
+                    let _ = sender.send(Err(Status::aborted("this session was replaced by a newer session from the same node"))).await;
                     return;
                 }
                 message = receiver.recv() => message,

@@ -75,10 +75,12 @@ pub(super) async fn open(
     sender: mpsc::Sender<v1::ServerMessage>,
     receiver: mpsc::Receiver<v1::ServerMessage>,
 ) -> Result<Outgoing, Status> {
-    let first =
-        incoming.next().await.ok_or_else(|| Status::invalid_argument("the stream ended before its hello"))??;
+    let first = incoming
+        .next()
+        .await
+        .ok_or_else(|| Status::invalid_argument("the stream closed before the agent sent its `hello` message"))??;
     let Some(FromAgent::Hello(hello)) = first.message else {
-        return Err(Status::invalid_argument("the first message of a session must be a hello"));
+        return Err(Status::invalid_argument("the first message of a session must be `hello`"));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
     let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
@@ -131,7 +133,7 @@ pub(super) async fn open(
 async fn greet(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
     let state = dispatcher.state.borrow().clone();
     let mine = proto::hello::hello(state.cluster(), state.epoch());
-    let theirs = hello.hello.ok_or_else(|| Status::invalid_argument("hello: missing"))?;
+    let theirs = hello.hello.ok_or_else(|| Status::invalid_argument("the `hello` field is missing"))?;
     proto::hello::admit(&mine, &theirs).map_err(|e| Status::failed_precondition(e.to_string()))?;
     let info: NodeInfo = required("node", hello.node).map_err(|e| Status::invalid_argument(e.to_string()))?;
     let (node, info) = (info.id, storable(info, &state));
@@ -279,7 +281,9 @@ impl Session {
         let Inner { raft, authority, clock, .. } = &*self.dispatcher;
         match enrolment::offer(raft, authority, self.node, clock.wall(), servers).await {
             Ok(offer) => drop(self.send(ToAgent::JoinOffer(offer)).await),
-            Err(error) => tracing::warn!(node = %self.node, %error, "no join token; the agent cannot fail over"),
+            Err(error) => {
+                tracing::warn!(node = %self.node, %error, "cannot create a join token for the agent, so the agent cannot fail over to another server")
+            }
         }
     }
 
@@ -294,7 +298,7 @@ impl Session {
                 break;
             }
             if let Err(problem) = self.take(message, &reports).await {
-                tracing::warn!(node = %self.node, problem, "agent's message refused");
+                tracing::warn!(node = %self.node, problem, "rejected a message from the agent");
                 break;
             }
         }
@@ -318,7 +322,7 @@ impl Session {
     /// Handles one message; an error ends the session.
     async fn take(&self, message: FromAgent, reports: &mpsc::Sender<Report>) -> Result<(), &'static str> {
         let report = match message {
-            FromAgent::Hello(_) => return Err("a second hello"),
+            FromAgent::Hello(_) => return Err("the agent sent a second `hello` message"),
             FromAgent::Heartbeat(beat) => {
                 let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
@@ -347,7 +351,7 @@ impl Session {
                 self.dispatcher.load.report(
                     &state,
                     self.node,
-                    report.try_into().map_err(|_| "a malformed load report")?,
+                    report.try_into().map_err(|_| "the agent sent a malformed load report")?,
                 );
                 return Ok(());
             }
@@ -384,7 +388,7 @@ impl Session {
                 }
             };
             if let Err(problem) = logged {
-                tracing::warn!(node = %self.node, problem, "agent's report refused");
+                tracing::warn!(node = %self.node, problem, "rejected a report from the agent");
                 self.fence.cancel();
                 return;
             }
@@ -434,7 +438,7 @@ impl Session {
             Ok(())
         } else {
             // Conditions are not acknowledged: a new session sends them again.
-            Err("cannot commit the node's conditions".to_owned())
+            Err("cannot save the node's conditions in the cluster state".to_owned())
         }
     }
 
@@ -455,18 +459,18 @@ impl Session {
     async fn take_fingerprint(&self, info: v1::NodeInfo) -> Result<(), String> {
         let info = NodeInfo::try_from(info).map_err(|e| e.to_string())?;
         if info.id != self.node {
-            return Err(format!("the agent sent the fingerprint of another node, {}", info.id));
+            return Err(format!("the agent sent the host information of another node, {}", info.id));
         }
         let info = storable(info, &self.dispatcher.state.borrow());
         let logged = self.propose(Command::RegisterNode { info }).await;
-        logged.then_some(()).ok_or_else(|| "cannot commit the node's fingerprint".to_owned())
+        logged.then_some(()).ok_or_else(|| "cannot save the node's host information in the cluster state".to_owned())
     }
 
     async fn propose(&self, command: Command) -> bool {
         match self.dispatcher.raft.propose(None, command).await {
             Ok(_) => true,
             Err(error) => {
-                tracing::warn!(node = %self.node, %error, "cannot commit the agent's report");
+                tracing::warn!(node = %self.node, %error, "cannot save the agent's report in the cluster state");
                 false
             }
         }

@@ -20,7 +20,7 @@ impl AgentStreams for Dispatcher {
     ) -> Result<Response<Self::ServeStream>, Status> {
         let from = CallContext::of(request.extensions())?.caller().node()?;
         let input = self.inner.switchboard.accept_stream(from, request.into_inner()).await;
-        let input = input.ok_or_else(|| Status::not_found("nobody waits for this stream"))?;
+        let input = input.ok_or_else(|| Status::not_found("no client is waiting for this stream"))?;
         Ok(Response::new(ReceiverStream::new(input).map(Ok).boxed()))
     }
 }

@@ -69,7 +69,7 @@ impl EnrolmentService {
     }
 
     fn certificate(&self, state: &State, subject: Subject, key: &[u8]) -> Result<v1::EnrolResponse, Status> {
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
+        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
         let now = self.clock.wall();
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
         let authority = self.authority.now()?;
@@ -99,7 +99,7 @@ impl EnrolmentService {
     }
 
     fn check(&self, state: &State, request: &v1::EnrolRequest, who: Enrolling, hash: &str) -> Result<(), Status> {
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
+        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
         let proved =
             proves_enrolment(&request.public_key, &request.proof, cluster, request.token, &request.kind, &request.node);
         let may_be_p256 = who == Enrolling::Operator && state.version() >= P256_KEYS;
@@ -139,7 +139,7 @@ impl Enrolment for EnrolmentService {
             "server" => Enrolling::Server(ServerId(node(&request.node)?.0)),
             "operator" if request.node.is_empty() => Enrolling::Operator,
             _ => {
-                let wrong = "kind: `agent` with a node, `server` with an id, or `operator` without either";
+                let wrong = "kind: must be `agent` with a node, `server` with an ID, or `operator` with neither";
                 return Err(Status::invalid_argument(wrong));
             }
         };
@@ -164,7 +164,11 @@ impl Enrolment for EnrolmentService {
         let subject = match CallContext::of(request.extensions())?.caller() {
             Caller::Agent(node) => Subject::Agent(*node),
             Caller::Operator { name, .. } => Subject::Operator(name.clone()),
-            _ => return Err(Status::unauthenticated("renewal needs an agent or operator certificate")),
+            _ => {
+                return Err(Status::unauthenticated(
+                    "renewing a certificate requires an existing agent or operator certificate",
+                ));
+            }
         };
         let state = self.raft.state().borrow().clone();
         let known =
@@ -175,5 +179,5 @@ impl Enrolment for EnrolmentService {
 
 fn node(text: &str) -> Result<NodeId, Status> {
     let parsed = text.parse::<NodeId>().ok().filter(|node| node.to_string() == text && node.0 != 0);
-    parsed.ok_or_else(|| Status::invalid_argument("node: 16 hexadecimal digits"))
+    parsed.ok_or_else(|| Status::invalid_argument("node: must be 16 hexadecimal digits"))
 }

@@ -20,7 +20,7 @@ const VALID_MS: u64 = 300_000;
 pub fn draw() -> Result<(u64, [u8; SECRET_BYTES]), Status> {
     let (mut id, mut secret) = ([0; 8], [0; SECRET_BYTES]);
     let drawn = getrandom::fill(&mut id).and_then(|()| getrandom::fill(&mut secret));
-    drawn.map_err(|e| Status::internal(format!("the system gives no random bytes: {e}")))?;
+    drawn.map_err(|e| Status::internal(format!("cannot get random bytes from the operating system: {e}")))?;
     Ok((u64::from_be_bytes(id).max(1), secret))
 }
 
@@ -32,7 +32,11 @@ pub async fn offer(
     made: Wall,
     servers: Vec<String>,
 ) -> Result<v1::JoinOffer, Status> {
-    let cluster = raft.state().borrow().cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
+    let cluster = raft
+        .state()
+        .borrow()
+        .cluster()
+        .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
     let pin = authority.now()?.pin();
     let (id, secret) = draw()?;
     let (hash, expires) = (proto::digest::sha256_hex(&secret), Wall(made.0.saturating_add(VALID_MS)));

@@ -59,10 +59,10 @@ impl Forward {
                     Leader::There(leader.clone().map(|p| p.address).unwrap_or_default())
                 }
             }),
-            Ok(Err(_)) => Err(Status::unavailable("this server is going down; ask another")),
+            Ok(Err(_)) => Err(Status::unavailable("this server is shutting down; try another server")),
             Err(_) => Err(Status::unavailable(
-                "no server leads now: fewer than a majority of them answer each other; bring them back \
-                 (`ctl get servers --stale` shows what this one knows)",
+                "the cluster has no leader, because a majority of the servers cannot reach each other; bring the \
+                 unreachable servers back online (`ctl get servers --stale` shows their last known state)",
             )),
         }
     }
@@ -73,7 +73,7 @@ impl Forward {
             .leadership
             .wait_for(|l| l.leading().is_some() || l.leader().is_some_and(|p| p.address != address))
             .await;
-        Status::unavailable("another server leads now; ask again")
+        Status::unavailable("another server is now the leader; ask again")
     }
 
     /// Asks the leader at `address`, for as long as it leads.
@@ -88,7 +88,7 @@ impl Forward {
     async fn no_longer(self, term: RaftTerm) -> Status {
         let mut leadership = self.leadership.clone();
         let _ = leadership.wait_for(|l| l.leading().is_none_or(|t| t.term != term.term)).await;
-        Status::unavailable("this server does not lead any more; ask again")
+        Status::unavailable("this server is no longer the leader; ask again")
     }
 }
 

@@ -110,7 +110,7 @@ async fn whole(mut body: Body, max: usize) -> Result<(Bytes, Option<HeaderMap>),
     while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         match frame?.into_data() {
             Ok(data) if bytes.len() + data.len() > max => {
-                return Err(crate::errors::too_large(&format!("a message may have at most {max} bytes")));
+                return Err(crate::errors::too_large(&format!("a message must not be larger than {max} bytes")));
             }
             Ok(data) => bytes.extend_from_slice(&data),
             Err(other) => trailers = other.into_trailers().ok(),
@@ -161,7 +161,10 @@ impl http_body::Body for RelayedStream {
             Poll::Ready(Some(Err(error))) => {
                 self.is_over = true;
                 let mut trailers = HeaderMap::new();
-                let status = Status::unavailable(format!("the leader went away ({}); ask again", error.message()));
+                let status = Status::unavailable(format!(
+                    "the connection to the leader was lost ({}); ask again",
+                    error.message()
+                ));
                 Poll::Ready(Some(status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))))
             }
             other => other,

@@ -24,7 +24,7 @@ pub async fn run(raft: RaftHandle, mut events: mpsc::UnboundedReceiver<LeaseEven
         if leads {
             tracing::info!("leading");
             lead(&raft, &mut events, &mut leadership, &stop).await;
-            tracing::info!("no longer leading");
+            tracing::info!("this server is no longer the leader");
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -62,7 +62,7 @@ async fn lead(
         }
         let round = term.round(&state, now);
         for unplaced in &round.plan.unplaced {
-            tracing::debug!(service = %unplaced.service, slot = unplaced.slot.0, why = %unplaced.why, "cannot place");
+            tracing::debug!(service = %unplaced.service, slot = unplaced.slot.0, why = %unplaced.why, "cannot schedule a task on any node");
         }
         if !round.plan.is_empty() {
             match propose(raft, round.plan).await {
@@ -121,10 +121,10 @@ async fn wait(
 /// Proposes raising the State version. Returns false if this server is no longer the leader.
 async fn raise_version(raft: &RaftHandle, command: Command) -> bool {
     match raft.propose(None, command).await {
-        Ok(_) => tracing::info!("state version raised"),
+        Ok(_) => tracing::info!("upgraded the format version of the cluster state"),
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => return false,
         Err(error) => {
-            tracing::warn!(%error, "state version not raised");
+            tracing::warn!(%error, "cannot upgrade the format version of the cluster state");
             tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await;
         }
     }
@@ -144,17 +144,17 @@ async fn propose(raft: &RaftHandle, plan: Plan) -> PlanOutcome {
     match raft.propose(None, Command::ApplyPlan { plan }).await {
         Ok(Applied { outcome: Outcome::Plan { accepted, rejected, .. }, .. }) => {
             for (index, why) in &rejected {
-                tracing::debug!(index, why, "planned change rejected as stale");
+                tracing::debug!(index, why, "a scheduling decision was rejected because the cluster state has changed");
             }
             if accepted > 0 { PlanOutcome::Made } else { PlanOutcome::Pause }
         }
         Ok(Applied { outcome, .. }) => {
-            tracing::error!(?outcome, "unexpected outcome for a plan");
+            tracing::error!(?outcome, "saving the scheduling decisions had an unexpected result");
             PlanOutcome::Pause
         }
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => PlanOutcome::Lost,
         Err(error) => {
-            tracing::warn!(%error, "cannot commit the plan");
+            tracing::warn!(%error, "cannot save the scheduling decisions in the cluster state");
             PlanOutcome::Pause
         }
     }

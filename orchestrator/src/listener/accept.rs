@@ -193,7 +193,7 @@ async fn farewell(mut socket: TcpStream) {
 impl Backoff {
     fn failed(&mut self, error: &io::Error) {
         if self.wait.is_none() {
-            tracing::error!(%error, "cannot accept connections; closing unauthenticated ones and retrying");
+            tracing::error!(%error, "cannot accept connections; closing unauthenticated connections and retrying");
         }
         let wait = self.wait.map_or(BACKOFF_FIRST, |wait| (wait * 2).min(BACKOFF_MAX));
         self.wait = Some(wait);

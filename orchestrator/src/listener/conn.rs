@@ -120,7 +120,7 @@ impl Conn {
         }
         Err(io::Error::new(
             io::ErrorKind::ConnectionAborted,
-            "closed by the listener: idle for too long, or evicted for a new connection",
+            "the server closed the connection, because it was idle for too long or to make room for a new connection",
         ))
     }
 

@@ -76,7 +76,8 @@ impl SummaryThrottle {
         self.last = counts.clone();
         self.at = Some(now);
         Some(format!(
-            "connections turned away by limits: {refused}; handshakes failed: {failed}, too slow: {late}; in all {} since the start",
+            "connections rejected by limits: {refused}; handshakes failed: {failed}, timed out: {late}; total \
+             since startup: {}",
             counts.trouble()
         ))
     }
@@ -99,9 +100,9 @@ mod tests {
         assert_eq!(
             said,
             [
-                "connections turned away by limits: 1 (without certificate in total); handshakes failed: 0, too slow: 100; in all 101 since the start",
-                "connections turned away by limits: 10 (without certificate in total); handshakes failed: 0, too slow: 1000; in all 1111 since the start",
-                "connections turned away by limits: 10 (without certificate in total); handshakes failed: 0, too slow: 1000; in all 2121 since the start",
+                "connections rejected by limits: 1 (total connections without a client certificate); handshakes failed: 0, timed out: 100; total since startup: 101",
+                "connections rejected by limits: 10 (total connections without a client certificate); handshakes failed: 0, timed out: 1000; total since startup: 1111",
+                "connections rejected by limits: 10 (total connections without a client certificate); handshakes failed: 0, timed out: 1000; total since startup: 2121",
             ]
         );
         assert_eq!(words.due(&counts, Duration::from_secs(60)), None, "said before");

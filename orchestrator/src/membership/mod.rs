@@ -93,7 +93,7 @@ async fn step(raft: &RaftHandle, state: &State) -> Result<(), RaftError> {
     match rules::next(&view(raft, state)) {
         None => Ok(()),
         Some(MembershipStep::Voters(voters)) => {
-            tracing::info!(voters = %shown(&voters), "changing the voters");
+            tracing::info!(voters = %shown(&voters), "changing the set of voting servers");
             raft.set_voters(voters).await
         }
         Some(MembershipStep::Drop(id)) => {

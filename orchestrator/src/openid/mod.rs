@@ -165,7 +165,10 @@ pub async fn discover(provider: &OpenIdProvider) -> Result<Metadata, String> {
     let issuer = provider.issuer.trim_end_matches('/');
     let metadata: Metadata = fetch(provider, &format!("{issuer}/.well-known/openid-configuration"), None, None).await?;
     if metadata.issuer.trim_end_matches('/') != issuer {
-        return Err(format!("the provider calls itself {:.200}; use that as the issuer", metadata.issuer));
+        return Err(format!(
+            "the provider reports its issuer as {:.200}; use that value as the issuer",
+            metadata.issuer
+        ));
     }
     secure_url(&metadata.authorization_endpoint).and(secure_url(&metadata.token_endpoint))?;
     Ok(metadata)
@@ -208,7 +211,7 @@ async fn fetch<T: DeserializeOwned>(
         // Only the error's code: anybody can cause this message, and a description may quote the request.
         let body: serde_json::Value = serde_json::from_slice(answer.body()).unwrap_or_default();
         let code = body["error"].as_str().map(|code| format!(" ({code:.40})")).unwrap_or_default();
-        return Err(format!("{url} has answered with {}{code}", answer.status()));
+        return Err(format!("{url} responded with {}{code}", answer.status()));
     }
-    serde_json::from_slice(answer.body()).map_err(|_| format!("{url} has not answered as an OpenID Connect provider"))
+    serde_json::from_slice(answer.body()).map_err(|_| format!("{url} did not return a valid OpenID Connect response"))
 }

@@ -67,7 +67,7 @@ impl AuthorityWatch {
     /// The CA, or UNAVAILABLE if this server does not have it yet.
     pub fn now(&self) -> Result<Arc<Authority>, Status> {
         let known = self.0.borrow().clone();
-        known.ok_or_else(|| Status::unavailable("this server does not know the cluster's CA yet; try again"))
+        known.ok_or_else(|| Status::unavailable("this server has not received the cluster's CA yet; try again"))
     }
 
     /// Waits for the CA; `None` if loading it failed or the server stopped.
@@ -118,7 +118,7 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
             changed = held.changed() => if changed.is_err() { break },
         }
     }
-    Err(AuthorityError::Tls("the log was closed".to_owned()))
+    Err(AuthorityError::Tls("the Raft log was closed".to_owned()))
 }
 
 /// Issues and renews this server's own certificate.
@@ -185,7 +185,7 @@ impl CertificateRenewal {
     }
 
     async fn certify(&self, key: PrivateKey, hosts: &[String]) -> Result<PeerIdentity, AuthorityError> {
-        let unknown = || AuthorityError::Tls("there is no cluster yet".to_owned());
+        let unknown = || AuthorityError::Tls("the cluster has not been initialized yet".to_owned());
         let authority = self.authority.wait().await.ok_or_else(unknown)?;
         let state = self.raft.state().borrow().clone();
         let cluster = state.cluster().ok_or_else(unknown)?;

@@ -189,7 +189,7 @@ mod tests {
         set_mode(&path, 0o600);
         std::fs::write(&path, b"short").expect("written");
         let error = read(&path).expect_err("is garbage");
-        assert!(error.to_string().contains("restore it from your backup"), "{error}");
+        assert!(error.to_string().contains("restore the file from your backup"), "{error}");
     }
 
     #[test]

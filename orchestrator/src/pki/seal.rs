@@ -20,36 +20,49 @@ pub enum SealError {
     #[error("the sealing key {path} cannot be {verb}: {source}")]
     File { path: PathBuf, verb: &'static str, source: std::io::Error },
     #[error(
-        "the sealing key {path} is neither {KEY_BYTES} random bytes nor several keys as a rotation writes them; restore \
-         it from your backup"
+        "the sealing key {path} is invalid: the file must contain either {KEY_BYTES} random bytes or the keys \
+         written by a key rotation; restore the file from your backup"
     )]
     NotAKey { path: PathBuf },
-    #[error("the sealing key {path} can be read by others (mode {mode:o}); run `chmod 600 {path}`")]
+    #[error("the sealing key {path} can be read by other users (mode {mode:o}); run `chmod 600 {path}`")]
     Exposed { path: PathBuf, mode: u32 },
     /// The content was encrypted with a key that this server does not have.
-    #[error("content {digest} was sealed with key {key_id}, which is not the one in use; restore that key file")]
+    #[error(
+        "content {digest} was encrypted with sealing key {key_id}, which is not the current key; restore that key \
+         file"
+    )]
     OtherKey {
         digest: BlobDigest,
         /// The id of the missing key.
         key_id: String,
     },
     /// This server lacks the key that new content must be encrypted with.
-    #[error("sealing key {0} is in use, and this server does not have it; it asks the leader for it")]
+    #[error(
+        "the cluster encrypts secrets with sealing key {0}, which this server does not have yet; the server is \
+         requesting the key from the leader"
+    )]
     NotHeld(String),
     /// The key file already holds the maximum number of keys.
-    #[error("the sealing key {path} holds {keys} keys already, the maximum; try again when the old ones are deleted")]
+    #[error(
+        "the sealing key file {path} already contains the maximum of {keys} keys; try again after the old keys \
+         have been deleted"
+    )]
     TooMany { path: PathBuf, keys: usize },
-    #[error("content {digest} does not authenticate: it was changed after it was sealed")]
+    #[error("content {digest} failed its integrity check: it was modified after it was encrypted")]
     Broken { digest: BlobDigest },
     /// A joining server received no sealing key.
-    #[error("the cluster gave no sealing key: its servers are older than this one; upgrade them first")]
+    #[error(
+        "the cluster did not send the key that encrypts secrets, because its servers run an older version than \
+         this server; upgrade those servers first"
+    )]
     NotGiven,
     /// A joining server's key file already holds a different key.
     #[error(
-        "{path} holds a sealing key that is not the cluster's: name another file with --seal-key, or move that one away"
+        "{path} contains a sealing key that does not belong to this cluster; specify another file with \
+         --seal-key, or move the existing file elsewhere"
     )]
     AnotherIsThere { path: PathBuf },
-    #[error("the system gives no random bytes: {0}")]
+    #[error("cannot get random bytes from the operating system: {0}")]
     Random(String),
 }
 

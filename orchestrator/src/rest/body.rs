@@ -30,10 +30,11 @@ impl SharedBody {
         let mut body = self.0.lock().await;
         let mut whole = Vec::new();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|_| Status::invalid_argument("the body did not arrive whole; send it again"))?;
+            let frame = frame
+                .map_err(|_| Status::invalid_argument("the request body is incomplete; send the request again"))?;
             whole.extend_from_slice(&frame.into_data().unwrap_or_default());
             if whole.len() > max_bytes {
-                return Err(errors::too_large(&format!("a body may have at most {max_bytes} bytes")));
+                return Err(errors::too_large(&format!("the request body must not be larger than {max_bytes} bytes")));
             }
         }
         Ok(whole)

@@ -86,7 +86,7 @@ impl Reader {
         } else if message.has_field(field) && *message.get_field(field) != value {
             self.problem(path, "is given twice, with different values");
         } else if message.try_set_field(field, value).is_err() {
-            self.problem(path, "cannot be set by REST; use gRPC");
+            self.problem(path, "cannot be set through the REST API; use gRPC");
         }
     }
 

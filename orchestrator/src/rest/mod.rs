@@ -93,7 +93,7 @@ async fn translate<E>(
     answer: impl Future<Output = Result<Response<Body>, E>>,
 ) -> Result<Response<Body>, E> {
     let Ok(answer) = tokio::time::timeout(ANSWER_WITHIN, answer).await else {
-        return Ok(response::error(&Status::deadline_exceeded("no answer in time: unknown outcome")));
+        return Ok(response::error(&Status::deadline_exceeded("the request timed out, so its outcome is unknown")));
     };
     let answer = answer?;
     Ok(match (errors::in_headers(answer.headers()), route) {

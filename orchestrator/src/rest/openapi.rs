@@ -21,7 +21,8 @@ fn describe() -> Value {
         });
         paths[segments.collect::<Vec<_>>().join("/")][route.method.as_str().to_lowercase()] = schemas.operation(route);
     }
-    let token = json!({"type": "http", "scheme": "bearer", "description": "From `ctl token create program`."});
+    let token =
+        json!({"type": "http", "scheme": "bearer", "description": "Create a token with `ctl token create program`."});
     json!({
         "openapi": "3.0.3",
         "info": {"title": "Wherry", "version": proto::hello::VERSION, "license": {"name": "Apache-2.0"}},
@@ -71,7 +72,10 @@ impl Schemas {
         let text = comment(&call.parent_file(), call.path()) + &needs;
         let output = self.message(&call.output());
         let success = if call.is_server_streaming() {
-            let text = format!("Events whose data is a {}; the last is named `end` or `error`.", call.output().name());
+            let text = format!(
+                "A stream of events, each with a {} as its data. The last event is named `end` or `error`.",
+                call.output().name()
+            );
             json!({"description": text, "content": {EVENTS: {"schema": {"type": "string"}, "x-event-data": output}}})
         } else {
             json!({"description": "Done.", "content": {JSON: {"schema": output}}})
@@ -129,7 +133,7 @@ impl Schemas {
             let mut text = comment(&message.parent_file(), message.path());
             for choice in message.oneofs().filter(|choice| choice.fields().len() > 1) {
                 let names: Vec<_> = choice.fields().map(|field| format!("`{}`", field.name())).collect();
-                text += &format!("\nAt most one of {}.", names.join(", "));
+                text += &format!("\nSet at most one of {}.", names.join(", "));
             }
             described(json!({"type": "object", "properties": properties}), text.trim().to_owned())
         })

@@ -38,7 +38,7 @@ pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Re
 async fn message(route: &Route, uri: Uri, body: SharedBody) -> Result<Bytes, Status> {
     let text = body.read(route.is_public()).await?;
     let json = if text.is_empty() { Ok(json!({})) } else { serde_json::from_slice(&text) };
-    let json = json.map_err(|error| Status::invalid_argument(format!("the body is not JSON: {error}")))?;
+    let json = json.map_err(|error| Status::invalid_argument(format!("the request body is not JSON: {error}")))?;
     let mut reader = Reader::default();
     let mut message = reader.message(route.call.input(), json, "");
     for (segment, text) in route.segments.iter().zip(uri.path().split('/')) {

@@ -44,8 +44,9 @@ pub(super) fn error(status: &Status) -> Response<Body> {
 
 /// 404, or 405 if the path allows other methods.
 pub(super) fn no_route(allowed: &[&str]) -> Response<Body> {
-    let mut response =
-        error(&Status::unimplemented(format!("no route has this method and path; {DESCRIPTION_PATH} lists them")));
+    let mut response = error(&Status::unimplemented(format!(
+        "no route has this method and path; see {DESCRIPTION_PATH} for the available routes"
+    )));
     if let Ok(allowed) = HeaderValue::try_from(allowed.join(", "))
         && !allowed.is_empty()
     {
@@ -62,7 +63,7 @@ pub(super) async fn from_grpc(call: &MethodDescriptor, body: Body) -> Response<B
     }
     match messages.next().await {
         Ok(Some(line)) => with_type(JSON, line),
-        Ok(None) => error(&errors::unexpected(&"a response without a message")),
+        Ok(None) => error(&errors::unexpected(&"the response contains no message")),
         Err(status) => error(&status),
     }
 }
@@ -96,8 +97,11 @@ impl Messages {
             if let Some(end) = end.filter(|end| *end <= self.buffer.len()) {
                 return to_json::line(self.kind.clone(), &self.buffer.split_to(end)[PREFIX_BYTES..]).map(Some);
             }
-            let frame =
-                self.body.frame().await.ok_or_else(|| Status::unavailable("the answer was cut; ask again"))??;
+            let frame = self
+                .body
+                .frame()
+                .await
+                .ok_or_else(|| Status::unavailable("the response was interrupted; send the request again"))??;
             match frame.data_ref() {
                 Some(data) => self.buffer.extend_from_slice(data),
                 None => return frame.trailers_ref().and_then(errors::in_headers).map_or(Ok(None), Err),

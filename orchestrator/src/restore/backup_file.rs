@@ -19,7 +19,9 @@ pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
 pub fn of_running_cluster(state: &State) -> Result<Vec<u8>, Status> {
     // Neither the key file from before a rotation nor the one from after it would open this backup.
     if state.sealing().rotation.as_ref().is_some_and(|rotation| rotation.phase == RotationPhase::Resealing) {
-        return Err(Status::failed_precondition("secrets are being sealed with a new key; try again in a moment"));
+        return Err(Status::failed_precondition(
+            "secrets are being re-encrypted with a new key; try again in a moment",
+        ));
     }
     encode(state).map_err(|e| Status::internal(e.to_string()))
 }
@@ -28,7 +30,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<State> {
     let read = || {
         let (mut file, mut bytes) = (std::fs::File::open(path)?, Vec::new());
         (&file).take(HEADER.len() as u64).read_to_end(&mut bytes)?;
-        ensure!(bytes == HEADER, "it is not a file of `ctl server backup`");
+        ensure!(bytes == HEADER, "the file was not created by `ctl server backup`");
         file.read_to_end(&mut bytes)?;
         Ok(raft::decode(&bytes[HEADER.len()..])?)
     };

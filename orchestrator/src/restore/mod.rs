@@ -46,8 +46,8 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     let (mut state, new_key) = match preparation {
         Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
         Preparation::Recover(_) if crate::servers::fenced(data_dir).is_some() => bail!(
-            "this server is fenced, so its state is damaged or out of date; recover another, or restore a backup. If \
-             there is nothing else, delete {} first",
+            "this server is fenced (excluded from the cluster), because its state is damaged or out of date; \
+             recover another server, or restore a backup. If neither is possible, delete {} and try again",
             data_dir.join(crate::servers::FENCED).display()
         ),
         Preparation::Recover(key) => (log.replay()?, key.new_key),
@@ -60,7 +60,7 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     };
     ensure!(
         state.cluster().is_some(),
-        "{} holds no cluster; recover on a server that has its data, or restore a backup",
+        "{} contains no cluster data; run the recovery on a server that still has its data, or restore a backup",
         data_dir.display()
     );
     if !new_key {
@@ -87,8 +87,9 @@ fn check_key(state: &State, path: &Path) -> anyhow::Result<()> {
     let sealer = path.exists().then(|| Sealer::open(path, false)).transpose()?;
     ensure!(
         sealer.is_some_and(|sealer| sealer.holds(needed)),
-        "the secrets and the certificate authority are sealed with key {needed}, which is not in {}. Copy the key file \
-         there, with mode 0600. If it is lost, add --new-key: secrets are dropped, and everybody has to join again",
+        "the secrets and the certificate authority are encrypted with key {needed}, which is not in {}. Copy the \
+         key file to that path, with mode 0600. If the key is lost, add --new-key: the secrets are then deleted, \
+         and all hosts and operators must join again",
         path.display()
     );
     Ok(())
@@ -107,6 +108,6 @@ fn kept(paths: [Option<PathBuf>; 2]) -> Vec<String> {
     paths
         .into_iter()
         .flatten()
-        .map(|path| format!("kept {}; delete it once the cluster works", path.display()))
+        .map(|path| format!("kept the previous version as {}; delete that copy once the cluster works", path.display()))
         .collect()
 }

@@ -79,9 +79,11 @@ impl Keys {
         let given = match tokio::time::timeout(ANSWER_WITHIN, asked).await {
             Ok(Ok(given)) => Zeroizing::new(given.into_inner().key),
             Ok(Err(status)) => return Err(proto::peer::explain_status(&status)),
-            Err(_) => return Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+            Err(_) => return Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
         };
-        SealingKey::read(&given).filter(|key| key.id() == id).ok_or_else(|| "it sent the wrong key".to_owned())
+        SealingKey::read(&given)
+            .filter(|key| key.id() == id)
+            .ok_or_else(|| "the other server sent the wrong key".to_owned())
     }
 
     /// Deletes retired keys, but only once the newest snapshot no longer needs them: a restart begins from it.
@@ -103,7 +105,7 @@ impl Keys {
         }
         let ids = gone.clone();
         self.write(move |sealer| sealer.forget(&ids)).await?;
-        tracing::info!(keys = gone.join(", "), "deleted retired sealing keys");
+        tracing::info!(keys = gone.join(", "), "deleted old sealing keys that are no longer used");
         Ok(true)
     }
 

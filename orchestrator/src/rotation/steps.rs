@@ -23,12 +23,18 @@ pub(super) async fn take(
     match step {
         RotationStep::Draw => {
             let to = sealer.draw(|id| state.sealing().is_retired(id)).map_err(|e| e.to_string())?;
-            tracing::info!(key = to, "generated a new sealing key: the planned one was lost or invalidated");
+            tracing::info!(
+                key = to,
+                "generated a new sealing key, because the key prepared for this rotation was lost or invalidated"
+            );
             propose(raft, Command::BeginKeyRotation { to }).await
         }
         RotationStep::Use(to) => {
             let digest_key = sealer.digest_key_for(state, &to).map_err(|e| e.to_string())?;
-            tracing::info!(key = to, "every server has the new sealing key: it is used from now on");
+            tracing::info!(
+                key = to,
+                "every server has the new sealing key, so secrets are now encrypted with the new key"
+            );
             propose(raft, Command::UseNewKey { to, digest_key }).await
         }
         RotationStep::Reseal { parts, keys } => {
@@ -41,9 +47,10 @@ pub(super) async fn take(
             // Any success is progress; the next step picks up the parts that failed.
             match answers.iter().any(Result::is_ok) {
                 true => Ok(()),
-                false => {
-                    answers.into_iter().find(Result::is_err).unwrap_or_else(|| Err("nothing to reseal".to_owned()))
-                }
+                false => answers
+                    .into_iter()
+                    .find(Result::is_err)
+                    .unwrap_or_else(|| Err("there is nothing to re-encrypt".to_owned())),
             }
         }
         RotationStep::Finish(to) => {
@@ -75,7 +82,7 @@ async fn propose(raft: &RaftHandle, command: Command) -> Result<(), String> {
     match raft.propose(None, command).await {
         Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(why.to_string()),
         Ok(Applied { outcome: Outcome::Done { changed: true, .. }, .. }) => Ok(()),
-        Ok(_) => Err("nothing has changed".to_owned()),
+        Ok(_) => Err("the key rotation step did not change anything".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

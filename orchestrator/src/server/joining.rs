@@ -39,8 +39,8 @@ pub enum JoinError {
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error(
-        "the identity in {path} cannot be used: {source}; restore it from a backup, or remove the server from the cluster, \
-         empty the directory and join it again"
+        "the identity in {path} cannot be used: {source}. Restore the identity from a backup. Alternatively, \
+         remove the server from the cluster, empty the directory and join the server again"
     )]
     StoredIdentity { path: PathBuf, source: IdentityFileError },
     #[error(transparent)]
@@ -96,7 +96,7 @@ pub(super) async fn join(data_dir: &Path, seal_key: &Path, join: &Join) -> Resul
 
 fn joined(kept: &StoredIdentity) -> Result<Joined, IdentityFileError> {
     let Subject::Server(id) = kept.subject()? else {
-        return Err(IdentityFileError::Damaged("it is not a server identity".to_owned()));
+        return Err(IdentityFileError::Damaged("the identity does not belong to a server".to_owned()));
     };
     let mine = kept.credentials()?;
     let identity = PeerIdentity {

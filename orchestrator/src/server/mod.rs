@@ -99,21 +99,23 @@ pub enum ServerError {
     Seal(#[from] SealError),
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
-    #[error("{path} answers already: another server runs; stop it, or choose another directory")]
+    #[error("another server is already listening on {path}; stop that server, or choose another directory")]
     Running { path: PathBuf },
-    #[error("a restore of this server was interrupted; `wherry server recover` finishes it")]
+    #[error("a restore of this server was interrupted; run `wherry server recover` to finish the restore")]
     Restoring,
     #[error("{0}")]
     Fenced(String),
     #[error(
-        "{path} holds no cluster; start with --bootstrap to make one, or join one with --join HOST:PORT and a token"
+        "{path} contains no cluster data; start with --bootstrap to create a cluster, or join an existing cluster \
+         with --join HOST:PORT and a token"
     )]
     Empty { path: PathBuf },
     #[error(
-        "every range tried overlaps a route of this host; choose one with --range, such as --range 192.168.128.0/18"
+        "every default IP range for containers overlaps a route of this host; choose a free range with --range, \
+         such as --range 192.168.128.0/18"
     )]
     NoRange,
-    #[error("range {range} cannot be used: {why}; choose another with --range")]
+    #[error("range {range} cannot be used: {why}; choose another range with --range")]
     Range { range: Cidr, why: String },
     /// The `Bootstrap` command failed.
     #[error("the cluster could not be bootstrapped: {0}")]
@@ -122,13 +124,13 @@ pub enum ServerError {
     Authority(#[from] AuthorityError),
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("a joining server must be reachable by the others; set its address with --listen IP")]
+    #[error("a joining server must be reachable by the other servers; set its address with --listen IP")]
     JoinsUnreached,
     #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Port { address: SocketAddr, source: std::io::Error },
     #[error("the permission table does not match the gRPC methods: {0}; this build must not run")]
     Rights(String),
-    #[error("this server did not become leader within {LEAD_WITHIN_S} s; see its log")]
+    #[error("this server did not become leader within {LEAD_WITHIN_S} s; see the server's log")]
     NotLeading,
 }
 
@@ -402,16 +404,17 @@ fn choose_ranges(config: &ServerConfig) -> Result<Ranges, ServerError> {
 fn with_neighbour(containers: Cidr, used: &[Cidr]) -> Result<ranges::Ranges, ServerError> {
     let wrong = |why: String| ServerError::Range { range: containers, why };
     if !(8..=28).contains(&containers.prefix()) {
-        return Err(wrong("its prefix length must be between 8 and 28".to_owned()));
+        return Err(wrong("the prefix length must be between 8 and 28".to_owned()));
     }
     let behind = u32::from(containers.last())
         .checked_add(1)
-        .ok_or_else(|| wrong("no service range fits after it".to_owned()))?;
+        .ok_or_else(|| wrong("there is no room after this range for the range of service addresses".to_owned()))?;
     let services = Cidr::containing(behind.into(), containers.prefix()).map_err(|e| wrong(e.to_string()))?;
     match used.iter().find(|net| net.overlaps(containers) || net.overlaps(services)) {
-        Some(net) => {
-            Err(wrong(format!("it or the service range after it, {services}, overlaps the host's route to {net}")))
-        }
+        Some(net) => Err(wrong(format!(
+            "this range, or the service address range that follows it ({services}), overlaps the host's route \
+                 to {net}"
+        ))),
         None => Ok(ranges::Ranges { containers, services }),
     }
 }

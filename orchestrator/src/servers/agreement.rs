@@ -23,8 +23,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 const HASHES_KEPT: usize = 16;
 /// In the data directory: why this server must not start.
 pub const FENCED: &str = "fenced";
-const REMEDY: &str =
-    "Join it as a new server: `wherry cluster join SERVER --reset-server`, with a token of `ctl token create server`";
+const REMEDY: &str = "To rejoin as a new server, create a token with `ctl token create server`, then run `wherry cluster join \
+     SERVER --reset-server` with that token";
 
 /// Why the server of this directory was fenced, if it was.
 pub fn fenced(data_dir: &Path) -> Option<String> {
@@ -86,11 +86,11 @@ impl Agreement {
     /// Compares until stopped or fenced.
     pub async fn run(self, raft: RaftHandle, peers: Arc<Peers>, data_dir: PathBuf, stop: CancellationToken) {
         let Some(why) = stop.run_until_cancelled(self.until_fenced(&raft, &peers)).await else { return };
-        let cause = format!("this server is fenced: {why}. {REMEDY}");
+        let cause = format!("this server is fenced (excluded from the cluster): {why}. {REMEDY}");
         let text = cause.clone();
         let written = tokio::task::spawn_blocking(move || disk::write_whole(&data_dir, FENCED, text.as_bytes())).await;
         if let Ok(Err(error)) = written {
-            tracing::error!(%error, "cannot record that this server is fenced");
+            tracing::error!(%error, "cannot record that this server is fenced (excluded from the cluster)");
         }
         raft.halt(&cause);
     }
@@ -108,11 +108,11 @@ impl Agreement {
                 self.hash(index, state).await;
             }
             if join_all(others.iter().map(|peer| self.exchange(peers, peer))).await.contains(&Err(Replaced)) {
-                return "the cluster was restored without it".to_owned();
+                return "the cluster was restored without this server".to_owned();
             }
             self.hashes().others.retain(|id, _| others.iter().any(|peer| peer.id == *id));
             if let Some(index) = self.hashes().outvoted_at(&metrics.voters) {
-                return format!("its state differs from the majority's after log entry {index}");
+                return format!("its state differs from the state on most servers after log entry {index}");
             }
             let mismatches = self.hashes().mismatches();
             alarms.raise(raft, mismatches).await;
@@ -157,7 +157,7 @@ impl Alarms {
     async fn raise(&mut self, raft: &RaftHandle, mismatches: BTreeMap<ServerId, u64>) {
         for (server, index) in mismatches {
             if self.raised.insert(server, index).is_none() {
-                tracing::error!(%server, index, "another server's state differs from this one's");
+                tracing::error!(%server, index, "another server's state differs from this server's state");
             }
         }
         let members = raft.metrics().members;

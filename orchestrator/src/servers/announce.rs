@@ -38,7 +38,7 @@ pub(super) async fn take(
         return Err(Status::invalid_argument(format!("a field is longer than {TEXT_MAX} bytes")));
     }
     if request.sealing_keys.len() > KEYS_MAX {
-        return Err(Status::invalid_argument(format!("more than {KEYS_MAX} keys")));
+        return Err(Status::invalid_argument(format!("the server reported more than {KEYS_MAX} sealing keys")));
     }
     let info = ServerInfo {
         id,
@@ -142,9 +142,9 @@ async fn ask(peers: &Peers, address: &str, info: &ServerInfo) -> Result<(), Stri
     match tokio::time::timeout(ANSWER_WITHIN, client.announce(request)).await {
         Ok(Ok(_)) => Ok(()),
         Ok(Err(status)) if status.code() == Code::Unauthenticated => {
-            Err(format!("{}; this server is no longer a member", status.message()))
+            Err(format!("{}; this server is no longer a member of the cluster", status.message()))
         }
         Ok(Err(status)) => Err(proto::peer::explain_status(&status)),
-        Err(_) => Err(format!("no answer within {} s", ANSWER_WITHIN.as_secs())),
+        Err(_) => Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
     }
 }

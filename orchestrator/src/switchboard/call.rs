@@ -41,7 +41,7 @@ impl NodeCall {
             Ok(()) = self.stream.input.send(input.into()) => return Ok(()),
             () = tokio::time::sleep(SILENCE_MAX) => None,
         };
-        self.meaning(message).and(Err(self.failed(&"it has answered too early")))
+        self.meaning(message).and(Err(self.failed(&"the agent responded before it had received all of the data")))
     }
 
     pub fn failed(&self, why: &dyn Display) -> Status {
@@ -52,7 +52,7 @@ impl NodeCall {
         match message.and_then(|message| message.output) {
             Some(Output::End(end)) if !end.problem.is_empty() => Err(self.failed(&end.problem)),
             Some(output) => Ok(output),
-            None => Err(Status::aborted(format!("the connection to node {} broke", self.host))),
+            None => Err(Status::aborted(format!("the connection to node {} was lost", self.host))),
         }
     }
 }

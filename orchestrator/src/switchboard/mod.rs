@@ -35,7 +35,7 @@ pub enum Pushed {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    #[error("node {0} has no connection to this server now; try again when `ctl get nodes` shows it ready")]
+    #[error("node {0} is not connected to this server; try again when `ctl get nodes` shows the node as ready")]
     NoSession(NodeId),
 }
 

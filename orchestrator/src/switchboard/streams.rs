@@ -22,11 +22,14 @@ type AgentEnd = (mpsc::Sender<v1::StreamInput>, Streaming<v1::StreamOutput>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum StreamError {
-    #[error("does not answer; try again when `ctl get nodes` shows it ready")]
+    #[error("is not responding; try again when `ctl get nodes` shows the node as ready")]
     Silent,
-    #[error("has an agent that is too old for this; upgrade it")]
+    #[error("has an agent that is too old for this operation; upgrade the agent")]
     TooOld,
-    #[error("takes no more streams: the limit is {PER_NODE_MAX} to a node and {STREAMS_MAX} in all; close some")]
+    #[error(
+        "cannot accept more streams (such as exec sessions or volume copies): the limit is {PER_NODE_MAX} per \
+         node and {STREAMS_MAX} in total; close some streams"
+    )]
     TooMany,
 }
 

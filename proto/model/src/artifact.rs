@@ -105,7 +105,7 @@ impl Manifest {
         let ids = self.images.iter().map(|image| image.engine_id.as_str()).chain([self.id.as_str()]);
         match self.layers().into_iter().chain(ids).all(is_sha256) {
             true => Ok(()),
-            false => Err("a digest must be `sha256:` and 64 hexadecimal digits".to_owned()),
+            false => Err("a digest must be `sha256:` followed by 64 hexadecimal digits".to_owned()),
         }
     }
 }

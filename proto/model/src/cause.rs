@@ -70,7 +70,7 @@ mod tests {
     #[test]
     fn the_phrases_of_the_protocol_are_recognised() {
         for (message, cause) in [
-            ("post_start has not ended yet", Cause::PostStart),
+            ("post_start has not finished yet", Cause::PostStart),
             ("health check failed: cannot be pulled", Cause::CheckFailed("cannot be pulled")),
             ("image `a` cannot be pulled: denied", Cause::ImagePull),
             ("exited with code 3", Cause::Exit(3)),

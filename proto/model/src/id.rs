@@ -15,13 +15,16 @@ pub enum IdError {
     #[error("{kind} name is empty")]
     Empty { kind: &'static str },
     /// The name is longer than a DNS label.
-    #[error("{kind} name `{name}` has {len} characters, at most {max} are allowed")]
+    #[error("{kind} name `{name}` has {len} characters, but at most {max} are allowed")]
     TooLong { kind: &'static str, name: String, len: usize, max: usize },
     /// A character that is not allowed in a DNS label or a container name.
-    #[error("{kind} name `{name}` may hold only a-z, 0-9, `-` and `_`, and starts with a letter or digit")]
+    #[error("{kind} name `{name}` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit")]
     BadCharacter { kind: &'static str, name: String },
     /// A character that is not allowed in a service name.
-    #[error("service name `{name}` may hold only letters, digits, `.`, `-` and `_`, and starts with a letter or digit")]
+    #[error(
+        "service name `{name}` may contain only letters, digits, `.`, `-` and `_`, and must start with a \
+         letter or digit"
+    )]
     BadServiceName { name: String },
     /// A number or hexadecimal id that does not parse.
     #[error("`{text}` is not a {kind}")]

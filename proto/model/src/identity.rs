@@ -52,7 +52,7 @@ pub struct CertificateName {
 
 /// A name, role or subject that cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not the name of a {kind}")]
+#[error("`{text}` is not a valid {kind}")]
 pub struct NotAName {
     pub kind: &'static str,
     pub text: String,
@@ -81,7 +81,10 @@ impl OperatorName {
 impl FromStr for OperatorName {
     type Err = NotAName;
     fn from_str(text: &str) -> Result<OperatorName, NotAName> {
-        let wrong = |_: IdError| NotAName { kind: "operator (a-z, 0-9, `-`, `_`, at most 63)", text: text.to_owned() };
+        let wrong = |_: IdError| NotAName {
+            kind: "operator name; use at most 63 characters from a-z, 0-9, `-` and `_`",
+            text: text.to_owned(),
+        };
         text.parse().map(OperatorName).map_err(wrong)
     }
 }
@@ -107,7 +110,7 @@ impl FromStr for OperatorRole {
     type Err = NotAName;
     fn from_str(text: &str) -> Result<OperatorRole, NotAName> {
         let all = [OperatorRole::Admin, OperatorRole::Deployer, OperatorRole::Viewer];
-        let wrong = || NotAName { kind: "role: admin, deployer, viewer", text: text.to_owned() };
+        let wrong = || NotAName { kind: "role; use admin, deployer or viewer", text: text.to_owned() };
         all.into_iter().find(|role| role.as_str() == text).ok_or_else(wrong)
     }
 }
@@ -140,7 +143,7 @@ impl fmt::Display for Subject {
 impl FromStr for Subject {
     type Err = NotAName;
     fn from_str(text: &str) -> Result<Subject, NotAName> {
-        let wrong = || NotAName { kind: "subject: KIND/NAME", text: text.to_owned() };
+        let wrong = || NotAName { kind: "subject; use the form KIND/NAME", text: text.to_owned() };
         let (kind, name) = text.split_once('/').ok_or_else(wrong)?;
         match kind {
             "server" if name.len() == 16 => name.parse().map(Subject::Server).map_err(|_| wrong()),
@@ -174,7 +177,7 @@ impl FromStr for CertificateName {
             // Accept only the canonical spelling.
             (name.to_string() == text).then_some(name)
         };
-        parse().ok_or_else(|| NotAName { kind: "certificate of wherry", text: text.to_owned() })
+        parse().ok_or_else(|| NotAName { kind: "name for a Wherry certificate", text: text.to_owned() })
     }
 }
 

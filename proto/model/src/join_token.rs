@@ -42,19 +42,26 @@ pub struct JoinToken {
 pub enum TokenError {
     #[error("the join token is empty")]
     Empty,
-    #[error("this is not a join token: one begins with `wherry-agent-`, `wherry-server-` or `wherry-operator-`")]
+    #[error(
+        "this is not a join token: a join token begins with `wherry-agent-`, `wherry-server-` or \
+         `wherry-operator-`"
+    )]
     Other,
     /// The end is missing, or something was added.
-    #[error("the join token has {found} characters instead of {wanted}: copy it whole, or make a new one")]
+    #[error("the join token has {found} characters instead of {wanted}: copy the whole token, or create a new token")]
     Length {
         /// The number of characters after the prefix.
         found: usize,
         wanted: usize,
     },
     /// A character was changed.
-    #[error("the join token is damaged (its checksum does not match): copy it again, or make a new one")]
+    #[error("the join token is damaged (its checksum does not match): copy it again, or create a new token")]
     Damaged,
-    #[error("this join token is for {}, {}'s is needed: `ctl token create {wanted}`", one(found), one(wanted))]
+    #[error(
+        "this join token is for {}, but {} token is required; create one with `ctl token create {wanted}`",
+        one(found),
+        one(wanted)
+    )]
     Kind { found: &'static str, wanted: &'static str },
 }
 

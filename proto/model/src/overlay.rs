@@ -71,13 +71,14 @@ impl OverlayNode {
         let same_port = self.wireguard.map(|w| w.port) == peer.wireguard.map(|w| w.port);
         if own == host && self.behind_nat {
             return Err(format!(
-                "{name} and {other} are both behind NAT; forward the WireGuard port to one of them, and start that agent \
-                 with --advertise-ip of its public address"
+                "{name} and {other} are both behind NAT; forward the WireGuard port to one of these \
+                 nodes, and start its agent with --advertise-ip set to its public address"
             ));
         }
         if own == host && (is_private(own) || same_port) {
             return Err(format!(
-                "{name} and {other} both have the address {own}; give one another with --advertise-ip"
+                "{name} and {other} both have the address {own}; give one of these nodes a different \
+                 address with --advertise-ip"
             ));
         }
         if !self.encrypt && !peer.encrypt {
@@ -119,7 +120,7 @@ impl std::str::FromStr for WireguardKey {
     type Err = &'static str;
     fn from_str(text: &str) -> Result<WireguardKey, Self::Err> {
         let bytes = STANDARD.decode(text).ok().and_then(|bytes| bytes.try_into().ok());
-        bytes.map(WireguardKey).ok_or("a WireGuard key is 32 bytes in base64")
+        bytes.map(WireguardKey).ok_or("a WireGuard key must be 32 bytes, encoded in base64")
     }
 }
 

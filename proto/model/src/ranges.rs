@@ -19,13 +19,13 @@ pub struct Cidr(Ipv4Net);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CidrError {
     /// Not of the form `A.B.C.D/N`.
-    #[error("`{text}` is not an IPv4 net: write it as `10.210.0.0/16`")]
+    #[error("`{text}` is not an IPv4 subnet: use CIDR notation, such as `10.210.0.0/16`")]
     Malformed { text: String },
     /// The prefix is longer than an address.
     #[error("prefix length {prefix} is not between 0 and 32")]
     Prefix { prefix: u8 },
     /// Host bits are set.
-    #[error("`{text}` has bits set behind its prefix: write `{meant}`")]
+    #[error("`{text}` is not the first address of its subnet: write `{meant}`")]
     HostBits {
         text: String,
         /// The same network with the host bits cleared.
@@ -193,7 +193,7 @@ mod tests {
             assert!(text.parse::<Cidr>().is_err(), "{text}");
         }
         let error = "10.210.3.1/16".parse::<Cidr>().expect_err("has host bits");
-        assert_eq!(error.to_string(), "`10.210.3.1/16` has bits set behind its prefix: write `10.210.0.0/16`");
+        assert_eq!(error.to_string(), "`10.210.3.1/16` is not the first address of its subnet: write `10.210.0.0/16`");
     }
 
     #[test]
@@ -205,7 +205,10 @@ mod tests {
     fn leading_zeros_are_accepted_only_in_the_prefix_and_errors_name_the_fault() {
         let error = |text: &str| text.parse::<Cidr>().expect_err(text).to_string();
         assert_eq!(net("10.0.0.0/008"), net("10.0.0.0/8"));
-        assert_eq!(error("010.0.0.0/8"), "`010.0.0.0/8` is not an IPv4 net: write it as `10.210.0.0/16`");
+        assert_eq!(
+            error("010.0.0.0/8"),
+            "`010.0.0.0/8` is not an IPv4 subnet: use CIDR notation, such as `10.210.0.0/16`"
+        );
         assert_eq!(error("10.0.0.0/33"), "prefix length 33 is not between 0 and 32");
     }
 

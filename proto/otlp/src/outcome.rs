@@ -70,7 +70,7 @@ impl Outcome {
             }
             300..400 => "; redirects are not followed, so use the final URL",
             401 | 403 => "; check the credentials",
-            404 | 405 | 415 => "; check the URL, and that the receiver takes this signal",
+            404 | 405 | 415 => "; check the URL, and check that the receiver accepts this type of data",
             _ => "",
         };
         let after = header(RETRY_AFTER).and_then(|text| retry_after(text, now));

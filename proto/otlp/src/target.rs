@@ -41,14 +41,16 @@ pub(crate) struct Target {
 impl Target {
     pub fn new(receiver: &Receiver) -> Result<Target, String> {
         let uri = parse_url(&receiver.url)?;
-        let authority = uri.authority().filter(|it| !it.host().is_empty()).ok_or("the URL names no host")?;
+        let authority = uri.authority().filter(|it| !it.host().is_empty()).ok_or("the URL has no host name")?;
         if authority.as_str().contains('@') {
-            return Err("the URL holds a user name; send credentials in an Authorization header".to_owned());
+            return Err("the URL must not contain a user name; send credentials in an Authorization header".to_owned());
         }
         let is_https = uri.scheme_str() == Some("https");
         let port = match authority.port_u16() {
             Some(port @ 1..) => port,
-            _ if authority.as_str() != authority.host() => return Err("the URL's port must be 1 to 65535".to_owned()),
+            _ if authority.as_str() != authority.host() => {
+                return Err("the URL's port must be between 1 and 65535".to_owned());
+            }
             _ if is_https => 443,
             _ => 80,
         };
@@ -103,7 +105,7 @@ fn parse_url(url: &str) -> Result<Uri, String> {
 fn parse_headers(given: &BTreeMap<String, String>) -> Result<BTreeMap<String, String>, String> {
     let bytes: usize = given.iter().map(|(name, value)| name.len() + value.len()).sum();
     if given.len() > HEADERS_MAX || bytes > HEADERS_MAX_BYTES {
-        return Err(format!("at most {HEADERS_MAX} headers are allowed, with {HEADERS_MAX_BYTES} bytes in all"));
+        return Err(format!("at most {HEADERS_MAX} headers are allowed, with {HEADERS_MAX_BYTES} bytes in total"));
     }
     let mut headers = BTreeMap::new();
     for (name, value) in given {
@@ -130,7 +132,7 @@ fn check_aws(aws: &AwsSigning, headers: &BTreeMap<String, String>) -> Result<(),
     } else if aws.access_key_id.is_empty() || aws.secret_access_key.is_empty() {
         Err("an AWS signature needs an access key id and a secret access key")
     } else if !keys.iter().all(|key| key.len() <= HEADERS_MAX_BYTES && key.bytes().all(|b| b.is_ascii_graphic())) {
-        Err("an AWS key is too long, or holds a space or another character that no key has")
+        Err("an AWS key is too long, or contains a space or another invalid character")
     } else if headers.contains_key("authorization") {
         Err("use either an Authorization header or an AWS signature, not both")
     } else {
@@ -153,7 +155,7 @@ fn connector(ca: &str) -> Result<TlsConnector, String> {
         "the host has no root certificates; install the package ca-certificates"
     } else {
         roots.add_parsable_certificates(CertificateDer::pem_slice_iter(ca.as_bytes()).map_while(Result::ok));
-        "the CA file holds no certificate in PEM format"
+        "the CA file contains no certificate in PEM format"
     };
     if roots.is_empty() {
         return Err(if_empty.to_owned());

@@ -47,8 +47,8 @@ impl Entrypoints {
     pub fn remedy(&self, name: &str) -> String {
         let with = |known: &[String]| [known, &[name.to_owned()]].concat().join(",");
         format!(
-            "`ctl gateway settings https-entrypoints={}` (for plain HTTP, `http-entrypoints={}`), which serves it on all \
-             addresses of the nodes",
+            "`ctl gateway settings https-entrypoints={}` (for plain HTTP, `http-entrypoints={}`), which \
+             serves the entrypoint on all addresses of the nodes",
             with(&self.https),
             with(&self.http)
         )

@@ -9,7 +9,8 @@ use crate::values::{PATTERN_MAX_BYTES, regex};
 pub const PROJECT_MEMORY_MAX: usize = 16 << 20;
 pub const CLUSTER_MEMORY_MAX: usize = 48 << 20;
 /// What to do about either limit.
-pub const FEWER_PATTERNS: &str = "use fewer or simpler regular expressions, and wildcards for many hosts";
+pub const FEWER_PATTERNS: &str =
+    "use fewer or simpler regular expressions, and replace long lists of hosts with wildcards";
 /// The headers that one route sets, which are copied for each request.
 const HEADERS_MAX: usize = 256;
 const HEADERS_MAX_BYTES: usize = 64 << 10;
@@ -52,7 +53,10 @@ impl Footprint {
         self.hosts += route.hosts;
         self.wide_routes += route.wide_routes;
         if self.bytes() > PROJECT_MEMORY_MAX {
-            return Err(format!("the project's routes need more than {} MiB on each node", PROJECT_MEMORY_MAX >> 20));
+            return Err(format!(
+                "the project's routes need more than {} MiB of memory on each node",
+                PROJECT_MEMORY_MAX >> 20
+            ));
         }
         Ok(())
     }

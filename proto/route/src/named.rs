@@ -45,7 +45,7 @@ impl<'a> Expansion<'a> {
         if all.steps.len() > MIDDLEWARES_MAX {
             all.fault.get_or_insert(format!("with its named middlewares, it has more than {MIDDLEWARES_MAX} steps"));
         } else if let Err(why) = check_headers(all.steps.iter().map(|(step, _)| *step)) {
-            all.fault.get_or_insert(format!("{why}, with those of its named middlewares"));
+            all.fault.get_or_insert(format!("{why}, including the headers that its named middlewares set"));
         }
         all
     }

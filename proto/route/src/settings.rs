@@ -179,26 +179,32 @@ impl GatewaySettings {
             return Err("`health-port` must differ from `http-port` and `https-port`".to_owned());
         }
         if self.proxy_protocol && self.trusted_proxies.is_empty() {
-            return Err("`proxy-protocol` needs `trusted-proxies`: name the load balancer's addresses".to_owned());
+            return Err(
+                "`proxy-protocol` needs `trusted-proxies`: set `trusted-proxies` to the load balancer's addresses"
+                    .to_owned(),
+            );
         }
         if self.acme.eab_kid.is_some() != self.acme.eab_key.is_some() {
-            return Err("set `acme-eab-kid` and `acme-eab-key` together, or both to off".to_owned());
+            return Err("set both `acme-eab-kid` and `acme-eab-key`, or set both to `off`".to_owned());
         }
         if let Some(name) = self.entrypoints.ambiguous() {
-            return Err(format!("the entrypoint `{name}` would mean both HTTP and HTTPS"));
+            return Err(format!("the entrypoint `{name}` cannot be used for both HTTP and HTTPS"));
         }
         Ok(self)
     }
 
     fn set(&mut self, name: &str, value: &str) -> Result<(), String> {
         let given = Some(value).filter(|value| *value != "off");
-        let port = || given.map(|v| v.parse().ok().filter(|port| *port > 0).ok_or("write a port, or off")).transpose();
+        let port =
+            || given.map(|v| v.parse().ok().filter(|port| *port > 0).ok_or("use a port number, or `off`")).transpose();
         let text = |is_valid: bool, form: &str| match given {
-            Some(_) if !is_valid => Err(format!("write {form}, or off")),
+            Some(_) if !is_valid => Err(format!("use {form}, or `off`")),
             _ => Ok(given.map(str::to_owned)),
         };
         match (name, value) {
-            _ if value.len() > VALUE_MAX_BYTES => return Err(format!("it is longer than {VALUE_MAX_BYTES} bytes")),
+            _ if value.len() > VALUE_MAX_BYTES => {
+                return Err(format!("the value is longer than {VALUE_MAX_BYTES} bytes"));
+            }
             ("http-port", _) => self.http_port = port()?,
             ("https-port", _) => self.https_port = port()?,
             ("health-port", _) => self.health_port = port()?,
@@ -215,22 +221,23 @@ impl GatewaySettings {
                 self.trusted_headers = given.map(|list| comma_list(&list.to_ascii_lowercase())).unwrap_or_default();
                 let is_valid = |name: &String| name.starts_with("x-forwarded-") && name.parse::<HeaderName>().is_ok();
                 if !self.trusted_headers.iter().all(is_valid) {
-                    return Err(
-                        "write names that begin with X-Forwarded-, or off; other headers pass anyway".to_owned()
-                    );
+                    return Err("use header names that begin with X-Forwarded-, or `off`; other headers are \
+                         forwarded without this setting"
+                        .to_owned());
                 }
             }
             ("memory", _) => {
                 let size = |(unit, mib): (char, u32)| value.strip_suffix(unit)?.parse::<u32>().ok()?.checked_mul(mib);
                 let mib = [('m', 1), ('g', 1_024)].into_iter().find_map(size).filter(|mib| *mib >= MEMORY_MIN_MIB);
-                let mib = mib.ok_or_else(|| format!("write a size from {MEMORY_MIN_MIB}m on, such as 512m or 2g"))?;
+                let mib = mib.ok_or_else(|| format!("use a size of at least {MEMORY_MIN_MIB}m, such as 512m or 2g"))?;
                 self.memory_mib = Some(mib).filter(|mib| *mib != MEMORY_MIB);
             }
             ("acme", "letsencrypt") => self.acme.directory = Some(LETS_ENCRYPT.to_owned()),
             ("acme", "letsencrypt-staging") => self.acme.directory = Some(LETS_ENCRYPT_STAGING.to_owned()),
             ("acme", _) => {
                 let is_https = value.parse().is_ok_and(|url: Uri| url.scheme_str() == Some("https"));
-                self.acme.directory = text(is_https, "letsencrypt, letsencrypt-staging, a directory's https URL")?;
+                self.acme.directory =
+                    text(is_https, "letsencrypt, letsencrypt-staging, the https URL of an ACME directory")?;
             }
             ("acme-email", _) => self.acme.email = text(value.contains('@'), "an email address")?,
             ("acme-challenge", _) => self.acme.challenge = choice(CHALLENGES, value)?,
@@ -251,14 +258,25 @@ impl GatewaySettings {
                     .iter()
                     .map(|host| host_name(host).ok())
                     .collect::<Option<_>>()
-                    .ok_or("write host names such as shop.example.com, or off")?;
+                    .ok_or("use host names such as shop.example.com, or `off`")?;
                 if !self.local_dns.hosts.iter().all(|host| is_one_host(host)) {
-                    return Err("name each host: any project could claim a free name below a wildcard".to_owned());
+                    return Err(
+                        "name each host instead of a wildcard, because any project could claim an unused name \
+                         that matches the wildcard"
+                            .to_owned(),
+                    );
                 } else if self.local_dns.hosts.iter().any(|host| host.rsplit('.').next() == Some("localhost")) {
-                    return Err("in a container, a name below .localhost always means the container itself".to_owned());
+                    return Err("inside a container, a name that ends in .localhost always resolves to the container \
+                         itself"
+                        .to_owned());
                 }
             }
-            _ => return Err(format!("the settings are {}", Vec::from_iter(self.entries().into_keys()).join(", "))),
+            _ => {
+                return Err(format!(
+                    "the available settings are {}",
+                    Vec::from_iter(self.entries().into_keys()).join(", ")
+                ));
+            }
         }
         Ok(())
     }

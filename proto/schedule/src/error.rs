@@ -27,7 +27,7 @@ pub enum ScheduleError {
     Shorthand(String),
     #[error("@every needs a whole number of seconds between 1s and ten years, such as 90s or 1h30m, not {0:?}")]
     Interval(String),
-    #[error("the schedule never fires, because no such date or time exists; check the day and the month")]
+    #[error("the schedule would never run, because no such date or time exists; check the day and the month")]
     Never,
     #[error("{0:?} is not a known time zone; write an IANA name, such as Europe/Berlin")]
     Timezone(String),

@@ -98,9 +98,9 @@ fn errors_say_what_is_wrong() {
         ("0 22-2 * * *", "ends before"),
         ("*/0 * * * *", "step"),
         ("*/90 * * * *", "step"),
-        ("0 0 30 2 *", "never fires"),
+        ("0 0 30 2 *", "would never run"),
         // Always in the hour that is skipped.
-        ("* 2 25-31 3 */7", "never fires"),
+        ("* 2 25-31 3 */7", "would never run"),
         ("@reboot", "not a schedule"),
         ("@every", "whole number"),
         ("@every 1500ms", "whole number"),

@@ -184,7 +184,7 @@ impl Engine {
         let mut head = format!("POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n");
         for (name, value) in session.iter().flat_map(|session| session.headers()) {
             if value.contains(char::is_control) {
-                return Err(EngineError::Local(format!("the session's {name} has a control character")));
+                return Err(EngineError::Local(format!("the build session's {name} contains a control character")));
             }
             head.push_str(&format!("X-Docker-Expose-Session-{name}: {value}\r\n"));
         }
@@ -240,7 +240,7 @@ impl Engine {
         limit: Duration,
         work: impl Future<Output = Result<T, EngineError>>,
     ) -> Result<T, EngineError> {
-        let late = |_| Err(self.lost(&format_args!("nothing came for {} s", limit.as_secs())));
+        let late = |_| Err(self.lost(&format_args!("no data was received for {} s", limit.as_secs())));
         tokio::time::timeout(limit, work).await.unwrap_or_else(late)
     }
 

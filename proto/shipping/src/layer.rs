@@ -113,8 +113,8 @@ pub fn verify(compressed: &mut dyn Read, digest: &str, keep: &mut dyn Write) -> 
     let why = match (tee.failure, copied) {
         (Some(failure), _) => return Err(failure),
         (None, Err(error)) => format!("is damaged: {error}"),
-        _ if size > LAYER_MAX_BYTES => format!("has more than {} GiB", LAYER_MAX_BYTES >> 30),
-        _ if found != digest => format!("does not match its digest: it is {}", short(&found)),
+        _ if size > LAYER_MAX_BYTES => format!("is larger than {} GiB", LAYER_MAX_BYTES >> 30),
+        _ if found != digest => format!("does not match its digest: the actual digest is {}", short(&found)),
         _ => return Ok(size),
     };
     Err(io::Error::new(io::ErrorKind::InvalidData, format!("layer {} {why}", short(digest))))

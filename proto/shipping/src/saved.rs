@@ -72,7 +72,7 @@ struct RootFs {
 impl SavedImage {
     /// Saves the image with this id of the engine into the directory `scratch`.
     pub async fn of(engine: &Engine, id: &str, scratch: &Path) -> Result<SavedImage, EngineError> {
-        let in_scratch = |error| EngineError::Local(format!("cannot save it in {}: {error}", scratch.display()));
+        let in_scratch = |error| EngineError::Local(format!("cannot save the image in {}: {error}", scratch.display()));
         let file = tempfile::tempfile_in(scratch).map_err(|error| in_scratch(error.to_string()))?;
         let file = engine.save(id, file).await.map_err(|error| match error {
             EngineError::Local(why) => in_scratch(why),
@@ -92,7 +92,8 @@ impl SavedImage {
                 by_path.insert(String::from_utf8_lossy(&entry.path_bytes()).into_owned(), part);
             }
         }
-        let missing = |path: &str| io::Error::other(format!("`docker save` has left out its {path}"));
+        let missing =
+            |path: &str| io::Error::other(format!("`docker save` left out {path} when it exported the image"));
         let blob = |path: &str| by_path.get(path).map(|part| Arc::new(part.clone()) as Arc<dyn Blob>);
         let listed = blob("manifest.json").ok_or_else(|| missing("manifest.json"))?.bytes()?;
         let listed: Option<Vec<Listed>> = serde_json::from_slice(&listed)?;
@@ -146,8 +147,9 @@ impl SavedImage {
 /// The error for a layer that the engine runs but cannot export.
 pub fn left_out(digest: &str) -> io::Error {
     io::Error::other(format!(
-        "Docker cannot export its layer {}, which the containerd image store has left out because it had that layer \
-         from another image; remove the images that share its base, then pull or build it again",
+        "Docker cannot export the image's layer {}. The containerd image store left out the layer because \
+         another image already had it. Remove the images that share the same base image, then pull or \
+         build this image again",
         layer::short(digest)
     ))
 }

@@ -67,7 +67,10 @@ impl Tree {
             }
             tree.entries.push((path, Some(metadata)));
             if tree.bytes > UPLOAD_MAX_BYTES || tree.entries.len() > UPLOAD_ENTRIES_MAX {
-                let why = format!("it has more than {} GiB or {UPLOAD_ENTRIES_MAX} files", UPLOAD_MAX_BYTES >> 30);
+                let why = format!(
+                    "the upload is larger than {} GiB or has more than {UPLOAD_ENTRIES_MAX} files",
+                    UPLOAD_MAX_BYTES >> 30
+                );
                 return Err(io::Error::new(io::ErrorKind::FileTooLarge, why));
             }
         }
@@ -172,7 +175,7 @@ fn header(metadata: Option<&Metadata>, keep: Keep) -> tar::Header {
 fn unchanged(before: &Metadata, after: &Metadata) -> io::Result<()> {
     match (before.len(), before.modified()?) == (after.len(), after.modified()?) {
         true => Ok(()),
-        false => Err(io::Error::other("it changed while it was read; stop what writes to it")),
+        false => Err(io::Error::other("the file changed while it was being read; stop the program that writes to it")),
     }
 }
 
@@ -202,7 +205,7 @@ struct Rationed<'a, R> {
 impl<R: Read> Read for Rationed<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left.get() == 0 && !buffer.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "an entry of the archive has too long a header"));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the header of an archive entry is too long"));
         }
         let count = (&mut self.inner).take(self.left.get()).read(buffer)?;
         self.left.set(self.left.get() - count as u64);
@@ -226,7 +229,9 @@ pub fn unpack(archive: &mut dyn Read, into: &Path) -> io::Result<PathBuf> {
         let mut entry = entry?;
         let kind = entry.header().entry_type();
         if count > 2 * UPLOAD_ENTRIES_MAX || !(kind.is_file() || kind.is_dir() || kind.is_symlink()) {
-            return Err(refused("the archive has too many entries, or one that is no file, directory or link"));
+            return Err(refused(
+                "the archive has too many entries, or has an entry that is not a file, directory or link",
+            ));
         }
         layer::require_room(&disk, entry.size())?;
         // Web servers tell versions of a file apart by its time, so one without a time gets the present.
@@ -277,7 +282,7 @@ mod tests {
         header.set_size(0);
         archive.append_data(&mut header, "n".repeat(1 << 20), io::empty()).unwrap();
         let error = unpack(&mut &archive.into_inner().unwrap()[..], tempfile::tempdir().unwrap().path()).unwrap_err();
-        assert!(error.to_string().contains("too long a header"), "{error}");
+        assert!(error.to_string().contains("header of an archive entry is too long"), "{error}");
     }
 
     #[test]

@@ -45,8 +45,9 @@ impl TryFrom<v1::AssignmentSet> for AssignmentSet {
         let mut tasks = BTreeMap::new();
         for (i, assignment) in list_from::<_, Assignment>("tasks", w.tasks)?.into_iter().enumerate() {
             if let Some(earlier) = tasks.insert(assignment.task, assignment) {
-                return Err(ConvertError::new(format!("{} is in the set twice", earlier.task))
-                    .under(format!("tasks[{i}].task")));
+                return Err(
+                    ConvertError::new(format!("{} is assigned twice", earlier.task)).under(format!("tasks[{i}].task"))
+                );
             }
         }
         Ok(AssignmentSet {

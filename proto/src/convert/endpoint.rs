@@ -75,7 +75,7 @@ fn state(w: &v1::Endpoint) -> Result<EndpointState, ConvertError> {
         Ok(v1::EndpointState::Draining) => Ok(EndpointState::Draining),
         Ok(v1::EndpointState::Unspecified) => Err(ConvertError::new("is missing").under("state")),
         Err(_) => {
-            let message = format!("{} is unknown here; its sender may be newer", w.state);
+            let message = format!("{} is not a known value; the sender may run a newer version of Wherry", w.state);
             Err(ConvertError::new(message).under("state"))
         }
     }
@@ -104,7 +104,7 @@ impl TryFrom<v1::EndpointTable> for EndpointTable {
             let at = |e: ConvertError| e.under(format!("services[{i}]"));
             let (key, endpoints) = <(ServiceKey, ServiceEndpoints)>::try_from(wire).map_err(at)?;
             if services.contains_key(&key) {
-                return Err(at(ConvertError::new(format!("{key} is in the table twice")).under("service")));
+                return Err(at(ConvertError::new(format!("{key} is in the endpoint table twice")).under("service")));
             }
             services.insert(key, Arc::new(endpoints));
         }

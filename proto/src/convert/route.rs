@@ -65,7 +65,10 @@ fn scheme_to(scheme: &RouteScheme) -> i32 {
 }
 
 fn scheme_from(field: &str, number: i32) -> Result<RouteScheme, ConvertError> {
-    let unknown = || ConvertError::new(format!("{number} is unknown here; its sender may be newer")).under(field);
+    let unknown = || {
+        ConvertError::new(format!("{number} is not a known value; the sender may run a newer version of Wherry"))
+            .under(field)
+    };
     SCHEMES.iter().find(|pair| pair.1 as i32 == number).map(|pair| pair.0).ok_or_else(unknown)
 }
 
@@ -103,21 +106,25 @@ impl From<&Middleware> for v1::Middleware {
 impl TryFrom<v1::Middleware> for Middleware {
     type Error = ConvertError;
     fn try_from(wire: v1::Middleware) -> Result<Self, ConvertError> {
-        Ok(match wire.kind.ok_or_else(|| ConvertError::new("is missing; its sender may be newer").under("kind"))? {
-            Kind::Allow(values) => Middleware::Allow(values.items),
-            Kind::RateLimit(limit) => Middleware::RateLimit(limit.try_into()?),
-            Kind::BasicAuth(auth) => Middleware::BasicAuth(auth.try_into()?),
-            Kind::ForwardAuth(auth) => Middleware::ForwardAuth(auth.try_into()?),
-            Kind::BodyLimit(bytes) => Middleware::BodyLimit(bytes),
-            Kind::Redirect(redirect) => Middleware::Redirect(redirect.try_into()?),
-            Kind::RedirectToHttps(permanent) => Middleware::RedirectToHttps(permanent),
-            Kind::StripPrefix(values) => Middleware::StripPrefix(values.items),
-            Kind::RewritePath(rewrite) => Middleware::RewritePath(rewrite.try_into()?),
-            Kind::Headers(changes) => Middleware::Headers(changes.try_into()?),
-            Kind::Cors(cors) => Middleware::Cors(cors.try_into()?),
-            Kind::Compress(bytes) => Middleware::Compress(bytes),
-            Kind::Named(name) => Middleware::Named(name),
-        })
+        Ok(
+            match wire.kind.ok_or_else(|| {
+                ConvertError::new("is missing; the sender may run a newer version of Wherry").under("kind")
+            })? {
+                Kind::Allow(values) => Middleware::Allow(values.items),
+                Kind::RateLimit(limit) => Middleware::RateLimit(limit.try_into()?),
+                Kind::BasicAuth(auth) => Middleware::BasicAuth(auth.try_into()?),
+                Kind::ForwardAuth(auth) => Middleware::ForwardAuth(auth.try_into()?),
+                Kind::BodyLimit(bytes) => Middleware::BodyLimit(bytes),
+                Kind::Redirect(redirect) => Middleware::Redirect(redirect.try_into()?),
+                Kind::RedirectToHttps(permanent) => Middleware::RedirectToHttps(permanent),
+                Kind::StripPrefix(values) => Middleware::StripPrefix(values.items),
+                Kind::RewritePath(rewrite) => Middleware::RewritePath(rewrite.try_into()?),
+                Kind::Headers(changes) => Middleware::Headers(changes.try_into()?),
+                Kind::Cors(cors) => Middleware::Cors(cors.try_into()?),
+                Kind::Compress(bytes) => Middleware::Compress(bytes),
+                Kind::Named(name) => Middleware::Named(name),
+            },
+        )
     }
 }
 

@@ -249,7 +249,7 @@ async fn connect_one(
     // In TLS 1.3 the server verifies the client certificate after the client's handshake completes. Wait for its first
     // bytes: if they are an alert, writing first would lose the reason for the rejection.
     if stream.fill_buf().await?.is_empty() {
-        return Err(io::Error::other("the server closed the connection before it said anything; try again"));
+        return Err(io::Error::other("the server closed the connection without responding; try again"));
     }
     Ok(stream)
 }
@@ -347,7 +347,9 @@ fn in_words(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(
             C::UnknownIssuer | C::BadSignature | C::NotValidForName | C::NotValidForNameContext { .. },
-        ) => "the server there belongs to another cluster, or the connection is being intercepted: check the address; if it is right, do not go on".to_owned(),
+        ) => "the server at this address belongs to another cluster, or the connection is being intercepted: \
+             check the address; if the address is correct, do not continue"
+            .to_owned(),
         rustls::Error::InvalidCertificate(C::Expired | C::ExpiredContext { .. }) => {
             "the server's certificate has expired: compare the clocks of both hosts".to_owned()
         }
@@ -355,12 +357,14 @@ fn in_words(error: &rustls::Error) -> String {
             "the server's certificate is not valid yet: compare the clocks of both hosts".to_owned()
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "the server says that this side's certificate has expired: join again with a fresh token".to_owned()
+            "the server reports that this client's certificate has expired: join again with a fresh token".to_owned()
         }
         rustls::Error::AlertReceived(
             AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::DecryptError,
-        ) => "the server says that this side's certificate belongs to another cluster: check the address, or join with a token of that cluster".to_owned(),
-        rustls::Error::InvalidMessage(_) => "the service at that address does not speak TLS: check the port".to_owned(),
+        ) => "the server reports that this client's certificate belongs to another cluster: check the address, \
+             or join with a token from the server's cluster"
+            .to_owned(),
+        rustls::Error::InvalidMessage(_) => "the service at that address does not use TLS: check the port".to_owned(),
         other => other.to_string(),
     }
 }

@@ -28,7 +28,7 @@ pub enum EnrolError {
     #[error("{0}")]
     Refused(String),
     /// The response is invalid.
-    #[error("the server's answer cannot be used: {0}")]
+    #[error("the server's response cannot be used: {0}")]
     Answer(String),
 }
 
@@ -107,7 +107,7 @@ async fn enrolled(
         std::iter::once(first).chain(others).filter(|key| !key.is_empty()).map(Zeroizing::new).collect();
     let pinned: [u8; 32] = Sha256::digest(&answer.authority).into();
     if pinned != token.pin {
-        return Err(EnrolError::Answer("its CA certificate does not match the token".to_owned()));
+        return Err(EnrolError::Answer("the server's CA certificate does not match the token".to_owned()));
     }
     let issued = issued(answer, token.cluster, token.id, began)?;
     Ok((StoredIdentity::new(servers, key, &issued), sealing_keys))
@@ -121,7 +121,10 @@ pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<Stored
     let answer = asked_of_each(remote, call).await?;
     let issued = issued(answer, kept.cluster().map_err(wrong)?, kept.token(), began)?;
     if issued.subject != kept.subject().map_err(wrong)? {
-        return Err(EnrolError::Answer(format!("it is for {}", issued.subject)));
+        return Err(EnrolError::Answer(format!(
+            "the certificate was issued for a different identity, {}",
+            issued.subject
+        )));
     }
     Ok(kept.renewed(&issued))
 }
@@ -137,7 +140,7 @@ where
         let status = match tokio::time::timeout(remote.connect_within() + ANSWER_WITHIN, call(client(remote))).await {
             Ok(Ok(answer)) => return Ok(answer.into_inner()),
             Ok(Err(status)) => status,
-            Err(_) => Status::unavailable("no answer in time"),
+            Err(_) => Status::unavailable("the request timed out"),
         };
         left = left.saturating_sub(1);
         if left == 0 || !matches!(status.code(), Code::Unavailable | Code::Unauthenticated) {

@@ -64,9 +64,12 @@ pub struct Issued {
 /// Why an identity file cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityFileError {
-    #[error("it has format version {0}, but this program reads only up to {VERSION}; upgrade the program")]
+    #[error(
+        "the identity file has format version {0}, but this program supports only versions up to {VERSION}; \
+         upgrade the program"
+    )]
     Newer(u32),
-    #[error("it does not hold an identity: {0}")]
+    #[error("the file is not a valid identity file: {0}")]
     Damaged(String),
 }
 
@@ -127,13 +130,13 @@ impl StoredIdentity {
     fn verify(&self) -> Result<(), IdentityFileError> {
         let damaged = |cause: &str| Err(IdentityFileError::Damaged(cause.to_owned()));
         let Some(signed) = peer_cert::verify(&decoded(&self.certificate)?, &self.authority()?) else {
-            return damaged("its certificate or that of the CA is damaged");
+            return damaged("the identity's certificate or the CA certificate is damaged");
         };
         if signed.key != self.key()?.public() {
-            return damaged("its key does not match its certificate");
+            return damaged("the private key does not match the certificate");
         }
         if (signed.name.cluster, signed.name.subject) != (self.cluster()?, self.subject()?) {
-            return damaged("its cluster or subject does not match its certificate");
+            return damaged("the cluster or subject does not match the certificate");
         }
         Ok(())
     }

@@ -21,9 +21,9 @@ pub const KEY_NOT_PROVED: &str = "the caller did not prove";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {
-    #[error("the system gives no random bytes, so no key can be made")]
+    #[error("cannot generate a key, because the system's random number generator failed")]
     Random,
-    #[error("these bytes are not an Ed25519 or P-256 key")]
+    #[error("the key is not a valid Ed25519 or P-256 key")]
     NotAKey,
 }
 

@@ -14,6 +14,7 @@ mod log;
 mod many_services;
 mod names;
 mod network;
+mod peers;
 mod replicas;
 mod report;
 mod restart;
@@ -36,8 +37,10 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
-    "routes", "awake", "shipping", "idle",
+    "routes", "awake", "shipping", "idle", "peers",
 ];
+/// These only drive and observe other processes, so it does not matter how this program was built.
+const OBSERVING: &[&str] = &["peers", "idle", "restart", "replicas", "names", "awake", "shipping"];
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -72,7 +75,10 @@ fn main() -> ExitCode {
     // mostly Docker: a debug build tells something.
     let is_ratio =
         parts.iter().all(|part| ["api", "awake", "doors", "routes", "network", "replicas"].contains(&part.as_str()));
-    if cfg!(debug_assertions) && is_ratio {
+    let only_observes = parts.iter().all(|part| OBSERVING.contains(&part.as_str()));
+    if let Some(program) = std::env::var_os("WHERRY_PROGRAM").filter(|_| only_observes) {
+        println!("measuring {}", program.display());
+    } else if cfg!(debug_assertions) && is_ratio {
         println!("built without optimisation");
     } else if cfg!(debug_assertions) {
         eprintln!("bench: built without optimisation; use `make bench`");
@@ -126,6 +132,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "routes" => return routes::run(report),
         "awake" => awake::run(report),
         "replicas" => replicas::run(report),
+        "peers" => peers::run(report),
         "names" => return names::run(report),
         _ => return idle::run(report, minutes),
     }

@@ -1,8 +1,8 @@
 //! 30 replicas on three hosts from the call to all running, against the engines alone making the like of them, in turns.
 //!
 //! Both sides: the same image and process, a static address on a bridge network of its own, a read-only file mounted.
-//! Both end at the last container's event `start`. Two more sides use Docker's default bridge, which has no names and
-//! no static addresses: the engines alone, and Docker Swarm.
+//! Both end at the last container's event `start`. One more side uses Docker's default bridge, which has no names and
+//! no static addresses.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -33,41 +33,17 @@ pub fn run(report: &Report) {
         host.engine.docker(&["network", "create", "--subnet", "10.254.77.0/24", "plain"]);
         std::fs::write(host.engine.beside().join("resolv.conf"), "nameserver 10.254.77.1\n").expect("writable");
     }
-    form_swarm(&plain.hosts);
     let round = |()| {
         let [a, b, c] = WIDTHS.map(|width| alone(&plain.hosts, width, "plain"));
-        (ours(&cluster.hosts), [a, b, c, alone(&plain.hosts, WIDTHS[1], "bridge"), swarm(&plain.hosts)])
+        (ours(&cluster.hosts), [a, b, c, alone(&plain.hosts, WIDTHS[1], "bridge")])
     };
     let rounds = [(); ROUNDS].map(round);
     let mine = Values::ms(&rounds.map(|round| round.0));
     let sides = WIDTHS.map(|width| format!("the engines alone, {width} at once"));
-    for (at, side) in
-        sides.iter().map(String::as_str).chain(["the engines on their default bridge", "Docker Swarm"]).enumerate()
-    {
+    for (at, side) in sides.iter().map(String::as_str).chain(["the engines on their default bridge"]).enumerate() {
         let theirs = Values::ms(&rounds.map(|round| round.1[at]));
         report.against(&format!("{REPLICAS} replicas, call to running"), &mine, side, &theirs, "ms");
     }
-}
-
-/// One manager, as we have one server.
-fn form_swarm(hosts: &[Host]) {
-    let (manager, address) = (&hosts[0].engine, Cluster::address(0).to_string());
-    manager.docker(&["swarm", "init", "--advertise-addr", &address]);
-    let token = manager.docker(&["swarm", "join-token", "-q", "worker"]);
-    hosts[1..].iter().for_each(|host| drop(host.engine.docker(&["swarm", "join", "--token", &token, &address])));
-}
-
-fn swarm(hosts: &[Host]) -> Duration {
-    let manager = &hosts[0].engine;
-    // By id, so that no start asks a registry.
-    let image = manager.docker(&["image", "inspect", "-f", "{{.Id}}", IMAGE]);
-    let options =
-        format!("--name web --replicas {REPLICAS} --no-resolve-image --stop-signal KILL --entrypoint /bin/sh");
-    let words = ["service", "create", "--quiet"].into_iter().chain(options.split(' ')).chain([&image, "-c", SCRIPT]);
-    let took = until_last_start(hosts, || drop(manager.docker(&Vec::from_iter(words))));
-    manager.docker(&["service", "rm", "web"]);
-    until_empty(hosts);
-    took
 }
 
 fn until_empty(hosts: &[Host]) {
@@ -76,7 +52,7 @@ fn until_empty(hosts: &[Host]) {
 
 fn ours(hosts: &[Host]) -> Duration {
     let web = service("web", SCRIPT, &format!("    scale: {REPLICAS}\n    stop_signal: SIGKILL\n"));
-    let took = until_last_start(hosts, || drop(hosts[0].apply(&project("p", &[web]))));
+    let took = until_last_start(hosts, REPLICAS, || drop(hosts[0].apply(&project("p", &[web]))));
     hosts[0].ctl(&["delete", "project", "p", "--yes"]).expect(0);
     until_empty(hosts);
     took
@@ -84,7 +60,7 @@ fn ours(hosts: &[Host]) -> Duration {
 
 fn alone(hosts: &[Host], width: usize, network: &str) -> Duration {
     let counters = [const { AtomicUsize::new(0) }; HOSTS];
-    let took = until_last_start(hosts, || {
+    let took = until_last_start(hosts, REPLICAS, || {
         std::thread::scope(|scope| {
             for (host, made) in hosts.iter().zip(&counters).cycle().take(HOSTS * width) {
                 let numbers = std::iter::repeat_with(|| made.fetch_add(1, Ordering::Relaxed));
@@ -116,7 +92,8 @@ fn create_and_start(host: &Host, number: usize, network: &str) {
     post_at(&host.engine.socket(), &format!("/containers/web-{number}/start"), "");
 }
 
-fn until_last_start(hosts: &[Host], start_all: impl FnOnce()) -> Duration {
+/// The time from calling `start_all` until the last of the containers that Docker starts during that call.
+pub fn until_last_start(hosts: &[Host], containers: usize, start_all: impl FnOnce()) -> Duration {
     let seconds = |ns: u128| format!("{}.{:09}", ns / 1_000_000_000, ns % 1_000_000_000);
     let begun = wall_ns();
     start_all();
@@ -124,6 +101,6 @@ fn until_last_start(hosts: &[Host], start_all: impl FnOnce()) -> Duration {
     let ask = ["events", "--since", &since, "--until", &until, "--filter", "event=start", "--format", "{{.TimeNano}}"];
     let events: Vec<String> = hosts.iter().map(|host| host.engine.docker(&ask)).collect();
     let starts: Vec<u128> = events.iter().flat_map(|text| text.lines()).map(|at| at.parse().expect("a time")).collect();
-    assert_eq!(starts.len(), REPLICAS, "each was started once");
+    assert_eq!(starts.len(), containers, "each was started once");
     Duration::from_nanos_u128(starts.iter().max().expect("there are some") - begun)
 }

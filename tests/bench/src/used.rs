@@ -12,6 +12,8 @@ pub struct Used {
     pub rss_kib: f64,
     /// The same, with what it shares counted in part.
     pub pss_kib: f64,
+    /// Resident memory that no file backs.
+    pub anonymous_kib: f64,
     /// Processor time since it began, its own and the kernel's for it.
     pub cpu_ms: f64,
 }
@@ -34,5 +36,10 @@ pub fn used(pid: u32) -> anyhow::Result<Used> {
     let (_, fields) = stat.rsplit_once(") ").context("no name in stat")?;
     let fields: Vec<&str> = fields.split(' ').collect();
     let ticks: f64 = fields[11].parse::<f64>()? + fields[12].parse::<f64>()?;
-    Ok(Used { rss_kib: kib("Rss:")?, pss_kib: kib("Pss:")?, cpu_ms: ticks * TICK_MS })
+    Ok(Used {
+        rss_kib: kib("Rss:")?,
+        pss_kib: kib("Pss:")?,
+        anonymous_kib: kib("Anonymous:")?,
+        cpu_ms: ticks * TICK_MS,
+    })
 }

@@ -327,15 +327,10 @@ pub fn gone(pid: Pid) -> bool {
     threads == 0 || (zombie && threads == 1)
 }
 
-/// The `ctl` of the running test's profile: target/PROFILE/ctl.
+/// The `ctl` under test.
 #[track_caller]
 pub fn program() -> PathBuf {
-    let own = std::env::current_exe().expect("a test knows its own program");
-    // Tests are in PROFILE/deps, programs in PROFILE.
-    let profile = own.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("it is in a directory");
-    let ctl = profile.join("ctl");
-    assert!(ctl.is_file(), "there is no {}: run `cargo build -p cli`", ctl.display());
-    ctl
+    crate::programs::path("ctl")
 }
 
 /// Runs a command to its end. Its output goes through files, so that no daemon it leaves can keep a pipe open.

@@ -4,7 +4,7 @@
 //! this machine, `wire` asks published ports and the resolver, `load` does so all the time, `private_engine` and `proxy` are an
 //! engine to break and what stands before it, `node` a host of several servers' cluster, `servers` lends PostgreSQL and others the
 //! names that people write, `figures` keeps what was measured.
-//! `engine_kind` says which Docker a private engine is.
+//! `engine_kind` says which Docker a private engine is. `quorum` is three hosts that are all servers.
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
@@ -21,6 +21,7 @@ pub mod netns;
 pub mod node;
 pub mod private_engine;
 pub mod proxy;
+pub mod quorum;
 pub mod registry;
 pub mod servers;
 pub mod sshd;

@@ -11,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use super::engine::{Container, containers_at};
 use super::private_engine::PrivateEngine;
 use super::traces::hexadecimal;
-use crate::lab::{Lab, beside};
+use crate::lab::Lab;
 
 /// Where servers let agents in.
 const AGENTS_PORT: u16 = 7421;
@@ -36,7 +36,7 @@ impl Node {
         std::fs::write(at("token"), token).expect("a writable directory");
         let named: Vec<String> = (0..servers).map(|at| format!("{}:{AGENTS_PORT}", Lab::address(at))).collect();
         let mut command = Command::new("nsenter");
-        command.arg(engine.nsenter()).arg(beside("agent")).args(["--join", &named.join(",")]);
+        command.arg(engine.nsenter()).arg(crate::programs::path("agent")).args(["--join", &named.join(",")]);
         command.arg("--token-file").arg(at("token")).arg("--data-dir").arg(at("agent"));
         command.args(["--docker", &engine.host()]).env("WHERRY_LOG", "info").env("WHERRY_ALLOW", "host-paths");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(at("agent.log")).expect("a log"));

@@ -38,7 +38,7 @@ async fn a_token_that_does_not_hold_is_refused_with_what_to_do() {
     // Cut short and changed are noticed before anybody is asked.
     says(
         &good[..good.len() - 3].parse::<JoinToken>().expect_err("cut").to_string(),
-        &["characters instead of", "copy it whole"],
+        &["characters instead of", "copy the whole token"],
     );
     says(&good.replace("agent", "operator").parse::<JoinToken>().expect_err("changed").to_string(), &["checksum"]);
     let wrong_kind = JoinToken::read(&good, TokenKind::Operator).expect_err("another kind").to_string();
@@ -48,7 +48,7 @@ async fn a_token_that_does_not_hold_is_refused_with_what_to_do() {
     let mut forged: JoinToken = good.parse().expect("a token");
     forged.secret = [7; 16];
     let refused = enrol(vec![site.agents()], &forged, &key(), NODE).await;
-    says(&words(refused), &["not genuine", "ctl token create"]);
+    says(&words(refused), &["its secret does not match", "ctl token create"]);
     let mut unknown: JoinToken = good.parse().expect("a token");
     unknown.id ^= 1;
     says(&words(enrol(vec![site.agents()], &unknown, &key(), NODE).await), &["there is no join token"]);
@@ -58,7 +58,7 @@ async fn a_token_that_does_not_hold_is_refused_with_what_to_do() {
     site.join(&good, &mine, NODE).await.expect("the first");
     site.join(&good, &mine, NODE).await.expect("the same again");
     let refused = site.join(&good, &key(), "00000000000000b2").await;
-    says(&words(refused), &["was used 1 of 1 times", "make another with `ctl token create`"]);
+    says(&words(refused), &["was used 1 of 1 times", "create a new token with `ctl token create`"]);
 
     // Of two who race with one token, one joins.
     let raced = site.agent_token(1).await;
@@ -71,7 +71,7 @@ async fn a_token_that_does_not_hold_is_refused_with_what_to_do() {
     let asked = v1::CreateTokenRequest { kind: "agent".into(), uses: 1, valid_ms: 1, ..Default::default() };
     let expired = site.token_as(asked).await;
     let refused = until("it expires", async || site.join(&expired, &key(), "00000000000000e5").await.err()).await;
-    says(&refused.to_string(), &["has expired", "make another with `ctl token create`"]);
+    says(&refused.to_string(), &["has expired", "create a new token with `ctl token create`"]);
 
     // Revoked.
     let revoked = site.agent_token(1).await;
@@ -101,7 +101,7 @@ async fn a_node_comes_back_under_its_name_with_its_own_key_only() {
     let first = site.join(&site.agent_token(1).await, &mine, NODE).await.expect("joins");
     // A token alone does not take its place.
     let refused = site.join(&site.agent_token(1).await, &key(), NODE).await;
-    says(&words(refused), &["is known with another key", "ctl node revoke 00000000000000a1"]);
+    says(&words(refused), &["is already registered with a different key", "ctl node revoke 00000000000000a1"]);
     // Its own key does.
     site.join(&site.agent_token(1).await, &mine, NODE).await.expect("comes back");
     // The operator's word lets another key in, and the earlier one is nobody from then on.
@@ -119,7 +119,10 @@ async fn a_node_comes_back_under_its_name_with_its_own_key_only() {
         snapshot.nodes.first().and_then(|n| n.info.as_ref()).map(|info| info.id.clone())
     })
     .await;
-    says(&words(site.join(&site.agent_token(1).await, &key(), &id).await), &["is known with another key"]);
+    says(
+        &words(site.join(&site.agent_token(1).await, &key(), &id).await),
+        &["is already registered with a different key"],
+    );
     local.stop().await.expect("ends in order");
     site.shutdown().await;
 }

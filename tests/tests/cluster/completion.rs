@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use tests::lab::beside;
+use tests::programs;
 
 /// Longest wait for a server to answer.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -52,7 +52,7 @@ struct Server {
 impl Server {
     fn start() -> Server {
         let dir = tempfile::tempdir().expect("a directory");
-        let child = Command::new(beside("wherry"))
+        let child = Command::new(programs::path("wherry"))
             .args([
                 "orchestrator",
                 "--bootstrap",
@@ -70,7 +70,7 @@ impl Server {
             .expect("it starts");
         let server = Server { dir, child };
         // ctl is called by this name, so that the scripts are those of `ctl`.
-        std::os::unix::fs::symlink(beside("ctl"), server.ctl()).expect("a link");
+        std::os::unix::fs::symlink(programs::path("ctl"), server.ctl()).expect("a link");
         server
     }
 
@@ -171,7 +171,7 @@ fn shells_offer_commands_and_the_names_of_what_runs() {
 fn without_a_server_there_are_no_names_and_no_words_about_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let ctl = dir.path().join("ctl");
-    std::os::unix::fs::symlink(beside("ctl"), &ctl).expect("a link");
+    std::os::unix::fs::symlink(programs::path("ctl"), &ctl).expect("a link");
     // One socket that is not there, and one that accepts and never answers.
     let silent = dir.path().join("silent.sock");
     let _listens = std::os::unix::net::UnixListener::bind(&silent).expect("listens");

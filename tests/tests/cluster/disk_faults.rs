@@ -267,7 +267,7 @@ async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
     rot(&lab, leader, &snapshots(&lab, leader));
     lab.start(late).await;
     same_state(&lab).await;
-    assert!(lab.log(leader).contains("damaged; writing a new one"), "nothing was sent: {}", lab.log(leader));
+    assert!(lab.log(leader).contains("damaged; writing a new snapshot"), "nothing was sent: {}", lab.log(leader));
     assert!((0..3).all(|at| lab.runs(at)), "it took another with it");
 
     // While it is stopped: the newest alone, and it begins with the one before.
@@ -277,7 +277,7 @@ async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
     assert_eq!(found.len(), 2, "{found:?}");
     rot(&lab, other, &found[1..]);
     lab.start(other).await;
-    assert!(lab.log(other).contains("snapshot is damaged, looking for an older one"), "{}", lab.log(other));
+    assert!(lab.log(other).contains("snapshot is damaged; looking for an older snapshot"), "{}", lab.log(other));
     same_state(&lab).await;
 
     // All of them: it says what to do, and changes nothing.

@@ -126,7 +126,10 @@ async fn any_server_makes_them_also_when_the_leader_goes() {
     // The server that it goes through stops: whoever changes things learns of it, and asks another.
     let ((), last) = tokio::join!(council.stop(follower), stream.answers.message());
     let ended = last.expect_err("it ends");
-    assert_eq!((ended.code(), ended.message()), (Code::Unavailable, "this server is going down; ask another"));
+    assert_eq!(
+        (ended.code(), ended.message()),
+        (Code::Unavailable, "this server is shutting down; try another server")
+    );
     council.shutdown().await;
 }
 

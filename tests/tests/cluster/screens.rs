@@ -272,7 +272,7 @@ fn in_order(said: &str) -> String {
 fn same_ages(text: &str) -> String {
     /// The longest pause between restarts: a promise and no age.
     const CONSTANT: &str = "60s";
-    let text = text.replace("just now", "3s ago").replace("again at once", "again 200ms later");
+    let text = text.replace("just now", "3s ago").replace("again immediately", "again 200ms later");
     let text = text.lines().map(same_moment).collect::<String>();
     let mut out = String::new();
     let mut rest = text.as_str();
@@ -405,7 +405,7 @@ fn why_failed_pull() {
         screen.write("compose.yaml", "name: shop\nservices:\n  web:\n    image: wherry/shop:tpyo\n");
         assert_eq!(screen.ask("apply --no-wait").await.1, 0);
         // The pause is longer then than it takes to ask.
-        let is_told = |said: &str| said.contains("failure 3 in a row") && has_seconds(said, "again in ", " ");
+        let is_told = |said: &str| said.contains("consecutive failures: 3;") && has_seconds(said, "again in ", " ");
         screen.show_once("why web", is_told).await;
     });
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 const PATIENCE: Duration = Duration::from_secs(60);
 
 fn wherry() -> std::path::PathBuf {
-    tests::lab::beside("wherry")
+    tests::programs::path("wherry")
 }
 
 fn says(program: &Path, words: &[&str]) -> String {

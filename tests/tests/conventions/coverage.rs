@@ -38,7 +38,7 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("Superseded", Reason::Superseded { by: TaskId(BLANK) }),
         ("NeverReady", Reason::NeverReady),
         ("ScaledDown", Reason::ScaledDown { replicas: BLANK as u32 }),
-        ("Misplaced", Reason::Misplaced { because: "no node has slot 3".to_owned() }),
+        ("Misplaced", Reason::Misplaced { because: "no node has replica 3".to_owned() }),
         ("ServiceRemoved", Reason::ServiceRemoved),
         ("ServiceStopped", Reason::ServiceStopped),
         ("OneOffExpired", Reason::OneOffExpired),
@@ -71,7 +71,9 @@ fn reasons() -> Vec<(&'static str, Reason)> {
         ("Preempted", Reason::Preempted { by: "shop/web".parse().expect("a key") }),
         (
             "AffinityBroken",
-            Reason::AffinityBroken { because: "it must be beside `web`, which does not run there".to_owned() },
+            Reason::AffinityBroken {
+                because: "the service must run on the same node as `web`, which does not run there".to_owned(),
+            },
         ),
     ]
 }

@@ -3,8 +3,7 @@
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
-
-use crate::hosts::setup::eventually;
+use tests::docker::quorum::eventually;
 
 #[test]
 fn a_killed_child_a_closed_port_and_a_long_line_are_told_as_they_are() {
@@ -21,10 +20,13 @@ fn a_killed_child_a_closed_port_and_a_long_line_are_told_as_they_are() {
     host.sh("ctl exec p/worker touch /go");
     says("ctl why p/worker", "exit code 3");
     let why = host.ok("ctl why p/worker");
-    assert!(!why.contains("killed for memory") && why.contains("has killed a child process"), "{why}");
+    assert!(!why.contains(", out of memory") && why.contains("has killed a child process"), "{why}");
 
     for subject in ["p/web", "web.localhost"] {
-        says(&format!("ctl why {subject}"), "nothing listens on port 81, which its route leads to; it listens on 8080");
+        says(
+            &format!("ctl why {subject}"),
+            "nothing listens on port 81, which the route forwards to; the service listens on 8080",
+        );
     }
     assert_eq!(host.ok("ctl logs p/web | awk '/END$/ { print length }'"), "100003");
     assert!(host.ok("NO_COLOR= CLICOLOR_FORCE=1 ctl describe p/web").contains("a=xy\n"));

@@ -66,7 +66,7 @@ services:
     let told: Vec<&str> = said.err.lines().filter(|line| line.contains("had to be killed")).collect();
     assert_eq!(told.len(), 1, "{}", said.err);
     assert!(
-        told[0].starts_with(&format!("{} had to be killed: not ended 1s", task("deaf")))
+        told[0].starts_with(&format!("{} had to be killed: the container had not exited 1s", task("deaf")))
             && told[0].contains("init: true"),
         "{told:?}"
     );

@@ -4,10 +4,10 @@ use rustix::process::Signal;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::{eventually, leader, start_again, three_servers, until_whole};
 use tests::docker::{amount, figures};
 
 use crate::data::setup::{mounting, until_says};
-use crate::hosts::setup::{eventually, leader, start_again, three_servers, until_whole};
 
 const EVERY_S: u64 = 4;
 

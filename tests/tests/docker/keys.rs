@@ -46,7 +46,7 @@ fn hooks_run_at_their_moment_in_a_volume_of_the_host_and_dependants_follow() {
 
     let wrong = "    post_start: [{command: [/bin/sh, -c, \"echo no till; exit 3\"]}]\n";
     let failed = dev.apply(&project("wrong", &[service("web", SLEEP, wrong)])).expect(1);
-    assert!(failed.err.contains("ended with code 3: no till"), "{}", failed.err);
+    assert!(failed.err.contains("exited with code 3: no till"), "{}", failed.err);
     assert_eq!(dev.containers("wrong").len(), 1, "it runs on");
     dev.down();
 }

@@ -6,10 +6,9 @@ use std::net::IpAddr;
 
 use tests::docker::dev::{Dev, project, service};
 use tests::docker::host::address_in;
+use tests::docker::quorum::eventually;
 use tests::docker::until_true;
 use tests::docker::wire::{lookup, within};
-
-use crate::hosts::setup::eventually;
 
 const SLEEP: &str = "exec sleep 1000";
 

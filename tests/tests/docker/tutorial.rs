@@ -7,12 +7,12 @@
 use tests::docker::amount;
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::engine_kind::Engines;
+use tests::docker::quorum::eventually;
 use tests::docker::sshd::SshCluster;
 
 use crate::copies::backups::{SECRET, start_s3};
 use crate::gateway::pebble::{DIRECTORY, Pebble};
 use crate::hosts::receivers::Receivers;
-use crate::hosts::setup::eventually;
 
 fn read(page: &str) -> String {
     std::fs::read_to_string(format!("{}/../docs/{page}", env!("CARGO_MANIFEST_DIR"))).expect("the page")

@@ -49,7 +49,7 @@ fn another_build_takes_over_and_no_container_is_restarted() {
     let upgrade = ["dev", "--detach", "--upgrade", "--name", &dev.name.clone(), &manifest];
     let said = dev.ctl_with(&upgrade, &variables).expect(0);
     assert!(gone(daemon), "the earlier process ended, or nothing was tried");
-    assert!(said.err.contains("taking its place"), "{}", said.err);
+    assert!(said.err.contains("restarting it with this build"), "{}", said.err);
     assert_eq!(dev.containers(&project), before, "same containers, same start times");
     let page = port.parse().expect("a port");
     until_true("the page is there", || get_local(page, "/").is_ok());

@@ -27,7 +27,7 @@ const KEYS: [&[(&str, &str)]; 4] = [
     &[
         ("image: a", ""),
         ("image: b, deploy: {replicas: 0}", ""),
-        ("image: traefik, deploy: {replicas: 0}", "is a proxy"),
+        ("image: traefik, deploy: {replicas: 0}", "is a reverse proxy"),
     ],
     &[
         ("ports: ['9000:80']", ""),
@@ -41,11 +41,11 @@ const KEYS: [&[(&str, &str)]; 4] = [
     &[
         ("networks: [sso]", ""),
         ("networks: {sso: {aliases: [api]}}", ""),
-        ("networks: {sso: {aliases: [login]}}", "is the forward-auth service of `shop/web` already"),
-        ("networks: {sso: {aliases: [gate]}}", "would decide who may pass"),
-        ("networks: {sso: {aliases: [pay.example.com]}}", "would reach it as pay.example.com"),
+        ("networks: {sso: {aliases: [login]}}", "is already the name of the forward-auth service of `shop/web`"),
+        ("networks: {sso: {aliases: [gate]}}", "would control access to a route"),
+        ("networks: {sso: {aliases: [pay.example.com]}}", "would reach the service as pay.example.com"),
         ("networks: [theirs]", "would join `auth_default`"),
-        ("networks: [closed]", "would cut another project off"),
+        ("networks: [closed]", "would block another project's external network access"),
     ],
     &[
         ("x-wherry: {http: {host: own.test, port: 1}}", ""),
@@ -160,7 +160,7 @@ fn each_intrusion_is_refused_with_its_reason_and_the_rest_is_applied() {
             "{keys}: {outcome}"
         );
         assert_eq!(of_others(&state), of_others(&cluster()), "{keys}");
-        if outcome.contains("needs a grant") {
+        if outcome.contains("needs permission from an admin") {
             let change = SettingsChange::Permissions { grant: [Permission::CrossProject].into(), revoke: [].into() };
             say(&mut state, None, Command::ChangeSettings { project: TENANT.parse().ok(), change });
             say(&mut state, Some(TENANT), of_tenant("x", &[keys], true));
@@ -286,7 +286,7 @@ fn a_one_off_cannot_take_the_name_of_an_outside_host() {
         let command = Command::Run { service, name: name.parse().expect("a name"), options: Box::default() };
         format!("{:?}", say(&mut state, Some(TENANT), command))
     };
-    assert!(run("pay.example.com").contains("would reach it as pay.example.com"));
+    assert!(run("pay.example.com").contains("would reach the service as pay.example.com"));
     assert!(run("x-run-1").starts_with("Done"));
 }
 
@@ -340,7 +340,7 @@ fn a_restricted_deployers_service_becomes_a_named_login_only_by_its_full_name() 
         format!("{:?}", say(&mut state, None, Command::ChangeGateway { change }))
     };
     for host in ["sso", "sso.idp"] {
-        assert!(import(host).contains("if that is your login, write `sso.aaa`"), "{host}");
+        assert!(import(host).contains("if that is your login service, write `sso.aaa`"), "{host}");
     }
     assert!(import("sso.aaa").starts_with("Done"));
 }

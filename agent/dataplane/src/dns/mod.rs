@@ -38,15 +38,18 @@ pub const SERVICE_DOMAIN: &str = "svc.cluster.local";
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error(
-        "cannot serve DNS on {address}: another program listens there; `ss -lnptu 'sport = :{port}'` shows it, stop it \
-         or keep it off this address",
+        "cannot serve DNS on {address}: another program listens on that address; `ss -lnptu 'sport = :{port}'` \
+         shows the program; stop it, or make it listen on another address",
         port = address.port()
     )]
     Taken { address: SocketAddr },
     /// Ports below 1024 need a privilege.
     #[error("cannot serve DNS on {address}: permission denied; run the agent as root")]
     Denied { address: SocketAddr },
-    #[error("cannot serve DNS on {address}: no interface of this host has that address; is the node's bridge up?")]
+    #[error(
+        "cannot serve DNS on {address}: no interface of this host has that address; check that the node's network \
+     bridge is up"
+    )]
     NoSuchAddress { address: SocketAddr },
     #[error("cannot serve DNS on {address}: {source}")]
     Bind { address: SocketAddr, source: std::io::Error },

@@ -88,7 +88,7 @@ fn group(network: &NodeNetwork) -> u16 {
 
 fn bind(group: u16) -> io::Result<UnixDatagram> {
     if !*KERNEL_CAN_LOG {
-        return Err(io::Error::other("the kernel lacks nft_log, nft_limit or nfnetlink_log"));
+        return Err(io::Error::other("the kernel lacks one of the modules nft_log, nft_limit and nfnetlink_log"));
     }
     let (flags, protocol) = (SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, Some(rustix::net::netlink::NETFILTER));
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;

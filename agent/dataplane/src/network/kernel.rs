@@ -26,8 +26,7 @@ use crate::dns::zone::Zone;
 static HAS_TIMEOUTS: LazyLock<bool> = LazyLock::new(|| {
     let mut sample = Table::new("inet wherry_sample".to_owned());
     expire_closed_connections(&mut sample);
-    let warn =
-        |error: &io::Error| tracing::warn!(%error, "no conntrack timeouts; an update may reset a few connections");
+    let warn = |error: &io::Error| tracing::warn!(%error, "cannot set conntrack timeouts, so updating a service may reset a few connections");
     nftables::dry_run(&sample.load()).inspect_err(warn).is_ok()
 });
 
@@ -181,8 +180,8 @@ pub fn overlap(plan: &NetworkPlan, bridge_index: u32) -> Option<String> {
         others.find_map(|(net, link)| Some((net, link, ours.into_iter().flatten().find(|r| r.overlaps(net))?)))?;
     let link = routes::link_at(link).ok()??.name;
     Some(format!(
-        "this host routes {net} over {link}, which overlaps the cluster's {range}, so some addresses of one of them \
-         cannot be reached; remove that route, or create the cluster with another --range"
+        "this host routes {net} over {link}, which overlaps the cluster's {range}, so some addresses in the \
+         overlap cannot be reached; remove that route, or create the cluster with another --range"
     ))
 }
 
@@ -199,9 +198,11 @@ pub fn check_host() -> Result<(), String> {
 pub fn advice(error: &io::Error) -> String {
     let (cause, remedy) = match error.kind() {
         io::ErrorKind::NotFound => ("`nft` is not installed".to_owned(), "install the package nftables"),
-        io::ErrorKind::PermissionDenied => {
-            (error.to_string(), "run as root with CAP_NET_ADMIN; after an upgrade, run the installer for the new units")
-        }
+        io::ErrorKind::PermissionDenied => (
+            error.to_string(),
+            "run as root with CAP_NET_ADMIN; after an upgrade, run the installer again to update the systemd \
+             units",
+        ),
         _ => (
             error.to_string(),
             "the host needs Linux 5.10 or later with nftables (inet and bridge), nft_nat, nft_numgen and nft_socket",

@@ -265,5 +265,8 @@ pub(super) fn generation() -> io::Result<u32> {
         reply.attributes.iter().find_map(|a| if let GenAttribute::Id(id) = a { Some(*id) } else { None })
     };
     let replies = netlink::request(Some(rustix::net::netlink::NETFILTER), query, 0)?;
-    replies.into_iter().find_map(id).ok_or_else(|| io::Error::other("the kernel did not send its ruleset's generation"))
+    replies
+        .into_iter()
+        .find_map(id)
+        .ok_or_else(|| io::Error::other("the kernel did not report the generation number of its nftables ruleset"))
 }

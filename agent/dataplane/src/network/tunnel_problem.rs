@@ -25,32 +25,37 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         (TunnelHealth::DropsLargePackets, _, route) => {
             let bytes = route.map_or(CONTAINER_MTU, |(_, mtu)| mtu.min(CONTAINER_MTU + OVERHEAD_BYTES));
             return Some(format!(
-                "small packets reach node {name}, but those of {bytes} bytes do not; lower the MTU of the route to {host}"
+                "small packets reach node {name}, but packets of {bytes} bytes do not; lower the MTU of the route \
+                 to {host}"
             ));
         }
         (TunnelHealth::BadChecksums, ..) => {
             return Some(format!(
-                "packets to node {name} arrive only without checksum offload, so this host's network card or hypervisor \
-                 gets it wrong; run `ethtool -K {} tx off` here",
+                "packets to node {name} arrive only without checksum offload, so this host's network card or \
+                 hypervisor computes checksums incorrectly; run `ethtool -K {} tx off` on this host",
                 seen.device
             ));
         }
         (_, Transport::Encrypted { .. }, _) => encrypted_remedy(own, peer, seen)?,
         (_, _, None) => format!("this host has no route to {host}"),
         _ if !seen.has_own_address => {
-            format!("{local} is no address of this host: correct --advertise-ip, or add --encrypt if it is a NAT's")
+            format!(
+                "{local} is not an address of this host: correct --advertise-ip, or add --encrypt if the address \
+             belongs to a NAT gateway"
+            )
         }
         (_, _, Some((source, _))) if source != local => format!(
-            "{local} is not the address of this host's route there, which a cloud's source check drops: use \
-             --advertise-ip {source}, or turn that check off; also allow UDP port {UDP_PORT}"
+            "{local} is not the source address of this host's route to that node, so a cloud provider's source \
+             check would drop the packets: use --advertise-ip {source}, or turn that check off; also allow UDP \
+             port {UDP_PORT}"
         ),
         (TunnelHealth::OneWay, ..) => format!(
-            "its packets arrive here, so a firewall drops ours: allow UDP port {UDP_PORT} from {local} to {host}, and ping \
-             on the bridge there"
+            "packets from that node arrive, so a firewall is dropping the packets that this node sends: allow UDP \
+             port {UDP_PORT} from {local} to {host}, and allow ping on that node's bridge"
         ),
         _ => format!(
-            "allow UDP port {UDP_PORT} between this host and {host}, and ping on their bridges; if there is NAT between \
-             them, use --encrypt"
+            "allow UDP port {UDP_PORT} between this host and {host}, and allow ping on the bridges of both hosts; \
+             if there is NAT between the hosts, use --encrypt"
         ),
     };
     Some(format!("the tunnel to node {name} gets no answer; {remedy}"))
@@ -61,13 +66,14 @@ fn encrypted_remedy(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -> O
     let (host, port) = (called.address?, called.wireguard?.port);
     Some(if seen.had_handshake {
         format!(
-            "WireGuard has connected before: allow UDP port {UDP_PORT} on the ww-* devices of both hosts and ping on their \
-             bridges, and check UDP port {port} of {host}"
+            "WireGuard has connected before: allow UDP port {UDP_PORT} on the ww-* devices of both hosts, allow \
+             ping on their bridges, and check UDP port {port} of {host}"
         )
     } else if own.behind_nat && peer.behind_nat {
         format!(
-            "both are behind NAT: forward UDP port {port} to one of them, and start that agent with --advertise-ip of its \
-             public address; if they share a network, allow that port"
+            "both hosts are behind NAT: forward UDP port {port} to one host, and start its agent with \
+             --advertise-ip set to its public address; if the hosts share a network, allow that port in the \
+             firewall"
         )
     } else {
         format!("allow UDP port {port} on {host}")

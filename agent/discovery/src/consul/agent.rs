@@ -69,7 +69,8 @@ pub fn register(caller: &Caller, body: &[u8], replaces_checks: bool) -> Result<C
     }
     if caller.is_other_service(&fields.get::<String>("Address")?) {
         return Err(Refusal::invalid(
-            "a task can register only itself; other services are listed if they have `expose`",
+            "a task can register only itself; to list another service, add `expose` to that service in the \
+             Compose file",
         ));
     }
     let name: String = fields.get("Name")?;
@@ -119,7 +120,8 @@ pub fn deregister(id: &str) -> Change {
 }
 
 pub fn set_maintenance(caller: &Caller, id: &str, enable: Option<bool>) -> Result<Change, Refusal> {
-    let enable = enable.ok_or_else(|| Refusal::invalid("add `enable=true` or `enable=false`"))?;
+    let enable = enable
+        .ok_or_else(|| Refusal::invalid("the request needs the query parameter `enable=true` or `enable=false`"))?;
     let mut new = own(caller, id)?.clone();
     checks::set(&mut new, &format!("{MAINTENANCE_PREFIX}{id}"), enable.then_some(Health::Critical));
     Ok(Change::Update(new))
@@ -127,7 +129,9 @@ pub fn set_maintenance(caller: &Caller, id: &str, enable: Option<bool>) -> Resul
 
 pub fn add_check(caller: &Caller, body: &[u8]) -> Result<Change, Refusal> {
     let fields = Fields::parse(body)?;
-    let service = fields.text("ServiceID")?.ok_or_else(|| Refusal::not_offered("checks of a node; set `ServiceID`"))?;
+    let service = fields
+        .text("ServiceID")?
+        .ok_or_else(|| Refusal::not_offered("node-level checks; set `ServiceID` on the check"))?;
     let id = fields.text("ID")?.or(fields.text("CheckID")?).or(fields.text("Name")?);
     let before = own(caller, &service)?;
     let mut new = before.clone();
@@ -155,7 +159,7 @@ impl Fields {
     fn parse(body: &[u8]) -> Result<Fields, Refusal> {
         serde_json::from_slice(body)
             .map(Fields)
-            .map_err(|error| Refusal::invalid(format!("the body is no JSON object: {error}")))
+            .map_err(|error| Refusal::invalid(format!("the request body is not a JSON object: {error}")))
     }
 
     fn get<T: DeserializeOwned + Default>(&self, name: &str) -> Result<T, Refusal> {

@@ -75,11 +75,12 @@ fn write(caller: &Caller, request: &Request, path: &[&str]) -> Result<Answer, Re
 fn not_offered(path: &[&str]) -> Refusal {
     Refusal::not_offered(match path {
         ["kv" | "txn", ..] => "Consul's key-value store; use Compose configs and secrets, or run Consul itself",
-        ["session", ..] => "Consul's sessions and locks; run Consul itself for them",
-        ["connect", ..] | [_, "connect", ..] => "Consul Connect; run Consul itself for it",
+        ["session", ..] => "Consul's sessions and locks; run Consul itself if you need them",
+        ["connect", ..] | [_, "connect", ..] => "Consul Connect; run Consul itself if you need this feature",
         ["catalog", "register" | "deregister"] => {
-            "registering others; use /v1/agent/service/register in the task itself"
+            "registration on behalf of other tasks; call /v1/agent/service/register from the task that you want \
+             to register"
         }
-        _ => "this call of Consul's API",
+        _ => "this Consul API endpoint",
     })
 }

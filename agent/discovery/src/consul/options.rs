@@ -27,7 +27,9 @@ pub fn check(request: &Request, path: &[&str]) -> Result<(), Refusal> {
     request.allow_only(&[own, &EVERYWHERE, &empty].concat())?;
     match request.option("dc") {
         None | Some(DATACENTER) => Ok(()),
-        Some(_) => Err(Refusal::invalid(format!("the only datacenter is `{DATACENTER}`; name that one, or none"))),
+        Some(_) => Err(Refusal::invalid(format!(
+            "the only datacenter is `{DATACENTER}`; use that name, or omit the datacenter"
+        ))),
     }
 }
 

@@ -43,7 +43,7 @@ pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
 }
 
 fn not_offered() -> Refusal {
-    Refusal::not_offered("this call of Eureka's API")
+    Refusal::not_offered("this Eureka API endpoint")
 }
 
 /// A client registers again when its heartbeat gets this refusal.

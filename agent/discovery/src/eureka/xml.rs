@@ -8,10 +8,10 @@ use crate::message::Refusal;
 const ELEMENTS_MAX: usize = 100;
 
 pub fn read(body: &[u8]) -> Result<Value, Refusal> {
-    let text = str::from_utf8(body).map_err(|_| Refusal::invalid("the body is not UTF-8"))?;
+    let text = str::from_utf8(body).map_err(|_| Refusal::invalid("the request body is not UTF-8"))?;
     if text.matches('<').count() - text.matches("</").count() > ELEMENTS_MAX {
         return Err(Refusal::invalid(format!(
-            "a body may have at most {ELEMENTS_MAX} XML elements; send JSON instead"
+            "the request body can have at most {ELEMENTS_MAX} XML elements; send JSON instead"
         )));
     }
     // The parser refuses a DTD, and so all entities but the predefined ones.

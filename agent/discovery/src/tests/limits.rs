@@ -42,7 +42,7 @@ fn a_huge_answer_is_refused() {
     add(&mut node.catalog, "shop/big", "shared", &Vec::from_iter(10..=255));
     let discovery = service(&mut node.catalog, "shop/big").network.discovery.as_mut().unwrap();
     Arc::make_mut(discovery).labels.insert("a".to_owned(), "b".repeat(20_000));
-    assert!(node.call(3, "GET /v1/health/service/big", "").body.starts_with("the answer exceeds 8 MiB"));
+    assert!(node.call(3, "GET /v1/health/service/big", "").body.starts_with("the response exceeds 8 MiB"));
 }
 
 #[test]

@@ -21,7 +21,7 @@ const COUNTED_KEPT: usize = 2;
 /// How long a task with data waits after somebody has removed its container. An updater creates its copy within that
 /// time, and a container of ours beside the copy would be a second writer.
 const REMOVED_HOLD_MS: u64 = 5_000;
-const REMOVED: &str = "its container was removed from outside";
+const REMOVED: &str = "its container was removed from outside Wherry";
 
 impl TaskMemory {
     /// Counts a restart whenever the container shows a new start time, whoever started it.
@@ -161,7 +161,7 @@ impl TaskMemory {
             return self.change(|status| {
                 status.phase = Phase::Exited;
                 status.health = Health::None;
-                status.message = "it was stopped with its node".into();
+                status.message = "the container was stopped together with its node".into();
             });
         }
         let unhealthy_stop_reason = self.unhealthy_stop_reason.take();
@@ -182,7 +182,7 @@ impl TaskMemory {
             Some(reason) => reason,
             None if completed => String::new(),
             None if is_left_stopped => {
-                format!("{STOPPED_FROM_OUTSIDE}, and stays so until `docker start` or `ctl start`")
+                format!("{STOPPED_FROM_OUTSIDE}, and stays stopped until you run `docker start` or `ctl start`")
             }
             None => cause(exit),
         };
@@ -243,8 +243,8 @@ fn last_exit<'a>(assignment: &Assignment, observed: &'a Observed) -> Option<&'a 
 fn cause(exit: &Exit) -> String {
     match exit {
         Exit { error, .. } if !error.is_empty() => error.clone(),
-        _ if exit.is_for_memory() => "the kernel killed it for memory".into(),
+        _ if exit.is_for_memory() => "the kernel killed the container because it ran out of memory".into(),
         Exit { code: Some(code), .. } => format!("{EXITED_WITH}{code}"),
-        Exit { code: None, .. } => "its process ended".into(),
+        Exit { code: None, .. } => "the container's process exited".into(),
     }
 }

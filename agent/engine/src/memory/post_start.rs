@@ -10,7 +10,7 @@ use super::{TaskMemory, shortened};
 
 /// The status message while hooks are running.
 /// Must begin with `proto_model::cause::POST_START`.
-pub(super) const RUNNING: &str = "post_start has not ended yet";
+pub(super) const RUNNING: &str = "post_start has not finished yet";
 
 /// Progress of the `post_start` hooks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]

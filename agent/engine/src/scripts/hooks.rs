@@ -16,7 +16,7 @@ fn a_task_is_not_ready_before_its_hooks_have_succeeded() {
          ok t1
          > t1 says #1 running starting
          > t1 run hooks in c1
-         > t1 says #1 running starting (post_start has not ended yet)
+         > t1 says #1 running starting (post_start has not finished yet)
          endpoints
          > t1 Running #1
          ok t1
@@ -41,7 +41,7 @@ fn a_hook_that_fails_is_told_and_the_container_runs_on() {
          ok t1
          > t1 says #1 running starting
          > t1 run hooks in c1
-         > t1 says #1 running starting (post_start has not ended yet)
+         > t1 says #1 running starting (post_start has not finished yet)
          pass t1
          hook-fails t1
          > t1 says #1 running unhealthy (no db)
@@ -67,7 +67,7 @@ fn hooks_run_again_after_each_start_and_are_given_up_for_a_stop() {
          ok t1
          > t1 says #1 running starting
          > t1 run hooks in c1
-         > t1 says #1 running starting (post_start has not ended yet)
+         > t1 says #1 running starting (post_start has not finished yet)
          ok t1
          > t1 says #1 running
          exit c1 1
@@ -78,7 +78,7 @@ fn hooks_run_again_after_each_start_and_are_given_up_for_a_stop() {
          ok t1
          > t1 says #2 running starting failures=1
          > t1 run hooks in c1
-         > t1 says #2 running starting failures=1 (post_start has not ended yet)
+         > t1 says #2 running starting failures=1 (post_start has not finished yet)
          stop t1
          > t1 cancel
          give-up t1

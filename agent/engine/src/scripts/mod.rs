@@ -860,13 +860,13 @@ fn a_removal_from_outside_is_an_exit() {
          > t1 says #1 running
          wipe c1
          list
-         > t1 says #1 exited failures=1 (its container was removed from outside)
+         > t1 says #1 exited failures=1 (its container was removed from outside Wherry)
          > t1 prepare shop-web-1
-         > t1 says #2 preparing failures=1 (its container was removed from outside)
+         > t1 says #2 preparing failures=1 (its container was removed from outside Wherry)
          ok t1
-         > t1 says #2 preparing failures=1 (its container was removed from outside)
+         > t1 says #2 preparing failures=1 (its container was removed from outside Wherry)
          > t1 start c2
-         > t1 says #2 starting failures=1 (its container was removed from outside)
+         > t1 says #2 starting failures=1 (its container was removed from outside Wherry)
          ok t1
          > t1 says #2 running failures=1",
     );

@@ -85,7 +85,8 @@ impl Backlog {
                 stored = found;
             }
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                health.count_loss(None, format!("its positions could not be read, so its spool was dropped: {error}"));
+                health.count_loss(None, format!("the export's saved log positions could not be read, so the logs buffered on disk were dropped: \
+                 {error}"));
             }
             _ => {}
         }
@@ -173,7 +174,7 @@ impl Backlog {
         let lose =
             |why: String| health.count_loss(None, format!("{origin} was removed before its log was sent, and {why}"));
         if let Err(why) = self.add(source) {
-            return lose(format!("that could not be read: {why}"));
+            return lose(format!("the log could not be read: {why}"));
         }
         let sizes = || self.stored.logs.values().filter_map(|log| log.spooled_bytes).filter(|bytes| *bytes > 0);
         let room =
@@ -299,7 +300,8 @@ impl Log {
         for gap in self.cursor.gaps.drain(..) {
             let what = match gap {
                 Gap::Rotated => format!(
-                    "Docker rotated the log of {}, and unsent lines may be missing; raise its `max-size`, or its `max-file` to 2 or more",
+                    "Docker rotated the log of {}, and unsent lines may be missing; raise the logging option \
+                     `max-size`, or set `max-file` to 2 or more",
                     self.origin
                 ),
                 Gap::Damaged => format!("a log file of {} was damaged", self.origin),

@@ -66,7 +66,7 @@ pub fn settle(root: &Path) -> Result<Option<Stamp>> {
 fn recover(store: &Store) -> Result<Option<Version>> {
     let mut head = store.load(HEAD)?;
     if let Some(new) = store.load(COMMIT_MARK)? {
-        let old = head.ok_or_else(|| invalid("the head is missing"))?;
+        let old = head.ok_or_else(|| invalid("the file that records the copy's current version is missing"))?;
         // The process that wrote the mark may have died before syncing it.
         store.sync_marks()?;
         apply(store, &Plan::new(&old.index, &new.index)?, &old, &new.index)?;
@@ -121,7 +121,7 @@ fn receive_pass(store: &Store, link: &Link<'_>) -> Result<Stamp> {
             }
             (CHANGES, batch) => stage.accept(&batch)?,
             (COMMIT, body) => return commit(store, &old, stage, Decoder(&body)),
-            _ => return Err(invalid("a frame is out of order")),
+            _ => return Err(invalid("a message from the other node arrived out of order")),
         }
     }
 }
@@ -129,11 +129,11 @@ fn receive_pass(store: &Store, link: &Link<'_>) -> Result<Stamp> {
 fn commit(store: &Store, old: &Version, stage: Stage<'_>, mut request: Decoder<'_>) -> Result<Stamp> {
     let (index, journal) = stage.finish()?;
     let (digest, stamp, record) = (request.array()?, request.stamp()?, index.encode());
-    ensure(record.digest == digest, "what arrived is not what was sent")?;
+    ensure(record.digest == digest, "the received data does not match the data that was sent")?;
     let mut names: Vec<_> = stamp.names.iter().map(String::as_bytes).collect();
     names.sort_unstable();
     let sources = index.paths.keys().map(|path| &**path).filter(|path| !path.contains(&b'/'));
-    ensure(sources.eq(names), "the stamp names other volumes")?;
+    ensure(sources.eq(names), "the volume names in the copy's metadata do not match the copied volumes")?;
     let new = Version { index, digest, stamp: Some(stamp.clone()) };
     if digest == old.digest && old.stamp.is_some() {
         return store.save_mark(HEAD, &new).map(|()| stamp);
@@ -145,5 +145,5 @@ fn commit(store: &Store, old: &Version, stage: Stage<'_>, mut request: Decoder<'
     prepare(store, &plan, &new.index)?;
     store.sync_everything()?;
     store.save_mark(COMMIT_MARK, &new)?;
-    apply(store, &plan, old, &new.index).cannot("apply the pass in", &store.root).map(|()| stamp)
+    apply(store, &plan, old, &new.index).cannot("apply the received changes in", &store.root).map(|()| stamp)
 }

@@ -71,7 +71,7 @@ impl<'a> Stage<'a> {
     }
 
     pub fn finish(self) -> Result<(Index, Journal)> {
-        ensure(self.arrivals.is_empty(), "a block has no entry").map(|()| (self.index, self.journal))
+        ensure(self.arrivals.is_empty(), "a data block belongs to no known file").map(|()| (self.index, self.journal))
     }
 
     fn write(&mut self, id: Id, change: impl FnOnce(&File) -> Result<()>) -> Result<()> {
@@ -99,16 +99,16 @@ impl<'a> Stage<'a> {
     fn entry(&mut self, id: Id, mut entry: Entry) -> Result<()> {
         let mut arrivals = self.arrivals.remove(&id).unwrap_or_default();
         arrivals.sort_unstable_by_key(|arrival| arrival.offset);
-        ensure(arrivals.is_sorted_by(|a, b| a.offset < b.offset), "a block came twice")?;
+        ensure(arrivals.is_sorted_by(|a, b| a.offset < b.offset), "a data block was received twice")?;
         if let Some(old) = self.index.entries.get(&id) {
             inherit(&mut entry, old, &arrivals)?;
         } else {
-            ensure(!self.base.entries.contains_key(&id), "a forgotten entry came back")?;
+            ensure(!self.base.entries.contains_key(&id), "a file that was removed from the index was received again")?;
         }
         for Arrival { offset, len, hash } in arrivals {
             let expected = entry.len_at(offset);
             let fits = offset % entry.block_bytes == 0 && expected > 0 && (len == 0 || len == expected);
-            ensure(fits, "a block does not fit its file")?;
+            ensure(fits, "a data block does not match the size of its file")?;
             match len {
                 0 => self.write(id, |file| punch(file, offset, expected))?,
                 _ => entry.blocks.push((offset, hash)),
@@ -134,7 +134,10 @@ impl<'a> Stage<'a> {
 
 /// Takes over the blocks that were neither replaced nor cut off.
 fn inherit(entry: &mut Entry, old: &Entry, arrivals: &[Arrival]) -> Result<()> {
-    ensure(old.kind() == entry.kind() && old.block_bytes == entry.block_bytes, "an entry changed its type")?;
+    ensure(
+        old.kind() == entry.kind() && old.block_bytes == entry.block_bytes,
+        "an entry in the file index changed its file type",
+    )?;
     for &(offset, hash) in &old.blocks {
         if offset < entry.attributes.size && arrivals.binary_search_by_key(&offset, |a| a.offset).is_err() {
             ensure(old.len_at(offset) == entry.len_at(offset), "the last block of a file is missing")?;

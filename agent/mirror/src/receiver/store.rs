@@ -94,7 +94,7 @@ impl Store {
         let stamp = if d.0.is_empty() { None } else { Some(d.stamp()?) };
         let path = self.root.join(index_name(digest));
         let (index, actual) = fs::read(&path).and_then(|bytes| Index::decode(&bytes)).cannot("read", &path)?;
-        ensure(actual == digest, "it is another index").cannot("read", &path)?;
+        ensure(actual == digest, "the file index does not have the expected checksum").cannot("read", &path)?;
         Ok(Some(Version { index, digest, stamp }))
     }
 

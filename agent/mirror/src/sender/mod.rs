@@ -102,10 +102,15 @@ impl Sender<'_> {
             let (outcome, length) = paused(writers, max_pause, self.cancel, capture)?;
             longest = longest.max(length);
             reason = match outcome {
-                Outcome::TooLong => format!("reading the last changes took more than the pause of {max_pause:?}"),
-                Outcome::NotHeld => "the writers did not stay paused".into(),
+                Outcome::TooLong => {
+                    format!("reading the last changes took longer than the maximum pause of {max_pause:?}")
+                }
+                Outcome::NotHeld => "the containers that write to the volume did not stay paused".into(),
                 Outcome::Captured(ref round, _) if let Some(path) = round.unstable_path() => {
-                    format!("{:?} changed during the pause, so stop any other process that writes to it", as_path(path))
+                    format!(
+                        "{:?} changed while the containers were paused; stop any other process that writes to it",
+                        as_path(path)
+                    )
                 }
                 Outcome::Captured(round, taken_at) => {
                     spool.into_inner().unwrap_or_else(PoisonError::into_inner).send(self.link)?;

@@ -40,7 +40,7 @@ impl<'a> Spool<'a> {
             absent => absent.insert(unnamed_file(self.dir)?),
         };
         self.lengths_in_file.push(batch.len());
-        file.write_all(batch).cannot("write the spool in", self.dir)
+        file.write_all(batch).cannot("write the buffer file in", self.dir)
     }
 
     pub fn send(self, link: &Link<'_>) -> Result<()> {
@@ -50,7 +50,7 @@ impl<'a> Spool<'a> {
         let mut batch = Vec::new();
         for len in self.lengths_in_file {
             batch.resize(len, 0);
-            file.read_exact(&mut batch).cannot("read the spool in", self.dir)?;
+            file.read_exact(&mut batch).cannot("read the buffer file in", self.dir)?;
             link.send(CHANGES, &batch)?;
         }
         Ok(())

@@ -83,7 +83,7 @@ impl State {
 fn load_seen(dir: &Path, digest: Hash) -> Result<HashMap<Origin, Seen>> {
     let bytes = fs::read(dir.join(SEEN_FILE))?;
     let (mut d, _) = Record::open(&bytes)?;
-    ensure(d.string()? == digest && d.string()? == boot_id()?, "the times are stale")?;
+    ensure(d.string()? == digest && d.string()? == boot_id()?, "the saved file timestamps are out of date")?;
     let seen = d.list(|d| {
         let origin = (d.number()?, Identity { device: d.number()?, number: d.number()?, birth: d.number()? });
         let id = d.number()?;
@@ -102,7 +102,7 @@ fn fetch(link: &Link<'_>) -> Result<Index> {
             return Ok(Index::decode(&bytes)?.0);
         }
         bytes.extend(part);
-        ensure(bytes.len() <= MAX_INDEX_BYTES, "the index is too large")?;
+        ensure(bytes.len() <= MAX_INDEX_BYTES, "the file index is too large")?;
     }
 }
 

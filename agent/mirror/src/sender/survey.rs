@@ -46,7 +46,7 @@ impl<'a> Root<'a> {
         if Inode::dir(&self.source.dir)?.stat()?.identity == self.dir.stat()?.identity {
             return Ok(());
         }
-        Err(Error::other("the directory was replaced meanwhile; try again")).cannot("copy", &self.source.dir)
+        Err(Error::other("the directory was replaced during the copy; try again")).cannot("copy", &self.source.dir)
     }
 }
 

@@ -41,8 +41,8 @@ fn malformed_changes_are_refused() {
     let file = |id, size| Change::Entry(id, Cow::Owned(entry(0o100600, size)));
     refuses(&[Change::Block(9, u64::MAX, b"x")], "out of range");
     refuses(&[file(9, u64::MAX)], "out of range");
-    refuses(&[Change::Block(9, 0, b"xx"), file(9, 1)], "does not fit");
-    refuses(&[file(0, 1)], "changed its type");
+    refuses(&[Change::Block(9, 0, b"xx"), file(9, 1)], "does not match the size");
+    refuses(&[file(0, 1)], "changed its file type");
 }
 
 #[test]

@@ -33,7 +33,7 @@ pub(super) async fn perform(
 ) -> Result<MirrorResult> {
     let restic = Restic::new(storage, step.repository.unwrap_or_default(), outputs, cancel).await?;
     let mut result = MirrorResult::default();
-    match step.command.ok_or_else(|| problem("the node's agent is too old for this; upgrade it"))? {
+    match step.command.ok_or_else(|| problem("the node's agent is too old for this operation; upgrade the agent"))? {
         Command::Init(_) => result.created = init(&restic).await?,
         Command::List(_) => result.snapshots = snapshots::list(&restic).await?,
         Command::Backup(backup) if backup.file_name.is_empty() => {
@@ -107,7 +107,10 @@ async fn download(restic: &Restic, dir: &Path, wanted: &ResticRestore) -> Result
     words.extend((restic.program.version >= SPARSE_SINCE).then_some("--sparse"));
     restic.run(&words, Options { dir: Some(dir), fills_disk: true, ..Options::default() }).await?;
     if let Some(name) = wanted.directories.iter().find(|name| DirectoryId::of(&dir.join(name)).is_none()) {
-        return Err(problem(format!("snapshot {:.8} has no volume `{name}`; choose another one", wanted.snapshot)));
+        return Err(problem(format!(
+            "snapshot {:.8} has no volume `{name}`; choose another snapshot",
+            wanted.snapshot
+        )));
     }
     sync(dir.to_owned()).await
 }

@@ -78,7 +78,7 @@ impl Restic {
         }
         let location = repository.location.trim_start_matches("local:");
         if !location.starts_with('/') && !location.contains(':') {
-            return Err(problem("the repository is a relative path; use an absolute one, or a URL such as `s3:...`"));
+            return Err(problem("the repository is a relative path; use an absolute path, or a URL such as `s3:...`"));
         }
         let program =
             Program::find().await.map_err(|why| problem(format!("{why}; install restic 0.14 or later on the node")))?;
@@ -159,8 +159,9 @@ impl Restic {
         while (&mut from).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes).await? > 0 {
             let text = redacted(plain_text(&std::mem::take(&mut bytes)), &self.repository);
             match retries.note(&text, Instant::now()).filter(|_| !text.contains(NO_BUCKET)) {
-                Some(Outage::Begins(cause)) => self
-                    .warn(format!("restic cannot use the storage, and tries again for about a minute: {cause:.200}")),
+                Some(Outage::Begins(cause)) => {
+                    self.warn(format!("restic cannot use the storage, and will retry for about a minute: {cause:.200}"))
+                }
                 Some(Outage::Lasts) => {
                     said.drain(..said.len().saturating_sub(1));
                     return Err(problem("was stopped because the storage keeps failing"));
@@ -185,7 +186,7 @@ impl Restic {
         let (mut progress_at, mut progress_bytes, mut reported) = (Instant::now(), 0, None);
         loop {
             if options.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return "could not use the storage in time";
+                return "timed out while accessing the storage";
             }
             if options.fills_disk && agent_mirror::spare_bytes(&self.cache).is_ok_and(|spare| spare == 0) {
                 return "was stopped because the node's disk is nearly full; free some space";
@@ -198,10 +199,12 @@ impl Restic {
             let is_slow = options.deadline.is_none() && progress_at.elapsed() > STALL_REPORTED_AFTER;
             if is_slow && reported.replace(progress_at) != Some(progress_at) {
                 let minutes = STALLED_AFTER.as_secs() / 60;
-                self.warn(format!("restic makes no progress, and is stopped if that lasts for {minutes} minutes"));
+                self.warn(format!(
+                    "restic is making no progress, and will be stopped after {minutes} minutes without progress"
+                ));
             }
             if progress_at.elapsed() > STALLED_AFTER {
-                return "has made no progress for minutes; check that the node reaches the storage";
+                return "has made no progress for minutes; check that the node can reach the storage";
             }
             sleep(LOOK_EVERY).await;
         }
@@ -210,7 +213,7 @@ impl Restic {
 
 async fn read_output(from: impl AsyncRead + Unpin, output: &mut Vec<u8>) -> Result<()> {
     let bytes = from.take(OUTPUT_MAX_BYTES).read_to_end(output).await? as u64;
-    if bytes < OUTPUT_MAX_BYTES { Ok(()) } else { Err(problem("has printed too much; remove old snapshots")) }
+    if bytes < OUTPUT_MAX_BYTES { Ok(()) } else { Err(problem("produced too much output; remove old snapshots")) }
 }
 
 /// Does nothing if the child has been waited for.
@@ -244,7 +247,7 @@ fn is_stack_frame(line: &str) -> bool {
 fn message(why: &CopyError, lines: Vec<String>) -> String {
     match lines.join("; ") {
         said if said.contains("wrong password") => {
-            "wrong password for this repository; use the one that it was created with".to_owned()
+            "wrong password for this repository; use the password that the repository was created with".to_owned()
         }
         said if said.is_empty() => format!("restic {why}"),
         said => format!("restic {why}: {said}"),

@@ -66,7 +66,7 @@ async fn find(restic: &Restic, filter: &str, options: Options<'_>) -> Result<Vec
 /// Saves the entries of `dir` as the top level of a snapshot, and then applies the retention.
 pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<MirrorResult> {
     if backup.series.is_empty() || backup.tags.iter().any(|tag| tag.contains(',')) {
-        return Err(problem("a backup needs a series, and tags without commas"));
+        return Err(problem("a backup must have a series name, and its tags must not contain commas"));
     }
     restic.run(&["unlock", "--cleanup-cache"], quick()).await?;
     let summary = save(restic, dir, backup).await?;
@@ -143,5 +143,5 @@ async fn prune_if_due(restic: &Restic) -> Result<()> {
 /// The last line that is a `T`. Some versions print other lines too.
 fn parse<T: DeserializeOwned>(output: &[u8]) -> Result<T> {
     let found = output.rsplit(|byte| *byte == b'\n').find_map(|line| serde_json::from_slice(line).ok());
-    found.ok_or_else(|| problem("cannot understand the output of this version of restic"))
+    found.ok_or_else(|| problem("cannot parse the output of this version of restic"))
 }

@@ -130,10 +130,10 @@ async fn a_repeat_never_succeeds_with_other_content() {
     volumes.assert_installs(&mirror).await;
     fs::remove_dir_all(volumes.at("a")).unwrap();
     fill(&volumes.at("a"), "other");
-    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "used up");
-    assert_fails(mirror.whole_copy(0).await, "already become a volume");
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "already been used");
+    assert_fails(mirror.whole_copy(0).await, "already been converted into a volume");
     mirror.prepare_to_receive().await.unwrap();
-    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "no whole copy");
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "no complete copy");
 }
 
 #[tokio::test]
@@ -142,7 +142,9 @@ async fn a_refused_install_changes_nothing() {
     let (mirror, volumes) = (filled(&storage_in(dir.path())).await, FakeVolumes::new(dir.path(), -1));
     assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION + 1).await, "too old");
     fill(&volumes.at("b"), "in use");
-    for (second, words) in [("b", "in use"), ("c", "lacks volume"), ("a", "twice"), ("..", "not a valid name")] {
+    for (second, words) in
+        [("b", "in use"), ("c", "does not contain volume"), ("a", "twice"), ("..", "not a valid name")]
+    {
         assert_fails(volumes.install(&mirror, ["a", second], GENERATION).await, words);
     }
     assert_eq!(content(&volumes.at("a")), "old");
@@ -221,7 +223,7 @@ async fn a_mix_that_something_else_has_changed_stays_blocked() {
         if volumes.contents() == ["new", ""] {
             volumes.calls_until_failure.store(-1, Ordering::Relaxed);
             let partial = volumes.install(&mirror, ["a", "other"], GENERATION).await.unwrap_err().to_string();
-            assert!(partial.contains("restore all of them"), "{partial}");
+            assert!(partial.contains("restore all of these volumes"), "{partial}");
             fill(&volumes.at("other"), "foreign");
             exchange(&volumes.at("a"), &volumes.at("other")).unwrap();
             let said = volumes.install(&mirror, ["a", "b"], GENERATION).await.unwrap_err().to_string();
@@ -263,12 +265,15 @@ async fn a_resumed_install_that_fails_says_why_until_it_is_repeated() {
     let (marks, source, away) = (volumes.marks(), mirror.restored().join("b"), dir.path().join("away"));
     fs::rename(&source, &away).unwrap();
     let mark = marks.list().unwrap().remove(0);
-    assert_fails(crate::copies::install::resume(&volumes, &marks, NodeId(1), &mirror, &mark).await, "used up");
+    assert_fails(
+        crate::copies::install::resume(&volumes, &marks, NodeId(1), &mirror, &mark).await,
+        "already been used",
+    );
     fs::rename(&away, &source).unwrap();
     volumes.resume(&mirror).await;
     assert_eq!(volumes.contents(), ["old", ""]);
     let said = marks.check([&"a".to_owned()]).unwrap_err();
-    assert!(said.contains("has failed and was undone: this node's copy is used up"), "{said}");
+    assert!(said.contains("failed and was rolled back: this node's copy has already been used"), "{said}");
     volumes.assert_installs(&mirror).await;
     assert_eq!(volumes.blocked(), [false; 3]);
 }

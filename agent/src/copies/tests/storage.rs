@@ -26,7 +26,10 @@ async fn nothing_is_left_after_the_last_mirror() {
     filled(&storage).await;
     storage.sweep(Some("us"), &[]).unwrap();
     for name in ["", "..", "a/b", "temporary.1"] {
-        assert_fails(storage.open(name, Purpose::Other, &CancellationToken::new()).await, "not a mirror's name");
+        assert_fails(
+            storage.open(name, Purpose::Other, &CancellationToken::new()).await,
+            "not a valid name for a volume copy",
+        );
     }
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }

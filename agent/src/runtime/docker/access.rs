@@ -108,7 +108,7 @@ impl ContainerAccess for DockerRuntime {
                 Err(Error::DockerResponseServerError { status_code: 404, .. }) => Ok(PathKind::Missing),
                 // The response to HEAD has no message.
                 Err(Error::DockerResponseServerError { status_code, .. }) => {
-                    let message = format!("cannot look up `{path}`; check that its parents are directories");
+                    let message = format!("cannot look up `{path}`; check that each parent in the path is a directory");
                     Err(Error::DockerResponseServerError { status_code, message })
                 }
                 Err(error) => Err(error),
@@ -201,7 +201,7 @@ impl ProcessControl for ExecControl {
             sleep(LOOK_EVERY).await;
         }
         if let Err(error) = self.runtime.exec_killed(&self.exec).await {
-            tracing::warn!(%error, "a command whose user is gone may still be running");
+            tracing::warn!(%error, "a command may still be running in a container after its client disconnected");
         }
     }
 }
@@ -222,7 +222,7 @@ impl ProcessControl for ContainerControl {
     }
 
     async fn exit_code(&self) -> Result<Option<i32>, RuntimeError> {
-        let unknown = || RuntimeError::Nonsense { call: ATTACH, cause: "it has no exit code".to_owned() };
+        let unknown = || RuntimeError::Nonsense { call: ATTACH, cause: "Docker reported no exit code".to_owned() };
         // Only to be held up, like an exec's inspect, while Docker handles the exit.
         let _ = self.runtime.look_at(&self.container, self.runtime.deadlines().look).await;
         self.exit.clone().now_or_never().map(|code| code.ok_or_else(unknown)).transpose()

@@ -71,7 +71,10 @@ impl DockerRuntime {
             return Ok(made);
         }
         let bounds = translate::LOG_FILES.map(|(option, value)| format!("{option}={value}")).join(", ");
-        tracing::info!(bounds, "Docker does not limit log size; rotating the logs of services without `logging`");
+        tracing::info!(
+            bounds,
+            "Docker does not limit log size; rotating the logs of services that have no `logging` setting"
+        );
         self.remove_container(&made.id).await?;
         self.make(request, translate::create_body(request, &Facts { logs_without_end: true, ..facts })?).await
     }
@@ -257,7 +260,7 @@ impl DockerRuntime {
             let none = HashMap::new();
             let name = listed.names.as_deref().unwrap_or_default().first().map_or("", String::as_str);
             let labels = listed.labels.as_ref().unwrap_or(&none);
-            match seen::identify(&listed.id, name, labels, ContainerState::Transitional("not looked at yet".to_owned()))
+            match seen::identify(&listed.id, name, labels, ContainerState::Transitional("not inspected yet".to_owned()))
             {
                 Ok(container) => ours.push(container),
                 Err(error @ LabelError::OtherVersion { .. }) => {

@@ -111,7 +111,8 @@ fn remedy(message: &str) -> &'static str {
     let words = message.to_lowercase();
     let has = |part: &str| words.contains(part);
     if has("could not select device driver") || has("unresolvable cdi devices") || has("cdi device injection failed") {
-        return "; the node has no such devices, or Docker does not know them: install their vendor's container toolkit there";
+        return "; the node has no such devices, or Docker does not detect them: install the device vendor's container \
+         toolkit on the node";
     }
     if has("error looking up volume plugin") || has("volume driver") && has("not found") {
         return "; install the driver on the node (`docker plugin install`)";
@@ -166,21 +167,21 @@ pub fn pull_cause(words: &str) -> String {
         (&["no space left"], "free disk space on this node"),
         (&["toomanyrequests", "rate limit"], "wait, or pull through a mirror"),
         (&["no matching manifest"], "the image is not built for this node's platform"),
-        (&["x509", "server gave http response"], "make the engine trust this registry"),
+        (&["x509", "server gave http response"], "configure Docker to trust this registry"),
         (&["manifest unknown", "not found: manifest", "manifest for"], "check the tag"),
         (
             &["denied", "unauthorized", "authentication required", "no basic auth"],
-            "check the name; if it is private, run `ctl registry login`",
+            "check the image name; if the image is private, run `ctl registry login`",
         ),
         (
             &["dial tcp", "no such host", "i/o timeout", "connection refused", "server misbehaving", "client.timeout"],
-            "check that this node can reach the registry, or load the image here with `docker load`",
+            "check that this node can reach the registry, or load the image on this node with `docker load`",
         ),
     ];
     let remedy = remedies.iter().find(|(signs, _)| signs.iter().any(|sign| lower.contains(sign)));
     match remedy {
         Some((_, remedy)) => format!("{}; {remedy}", one_line(words)),
-        None => format!("{}; try `docker pull` on this node to see more", one_line(words)),
+        None => format!("{}; try `docker pull` on this node for more details", one_line(words)),
     }
 }
 
@@ -206,7 +207,7 @@ mod tests {
                 500,
                 "could not select device driver \"\" with capabilities: [[gpu]]",
                 "the Docker Engine refused `start a container`: could not select device driver \"\" with capabilities: [[gpu]]; \
-                 the node has no such devices, or Docker does not know them: install their vendor's container toolkit there",
+                 the node has no such devices, or Docker does not detect them: install the device vendor's container toolkit on the node",
             ),
             (Object::Image("a:1"), 404, "No such image: a:1", "image `a:1` does not exist"),
             (Object::Network("n"), 404, "network n not found", "network `n` does not exist"),
@@ -215,28 +216,28 @@ mod tests {
                 c,
                 500,
                 "driver failed programming external connectivity on endpoint web: Bind for 0.0.0.0:80 failed: port is already allocated",
-                "a host port is taken: driver failed programming external connectivity on endpoint web: Bind for 0.0.0.0:80 failed: port is already allocated",
+                "a host port is in use: driver failed programming external connectivity on endpoint web: Bind for 0.0.0.0:80 failed: port is already allocated",
             ),
             (
                 c,
                 500,
                 "listen tcp4 0.0.0.0:80: bind: address already in use",
-                "a host port is taken: listen tcp4 0.0.0.0:80: bind: address already in use",
+                "a host port is in use: listen tcp4 0.0.0.0:80: bind: address already in use",
             ),
-            (c, 403, "Address already in use", "the address is taken: Address already in use"),
+            (c, 403, "Address already in use", "the address is in use: Address already in use"),
             (
                 Object::Network("n"),
                 403,
                 "Pool overlaps with other one on this address space",
-                "the subnet is taken: Pool overlaps with other one on this address space",
+                "the subnet is in use: Pool overlaps with other one on this address space",
             ),
             (
                 Object::Image("a"),
                 409,
                 "Conflict. The container name \"/x\" is already in use by container \"y\".",
-                "the container name is taken: Conflict. The container name \"/x\" is already in use by container \"y\".",
+                "the container name is in use: Conflict. The container name \"/x\" is already in use by container \"y\".",
             ),
-            (Object::Volume("v"), 409, "volume is in use", "volume `v` is taken: volume is in use"),
+            (Object::Volume("v"), 409, "volume is in use", "volume `v` is in use: volume is in use"),
         ] {
             assert_eq!(meaning(thing, status, words), expect);
         }

@@ -19,9 +19,9 @@ const INFO: &str = "get engine info";
 const IMAGE: &str = "inspect an image";
 const PULL: &str = "pull an image";
 const LIST: &str = "list images";
-const NAME: &str = "name an image";
+const NAME: &str = "tag an image";
 const REMOVE: &str = "remove an image";
-const REGISTRY: &str = "ask a registry";
+const REGISTRY: &str = "query a registry";
 
 impl DockerRuntime {
     pub(super) async fn engine_info(&self) -> Result<EngineInfo, RuntimeError> {
@@ -141,7 +141,7 @@ impl DockerRuntime {
                 Ok(None) => {}
                 Ok(login) => return (login, None),
                 Err(cause) => {
-                    tracing::warn!(registry, cause, "cannot get this host's login");
+                    tracing::warn!(registry, cause, "cannot get this host's registry credentials");
                     return (access.login.clone(), Some(cause));
                 }
             }

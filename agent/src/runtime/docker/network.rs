@@ -15,9 +15,9 @@ use proto::label;
 use std::collections::HashMap;
 use std::sync::PoisonError;
 
-const NETWORK: &str = "make the node's network";
+const NETWORK: &str = "create the node's network";
 const REMOVE_NETWORK: &str = "remove the node's network";
-const VOLUME: &str = "make a volume";
+const VOLUME: &str = "create a volume";
 const REMOVE_VOLUME: &str = "remove a volume";
 
 impl DockerRuntime {
@@ -147,7 +147,8 @@ impl DockerRuntime {
             }
             Err(RuntimeError::NotFound { .. }) if wanted.external => {
                 let what = format!(
-                    "external volume `{name}` (make it with `docker volume create {name}`, or drop `external: true`)"
+                    "external volume `{name}` (create it with `docker volume create {name}`, or remove `external: \
+                     true`)"
                 );
                 return Err(RuntimeError::NotFound { what });
             }
@@ -187,7 +188,8 @@ impl DockerRuntime {
         });
         let Some((container, cluster)) = stranger else { return Ok(()) };
         let cause = format!(
-            "container `{}` of another cluster ({cluster}) holds it; give the volume a `name:` of its own, or remove that one",
+            "container `{}` of another cluster ({cluster}) uses the volume; give the volume a different `name:`, \
+             or remove that container",
             container.trim_start_matches('/')
         );
         Err(RuntimeError::Conflict { what: format!("volume `{name}`"), cause })
@@ -208,7 +210,7 @@ impl DockerRuntime {
 fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> Result<String, RuntimeError> {
     let conflict = |cause: String| {
         let name = identity.network_name();
-        let cause = format!("{cause}; if nothing uses it, remove it with `docker network rm {name}`");
+        let cause = format!("{cause}; if nothing uses the network, remove it with `docker network rm {name}`");
         Err(RuntimeError::Conflict { what: format!("network `{name}`"), cause })
     };
     let labels = found.labels.unwrap_or_default();
@@ -216,7 +218,7 @@ fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> 
     for (key, value) in ours {
         let there = labels.get(key).map_or("", String::as_str);
         if there != value {
-            return conflict(format!("its label {key} reads `{there}` instead of `{value}`"));
+            return conflict(format!("the network's label {key} is `{there}` instead of `{value}`"));
         }
     }
     let subnet = format!("{}/{}", wanted.subnet, wanted.prefix);
@@ -224,7 +226,7 @@ fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> 
     let there = (config.subnet.unwrap_or_default(), config.gateway.unwrap_or_default());
     if there != (subnet.clone(), wanted.gateway.to_string()) {
         return conflict(format!(
-            "it has {} with gateway {} instead of {subnet} with {}",
+            "the network has subnet {} with gateway {} instead of {subnet} with gateway {}",
             there.0, there.1, wanted.gateway
         ));
     }

@@ -18,7 +18,7 @@ pub async fn get<T: DeserializeOwned>(socket: &str, path: &str) -> Result<T, Err
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_MAX).read_to_end(&mut answer).await?;
-    let (status, body) = split(&answer).ok_or_else(|| bad("the answer is not HTTP"))?;
+    let (status, body) = split(&answer).ok_or_else(|| bad("the response is not valid HTTP"))?;
     if status == 200 {
         return Ok(serde_json::from_slice(body)?);
     }

@@ -108,7 +108,9 @@ impl DockerRuntime {
         };
         let volume = self.call(OPEN, Object::Volume(name), self.deadlines().make, open).await?;
         if !is_plain(&volume) {
-            let cause = format!("`{name}` has a driver or driver options; copy it with the tools of its storage");
+            let cause = format!(
+                "`{name}` has a driver or driver options; copy the volume with the tools of its storage system"
+            );
             return Err(RuntimeError::Refused { call: OPEN, cause });
         }
         let states = ["running", "paused", "restarting"].map(str::to_owned).to_vec();
@@ -117,7 +119,7 @@ impl DockerRuntime {
             None => Ok(volume.mountpoint.into()),
             Some(user) => Err(RuntimeError::Conflict {
                 what: format!("volume `{name}`"),
-                cause: format!("container {:.12} runs with it; stop that first", user.id),
+                cause: format!("container {:.12} is using the volume; stop that container first", user.id),
             }),
         }
     }

@@ -88,7 +88,10 @@ impl World {
         if (there.0.cluster, there.0.node, there.1) == (wanted.0.cluster, wanted.0.node, wanted.1) {
             return Ok(identity.bridge_name());
         }
-        Err(RuntimeError::Conflict { what: format!("network `{name}`"), cause: "it is another's".to_owned() })
+        Err(RuntimeError::Conflict {
+            what: format!("network `{name}`"),
+            cause: "the network has a different owner".to_owned(),
+        })
     }
 
     pub fn create(&mut self, request: &CreateRequest) -> Result<String, RuntimeError> {

@@ -116,8 +116,10 @@ fn docker_mount(mount: &Mount, request: &CreateRequest) -> Result<DockerMount, R
 
 fn bind_mount(path: String, propagation: Option<&str>, plain: DockerMount) -> Result<DockerMount, RuntimeError> {
     let known = |word: &str| {
-        word.parse::<MountBindOptionsPropagationEnum>()
-            .map_err(|cause| RuntimeError::Refused { call: CREATE, cause: format!("propagation of {path}: {cause}") })
+        word.parse::<MountBindOptionsPropagationEnum>().map_err(|cause| RuntimeError::Refused {
+            call: CREATE,
+            cause: format!("cannot set the mount propagation of {path}: {cause}"),
+        })
     };
     let options = MountBindOptions { propagation: propagation.map(known).transpose()?, ..MountBindOptions::default() };
     Ok(DockerMount { typ: Some(MountType::BIND), source: Some(path), bind_options: Some(options), ..plain })
@@ -126,7 +128,10 @@ fn bind_mount(path: String, propagation: Option<&str>, plain: DockerMount) -> Re
 fn volume_of<'a>(assignment: &'a Assignment, name: &str) -> Result<&'a VolumeSpec, RuntimeError> {
     assignment.volumes.get(name).ok_or_else(|| RuntimeError::Refused {
         call: CREATE,
-        cause: format!("the assignment of {} mounts volume `{name}` but does not carry it", assignment.task),
+        cause: format!(
+            "task {} mounts volume `{name}`, but the server did not send the volume's definition",
+            assignment.task
+        ),
     })
 }
 
@@ -207,8 +212,8 @@ pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Vo
     (!same_driver || found.options != options).then(|| {
         let name = &wanted.name;
         format!(
-            "volume `{name}` was made with another driver or other options and stays as it is; \
-             `docker volume rm {name}`, once nothing uses it, deletes its data so that it can be recreated"
+            "volume `{name}` was created with another driver or other options, and is left unchanged; to recreate \
+             it, run `docker volume rm {name}` when no container uses it (this deletes its data)"
         )
     })
 }

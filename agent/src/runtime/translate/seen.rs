@@ -207,14 +207,18 @@ impl Listed {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     /// The container is not ours and must be left alone.
-    #[error("label `{label}` reads `{value}`")]
+    #[error("label `{label}` has the invalid value `{value}`")]
     Foreign {
         label: &'static str,
         /// Empty if the label is missing.
         value: String,
     },
     /// The container is ours, but uses a label format that this agent does not know.
-    #[error("labels are of version `{version}`, this agent knows {}; update it", label::VERSION)]
+    #[error(
+        "the container's labels have format version `{version}`, but this agent supports version {}; upgrade the \
+     agent",
+        label::VERSION
+    )]
     OtherVersion { version: String },
 }
 
@@ -260,7 +264,7 @@ pub fn state(state: &State) -> ContainerState {
         "created" => ContainerState::Created,
         "running" => match when::parse(&state.started_at) {
             Some(started_at) => ContainerState::Running { started_at, pid: state.pid },
-            None => ContainerState::Transitional(format!("running since `{}`", state.started_at)),
+            None => ContainerState::Transitional(format!("invalid container start time `{}`", state.started_at)),
         },
         "exited" => ContainerState::Exited(Exit {
             started_at: when::parse(&state.started_at),
@@ -290,9 +294,11 @@ pub fn drift(inspected: &Inspected) -> Option<&'static str> {
     let endpoints = inspected.network_settings.networks.iter().flat_map(HashMap::values);
     let mut addresses = endpoints.filter_map(|endpoint| endpoint.ipam_config.as_ref()?.ipv4_address.as_ref());
     if label(label::IMAGE).is_some_and(|image| *image != inspected.image) {
-        return Some("ran another image");
+        return Some("ran a different image");
     }
-    label(label::ADDRESS).filter(|wanted| addresses.all(|own| own != *wanted)).map(|_| "lacked the task's address")
+    label(label::ADDRESS)
+        .filter(|wanted| addresses.all(|own| own != *wanted))
+        .map(|_| "did not have the task's IP address")
 }
 
 /// The container's volumes: container path to Docker volume name.
@@ -382,7 +388,7 @@ mod tests {
             (r#"{"Status":"paused"}"#, ContainerState::Transitional("paused".to_owned())),
             (r#"{"Status":"napping"}"#, ContainerState::Transitional("napping".to_owned())),
             (r#"{}"#, ContainerState::Transitional(String::new())),
-            (r#"{"Status":"running"}"#, ContainerState::Transitional("running since ``".to_owned())),
+            (r#"{"Status":"running"}"#, ContainerState::Transitional("invalid container start time ``".to_owned())),
         ] {
             assert_eq!(container(&inspected(text, OURS)).unwrap().state, expect, "{text}");
         }

@@ -78,8 +78,8 @@ impl Assembly<'_, '_> {
     fn base(&mut self, field: &Field<'_>, scope: BaseDocuments<'_>, way: &mut Way) -> Option<(Node, bool)> {
         let target = self.target(field)?;
         if way.len() > EXTENDS_MAX_DEPTH {
-            let message = format!("more than {EXTENDS_MAX_DEPTH} services extend each other");
-            self.cx.problem(target.at, message, "shorten the chain by merging some of them");
+            let message = format!("the `extends` chain has more than {EXTENDS_MAX_DEPTH} services");
+            self.cx.problem(target.at, message, "shorten the chain by merging some of the services");
             return None;
         }
         let document = match &target.file {
@@ -108,7 +108,7 @@ impl Assembly<'_, '_> {
         }
         let names: Vec<&str> = way.iter().map(|(_, name)| name.as_str()).collect();
         let message = format!("`extends` has a cycle: {} -> {}", names.join(" -> "), target.service);
-        self.cx.problem(target.at, message, "remove one of them");
+        self.cx.problem(target.at, message, "remove one of the references to break the cycle");
     }
 
     fn target(&mut self, field: &Field<'_>) -> Option<BaseService> {
@@ -120,7 +120,11 @@ impl Assembly<'_, '_> {
         let (service, file) = (keys.take("service"), keys.take("file"));
         keys.finish(self.cx, &[]);
         let Some(service) = service else {
-            self.cx.problem(field.at, format!("`{}` has no `service`", field.path), "name the service to extend");
+            self.cx.problem(
+                field.at,
+                format!("`{}` has no `service`", field.path),
+                "set `service` to the name of the service to extend",
+            );
             return None;
         };
         let file = match &file {
@@ -141,8 +145,10 @@ impl Assembly<'_, '_> {
                 return None;
             };
             let names = entries.iter().map(|e| e.key.as_str());
-            let place = target.file.as_ref().map(|(file, _)| format!("it is not in `{file}`"));
-            let place = place.unwrap_or_else(|| "extend a service of this file, or name its `file`".to_owned());
+            let place = target.file.as_ref().map(|(file, _)| format!("the service is not defined in `{file}`"));
+            let place = place.unwrap_or_else(|| {
+                "extend a service in this file, or set `file` to the file that defines the service".to_owned()
+            });
             self.cx.undefined(target.at, "service", &target.service, &place, names);
             return None;
         };
@@ -157,8 +163,8 @@ impl Assembly<'_, '_> {
     /// Loads and caches the file named by `extends.file`.
     fn document(&mut self, file: &str, at: Mark) -> Option<Rc<Node>> {
         if let Some(what) = remote(file) {
-            let message = format!("`{file}` is {what}: only files of this machine can be extended");
-            self.cx.problem(at, message, "fetch it, and name the file");
+            let message = format!("`{file}` is {what}: only local files can be extended");
+            self.cx.problem(at, message, "download the file, and use its local path");
             return None;
         }
         let path = match project::host_path(self.cx, at, file) {
@@ -186,7 +192,7 @@ impl Assembly<'_, '_> {
         let fits = self.copied.nodes <= EXTENDS_MAX_NODES && self.copied.bytes <= EXTENDS_MAX_BYTES;
         if !fits {
             let message = format!("`extends` copies more than {EXTENDS_MAX_NODES} values or {EXTENDS_MAX_BYTES} bytes");
-            self.cx.problem(at, message, "extend smaller services, or fewer");
+            self.cx.problem(at, message, "extend fewer or smaller services");
         }
         fits
     }

@@ -79,17 +79,13 @@ impl Assembly<'_, '_> {
             if including.contains(&path) {
                 let names = including.iter().chain([&path]).map(|p| self.shown(p).to_string());
                 let message = format!("`include` has a cycle: {}", names.collect::<Vec<_>>().join(" -> "));
-                self.cx.problem(*at, message, "remove one of them");
+                self.cx.problem(*at, message, "remove one of the references to break the cycle");
                 return None;
             }
             paths.push((path, *at));
         }
         if including.len() > INCLUDE_MAX_DEPTH {
-            self.cx.problem(
-                included.at,
-                format!("files include each other deeper than {INCLUDE_MAX_DEPTH} levels"),
-                "",
-            );
+            self.cx.problem(included.at, format!("`include` is nested deeper than {INCLUDE_MAX_DEPTH} levels"), "");
             return None;
         }
         let first = paths.first().map(|(path, _)| path.clone())?;
@@ -133,8 +129,8 @@ impl Assembly<'_, '_> {
     /// Resolves a path in `include`, rejecting remote sources.
     fn local(&mut self, written: &str, at: Mark) -> Option<PathBuf> {
         if let Some(what) = remote(written) {
-            let message = format!("`{}` is {what}: only files of this machine can be included", shorten(written));
-            self.cx.problem(at, message, "fetch it, and name the file");
+            let message = format!("`{}` is {what}: only local files can be included", shorten(written));
+            self.cx.problem(at, message, "download the file, and use its local path");
             return None;
         }
         match project::host_path(self.cx, at, written) {
@@ -150,18 +146,20 @@ impl Assembly<'_, '_> {
     fn take_over(&mut self, root: &mut Node, model: &Node, included: &Included) {
         let Some(mut top) = self.cx.map(&Field { path: String::new(), at: model.at, node: model }) else { return };
         if let Some(name) = top.take("name") {
-            self.cx
-                .notice(name.at, "`name` of an included file has no effect: the project is that of the including one");
+            self.cx.notice(
+                name.at,
+                "`name` has no effect in an included file: the main Compose file determines the project name",
+            );
         }
         if let Some(version) = top.take("version") {
-            self.cx.notice(version.at, "`version` has no meaning any more and can be removed");
+            self.cx.notice(version.at, "`version` is obsolete and can be removed");
         }
         if let Some(own) =
             top.take("x-wherry").filter(|own| !matches!(&own.node.value, Value::Map(keys) if keys.is_empty()))
         {
             self.cx.notice(
                 own.at,
-                "the top-level `x-wherry` of an included file has no effect: write it in the including one",
+                "the top-level `x-wherry` has no effect in an included file: move it to the main Compose file",
             );
         }
         for section in SECTIONS {
@@ -210,6 +208,7 @@ fn conflict(cx: &mut Context<'_>, section: &str, own: &Entry, other: &Entry, inc
     let at = if own.at.file == included.file { own.at } else { included };
     let (here, there) = (cx.elsewhere(own.at, at), cx.elsewhere(other.at, at));
     let message = format!("`{section}.{}` has two different definitions: {here} and {there}", shorten(&own.key));
-    let hint = "rename one of them; to change what is included, write `path: [FILE, OVERRIDE]` in `include`";
+    let hint =
+        "rename one of the definitions; to override an included file, write `path: [FILE, OVERRIDE]` in `include`";
     cx.problem(at, message, hint);
 }

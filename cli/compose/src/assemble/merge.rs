@@ -143,12 +143,12 @@ fn plain(cx: &mut Context<'_>, base: Node, over: Node, path: &Path<'_>) -> Node 
             let (base, over) = (Node::new(base.at, a), Node::new(over.at, b));
             let place = cx.elsewhere(base.at, over.at);
             let message = format!(
-                "`{}` is {} here and {} {place}: they cannot be merged",
+                "`{}` is {} here but {} {place}, so the values cannot be merged",
                 path.keys().join("."),
                 over.describe(),
                 base.describe()
             );
-            cx.problem(over.at, message, "write both in the same form, or `!override` before this one");
+            cx.problem(over.at, message, "write both values in the same form, or put `!override` before this value");
             cx.silence(over.at);
             over
         }

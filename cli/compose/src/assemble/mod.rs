@@ -168,7 +168,7 @@ impl<'c, 's> Assembly<'c, 's> {
                     &name,
                     Mark::default(),
                     "cannot be read: there is no such file",
-                    "name another `--env-file`",
+                    "pass an existing file to `--env-file`",
                 );
                 return None;
             }
@@ -183,7 +183,7 @@ impl<'c, 's> Assembly<'c, 's> {
         let name = origin.name.clone();
         if self.cx.files() >= FILES_MAX {
             let at = by.unwrap_or_default();
-            self.cx.problem(at, format!("more than {FILES_MAX} files make up this manifest"), "");
+            self.cx.problem(at, format!("the project consists of more than {FILES_MAX} Compose files"), "");
             return None;
         }
         let read = self.cx.sources.read(path, MANIFEST_MAX_BYTES);
@@ -195,7 +195,7 @@ impl<'c, 's> Assembly<'c, 's> {
                 if self.read_bytes > FILES_MAX_BYTES {
                     self.cx.problem(
                         at,
-                        format!("the files of this manifest have more than {FILES_MAX_BYTES} bytes"),
+                        format!("the project's Compose files have more than {FILES_MAX_BYTES} bytes in total"),
                         "",
                     );
                     return None;
@@ -232,7 +232,7 @@ impl<'c, 's> Assembly<'c, 's> {
             Some(root) if matches!(root.value, Value::Map(_)) => Ok(root),
             Some(root) => {
                 let message = format!("the top level must be a map, found {}", root.describe());
-                Err(Fault::new(root.at, message, "begin with `services:`"))
+                Err(Fault::new(root.at, message, "begin the file with `services:`"))
             }
             None => Err(Fault::new(Mark { file, line: 1, col: 1 }, "the file is empty", "a project needs `services:`")),
         }
@@ -312,9 +312,11 @@ fn over(outer: &Environment, mut below: BTreeMap<String, String>) -> Environment
 
 fn unread_hint(error: &ReadError) -> &'static str {
     match error {
-        ReadError::NotFound => "name the file with `-f FILE`",
-        ReadError::NotAFile => "name the Compose file itself",
-        ReadError::TooLarge { .. } => "move long texts to files of their own under `configs:`",
+        ReadError::NotFound => "specify the Compose file with `-f FILE`",
+        ReadError::NotAFile => "specify the path of the Compose file itself",
+        ReadError::TooLarge { .. } => {
+            "move long text values into separate files, and list those files under `configs:`"
+        }
         ReadError::Other(_) => "",
     }
 }

@@ -75,8 +75,8 @@ fn taken(cx: &mut Context<'_>, kind: &str, entry: &mut Entry) -> Vec<String> {
     }
     let items = cx.text_list(&Field { path: path.clone(), at: written.at, node: &written.value }).unwrap_or_default();
     for (name, at) in items.iter().filter(|(name, _)| !name.is_empty() && !is_name(name)) {
-        let message = format!("`{path}`: `{}` is not the name of a profile", shorten(name));
-        cx.problem(*at, message, "use letters, digits, `_`, `.` and `-`, a letter or digit first");
+        let message = format!("`{path}`: `{}` is not a valid profile name", shorten(name));
+        cx.problem(*at, message, "use letters, digits, `_`, `.` and `-`, and start with a letter or digit");
     }
     items.into_iter().map(|(name, _)| name).collect()
 }

@@ -14,7 +14,7 @@ impl Context<'_> {
     pub fn mismatch(&mut self, field: &Field<'_>, expected: &str) {
         let hint = match (&field.node.value, expected) {
             (Value::Scalar(s), "a string") if s.kind() != ScalarKind::Text => {
-                format!("put it in quotes: \"{}\"", shorten(&s.text))
+                format!("put the value in quotes: \"{}\"", shorten(&s.text))
             }
             _ => String::new(),
         };
@@ -56,7 +56,7 @@ impl Context<'_> {
     /// Reports an empty value, with a hint if an interpolated variable may be the cause.
     pub fn empty(&mut self, field: &Field<'_>, hint: &str) {
         let by_variable = matches!(&field.node.value, Value::Scalar(s) if s.substituted);
-        let hint = if by_variable { "a variable in it is empty or not set" } else { hint };
+        let hint = if by_variable { "a variable in this value is empty or not set" } else { hint };
         self.problem(field.node.at, format!("`{}` is empty", field.path), hint);
     }
 
@@ -113,7 +113,7 @@ impl Context<'_> {
     /// A duration that is not 0.
     pub fn timeout_ms(&mut self, field: &Field<'_>) -> Option<u64> {
         self.word(field, "a duration above 0", |s| match words::duration_ms(&s.text)? {
-            0 => Err("write a longer one, or remove it".to_owned()),
+            0 => Err("use a longer duration, or remove the key".to_owned()),
             ms => Ok(ms),
         })
     }
@@ -208,7 +208,7 @@ impl Context<'_> {
                 None => (text, None),
             };
             if !seen.insert(name) {
-                let message = format!("`{}` is written twice in `{}`: the last one counts", shorten(name), field.path);
+                let message = format!("`{}` appears twice in `{}`: the last value is used", shorten(name), field.path);
                 self.remark(item.at, message);
             }
             pairs.push((name.to_owned(), value, item.at));
@@ -234,7 +234,7 @@ impl Context<'_> {
     /// Reports a label with the reserved prefix.
     pub fn reserved_label(&mut self, at: Mark, name: &str) {
         let message = format!("the label `{}` is reserved", shorten(name));
-        self.problem(at, message, "labels that begin with `wherry.` are set by the agent");
+        self.problem(at, message, "labels that begin with `wherry.` are set by Wherry itself");
     }
 
     /// Reports a reference to an undeclared name, suggesting a similar `known` one.
@@ -282,7 +282,8 @@ impl Context<'_> {
             Ok(split) => {
                 if let Some(character) = split.shell_character {
                     let message = format!(
-                        "`{}` is not read by a shell: `{character}` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]",
+                        "`{}` does not run in a shell, so `{character}` is passed to the program \
+                         literally; to use a shell, write [\"sh\", \"-c\", \"...\"]",
                         field.path
                     );
                     self.notice(field.at, message);
@@ -290,7 +291,11 @@ impl Context<'_> {
                 Some(split.words)
             }
             Err(why) => {
-                self.problem(field.node.at, format!("`{}` {why}", field.path), "close the quote, or write a list");
+                self.problem(
+                    field.node.at,
+                    format!("`{}` {why}", field.path),
+                    "close the quote, or write the command as a list",
+                );
                 None
             }
         }
@@ -322,7 +327,7 @@ impl Fields<'_> {
             let known = self.asked.iter().copied().chain(not_yet.iter().map(|(name, _)| *name));
             let hint = match cx.suggest(key, known) {
                 Some(meant) => format!("did you mean `{meant}`?"),
-                None => "remove it, or begin its name with `x-`".into(),
+                None => "remove the key, or begin its name with `x-`".into(),
             };
             cx.problem(entry.at, format!("unknown key `{path}`"), &hint);
         }

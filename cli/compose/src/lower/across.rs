@@ -31,7 +31,7 @@ fn names(cx: &mut Context<'_>, services: &[Service]) {
     for service in services {
         if let Some(other) = taken.insert(service.name.in_dns().into_owned(), &service.name) {
             let message = format!("`{}` and `{other}` are the same name in DNS, which ignores case", service.name);
-            cx.problem(service.at, message, "rename one of them");
+            cx.problem(service.at, message, "rename one of the two services");
         }
     }
 }
@@ -73,7 +73,7 @@ fn port_twice(cx: &mut Context<'_>, port: &PortSpec, at: Mark, claim: &Claim<'_>
     let address = shown(port.host_ip);
     let (other, place) = (claim.service, cx.elsewhere(claim.at, at));
     let message = format!("host port {address}{number} is already published{before} by `{other}` {place}");
-    cx.problem(at, message, "publish another port, or on another address");
+    cx.problem(at, message, "publish a different host port, or publish the port on a different address");
 }
 
 fn container_names(cx: &mut Context<'_>, services: &[Service]) {
@@ -84,15 +84,15 @@ fn container_names(cx: &mut Context<'_>, services: &[Service]) {
         };
         if service.spec.replicas > 1 {
             let message = format!(
-                "`{}` has {} replicas, which cannot all be called `{name}`",
+                "`{}` has {} replicas, which cannot share the container name `{name}`",
                 service.name, service.spec.replicas
             );
-            cx.problem(at, message, "remove `container_name`, or write one replica");
+            cx.problem(at, message, "remove `container_name`, or run only one replica");
         }
         if let Some((other, first)) = taken.insert(name, (&service.name, at)) {
             let place = cx.elsewhere(first, at);
             let message = format!("the container name `{name}` is already taken by `{other}` {place}");
-            cx.problem(at, message, "write another `container_name`, or none");
+            cx.problem(at, message, "change or remove `container_name`");
         }
     }
 }
@@ -149,14 +149,19 @@ fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
             let Some(other) = by_name.get(name) else { continue };
             match dependency.condition {
                 DependencyCondition::Healthy if other.spec.health == HealthSpec::Disabled => {
-                    let message =
-                        format!("`{}` waits for `{name}` to be healthy, whose health check is disabled", service.name);
-                    cx.problem(*at, message, "write `condition: service_started`, or a health check");
+                    let message = format!(
+                        "`{}` waits for `{name}` to be healthy, but the health check of `{name}` is disabled",
+                        service.name
+                    );
+                    cx.problem(*at, message, "use `condition: service_started`, or enable the health check");
                 }
                 DependencyCondition::Completed
                     if other.restart_at.is_some() && other.spec.restart.never_completes() =>
                 {
-                    let message = format!("`{}` waits for `{name}` to complete, which restarts always", service.name);
+                    let message = format!(
+                        "`{}` waits for `{name}` to complete, but `{name}` is set to always restart",
+                        service.name
+                    );
                     cx.problem(*at, message, &format!("write `restart: \"no\"` or `restart: on-failure` in `{name}`"));
                 }
                 DependencyCondition::Completed => {
@@ -171,7 +176,10 @@ fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
         other.restart_at = Some(other.at);
         cx.remark(
             other.at,
-            format!("`{}` runs once: others wait for it to complete, and it has no `restart`", other.name),
+            format!(
+                "`{}` runs once, because other services wait for it to complete and it has no `restart` policy",
+                other.name
+            ),
         );
     }
 }
@@ -182,6 +190,6 @@ fn restarts(cx: &mut Context<'_>, services: &mut [Service]) {
     silent.iter_mut().for_each(|s| s.spec.restart = RestartPolicy::UnlessComplete {});
     let Some(first) = silent.first() else { return };
     let names: Vec<&str> = silent.iter().map(|s| s.name.as_str()).collect();
-    let told = "no `restart`, so restarted unless they exit with 0";
+    let told = "services without a `restart` policy are restarted unless they exit with code 0";
     cx.remark(first.at, format!("{told}: {}", names.join(", ")));
 }

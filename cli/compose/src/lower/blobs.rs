@@ -35,7 +35,7 @@ fn origin(cx: &mut Context<'_>, key: &str, field: &Field<'_>, kind: BlobKind) ->
         BlobKind::Secret => ("`file`, `environment` or `external`", keys::SECRET),
     };
     if field.node.value == Value::Null {
-        cx.problem(field.at, format!("`{}` has no content", field.path), &format!("write {wanted}"));
+        cx.problem(field.at, format!("`{}` has no content", field.path), &format!("set {wanted}"));
         return None;
     }
     let mut keys = cx.map(field)?;
@@ -49,7 +49,7 @@ fn origin(cx: &mut Context<'_>, key: &str, field: &Field<'_>, kind: BlobKind) ->
         found.push((ContentSource::External(name.unwrap_or_else(|| key.to_owned())), f.at));
     }
     let unused = [
-        (name.filter(|_| !is_said), "its key is used as the name"),
+        (name.filter(|_| !is_said), "the entry's key is used as its name"),
         (keys.take("labels"), "these labels are not stored"),
     ];
     for (f, why) in unused.into_iter().filter_map(|(f, why)| Some((f?, why))) {
@@ -97,7 +97,7 @@ pub fn files(
             if let Some(first) = taken.insert(comparable(&file.target), item.at) {
                 let (target, place) = (shorten(&file.target), cx.elsewhere(first, item.at));
                 let message = format!("`{target}` is mounted twice: {place} and on line {}", item.at.line);
-                cx.problem(item.at, message, "keep one of them, or write another `target`");
+                cx.problem(item.at, message, "remove one of the mounts, or change its `target`");
             }
             files.push(file);
         }
@@ -155,7 +155,7 @@ fn file(
         cx.problem(
             item.at,
             format!("`{}` has no `source`", item.path),
-            &format!("name a {} of the file", kind_word(kind)),
+            &format!("set `source` to a {} that the Compose file defines", kind_word(kind)),
         );
         return None;
     };
@@ -183,7 +183,7 @@ pub fn is_declared(
     let is_known = known.is_some_and(|names| names.contains(name));
     if !is_known {
         let word = kind_word(kind);
-        let declare = format!("declare it under the top-level `{word}s:`");
+        let declare = format!("declare the {word} under the top-level `{word}s:`");
         cx.undefined(field.node.at, word, name, &declare, known.into_iter().flatten().copied());
     }
     is_known
@@ -216,7 +216,7 @@ pub fn contents(cx: &mut Context<'_>, services: &[Service], origins: &Origins) -
 }
 
 fn too_large(cx: &mut Context<'_>, kind: BlobKind, name: &str, at: Mark, size: String) {
-    let message = format!("the {} `{name}` {size}, at most {BLOB_MAX_BYTES} are allowed", kind_word(kind));
+    let message = format!("the {} `{name}` {size}, but at most {BLOB_MAX_BYTES} are allowed", kind_word(kind));
     cx.problem(at, message, "put large files into the image or on a volume");
 }
 
@@ -228,7 +228,9 @@ fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
     let has_windows_ends = !bytes.contains(&0) && bytes.windows(2).any(|pair| pair == b"\r\n");
     if has_windows_ends && bytes.starts_with(b"#!") {
         return Some(
-            "is a script with Windows line ends (CRLF): it will not run; save it with Unix line ends (LF)".into(),
+            "is a script with Windows line endings (CRLF), so it will not run; save it with Unix line \
+             endings (LF)"
+                .into(),
         );
     }
     let mut found = Vec::new();
@@ -241,10 +243,10 @@ fn surprise(kind: BlobKind, bytes: &[u8]) -> Option<String> {
     // A trailing newline is suspect in a one-line secret (a password), but normal in a multi-line key file.
     let is_word = kind == BlobKind::Secret && !word.contains(&b'\n') && !word.contains(&0);
     match &bytes[word.len()..] {
-        b"\n" if is_word => found.push("ends with a line end"),
-        b"\r\n" if is_word => found.push("ends with a Windows line end (CRLF)"),
+        b"\n" if is_word => found.push("ends with a newline"),
+        b"\r\n" if is_word => found.push("ends with a Windows line ending (CRLF)"),
         [_, ..] if is_word => found.push("ends with white space"),
-        _ if has_windows_ends => found.push("has Windows line ends (CRLF)"),
+        _ if has_windows_ends => found.push("has Windows line endings (CRLF)"),
         _ => {}
     }
     (!found.is_empty()).then(|| format!("{}, which programs will read as part of the content", found.join(" and ")))
@@ -262,14 +264,14 @@ pub fn content(
         ContentSource::Content(text) => Some(Zeroizing::new(text.as_bytes().to_vec())),
         ContentSource::External(_) => {
             let message = format!("the {word} `{name}` is external, and a build cannot read it from the cluster");
-            cx.problem(at, message, "give the build a secret with `file` or `environment`");
+            cx.problem(at, message, "define the build secret with `file` or `environment`");
             None
         }
         ContentSource::Variable(variable) => {
             let value = cx.variable(at, variable).map(|v| Zeroizing::new(v.into_bytes()));
             if value.is_none() {
                 let message = format!("the {word} `{name}`: the variable `{}` is not set", shorten(variable));
-                cx.problem(at, message, "set it in the environment or in `.env`");
+                cx.problem(at, message, "set the variable in the environment or in `.env`");
             }
             value
         }
@@ -310,17 +312,17 @@ mod tests {
         let (config, secret) = (BlobKind::Config, BlobKind::Secret);
         for (kind, bytes, want) in [
             (secret, &b"word"[..], ""),
-            (secret, b"word\n", "ends with a line end"),
-            (secret, b"word\r\n", "ends with a Windows line end"),
+            (secret, b"word\n", "ends with a newline"),
+            (secret, b"word\r\n", "ends with a Windows line ending"),
             (secret, b"word \n", "ends with white space"),
             (secret, b"", "is empty"),
-            (secret, b"\xef\xbb\xbfword\n", "begins with a byte-order mark and ends with a line end"),
+            (secret, b"\xef\xbb\xbfword\n", "begins with a byte-order mark and ends with a newline"),
             (secret, b"-----BEGIN\nx\n-----END\n", ""),
             (secret, b"a\0b\r\n", ""),
             (config, b"a = 1\n", ""),
-            (config, b"a = 1\r\nb\r\n", "has Windows line ends"),
+            (config, b"a = 1\r\nb\r\n", "has Windows line endings"),
             (config, b"\xff\xfea\0", "is UTF-16 text"),
-            (config, b"#!/bin/sh\r\nls\r\n", "is a script with Windows line ends"),
+            (config, b"#!/bin/sh\r\nls\r\n", "is a script with Windows line endings"),
         ] {
             let said = surprise(kind, bytes).unwrap_or_default();
             assert!(said.starts_with(want) && said.is_empty() == want.is_empty(), "{bytes:?}: {said}");

@@ -65,7 +65,7 @@ fn context(cx: &mut Context<'_>, text: &str, at: Mark) -> Option<BuildContext> {
     match host_path(cx, at, text) {
         Ok(path) => Some(BuildContext::Directory(path)),
         Err(why) => {
-            cx.problem(at, why, "name a directory");
+            cx.problem(at, why, "specify a directory");
             None
         }
     }
@@ -75,7 +75,11 @@ fn dockerfile(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Dockerfile {
     let path = keys.take("dockerfile").and_then(|f| cx.filled_text(&f).map(|text| Dockerfile::Path(text.into())));
     let Some(inline) = keys.take("dockerfile_inline") else { return path.unwrap_or_default() };
     if path.is_some() {
-        cx.problem(inline.at, "`dockerfile` and `dockerfile_inline` exclude each other", "keep one of them");
+        cx.problem(
+            inline.at,
+            "`dockerfile` and `dockerfile_inline` cannot be used together",
+            "remove either `dockerfile` or `dockerfile_inline`",
+        );
     }
     cx.filled_text(&inline).map(|text| Dockerfile::Inline(text.to_owned())).unwrap_or_default()
 }
@@ -88,7 +92,10 @@ fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String>
             Some(value) => {
                 args.insert(name, value);
             }
-            None => cx.remark(at, format!("the build argument `{}` has no value here and is left out", shorten(&name))),
+            None => cx.remark(
+                at,
+                format!("the build argument `{}` has no value, so it is not passed to the build", shorten(&name)),
+            ),
         }
     }
     args
@@ -100,7 +107,8 @@ fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let platforms: Vec<String> = items.iter().filter_map(|item| images::platform(cx, item)).collect();
     if platforms.len() > 1 {
         let text = format!(
-            "`{}`: only the platforms of the cluster's nodes are built, or the service's `platform`",
+            "`{}`: the image is built only for the platforms of the cluster's nodes, or for the service's \
+             `platform`",
             field.path
         );
         cx.notice(field.at, text);
@@ -115,10 +123,10 @@ fn contexts(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, BuildCo
     for (name, value, at) in cx.pairs(field) {
         let value = value.unwrap_or_default();
         if value.is_empty() {
-            cx.problem(at, format!("`{}`: `{}` names nothing", field.path, shorten(&name)), "write NAME=DIRECTORY");
+            cx.problem(at, format!("`{}`: `{}` has no value", field.path, shorten(&name)), "write NAME=DIRECTORY");
         } else if value.starts_with("service:") || value.starts_with("oci-layout://") {
             let message = format!("`{}`: `{}` is not supported", field.path, shorten(&value));
-            cx.problem(at, message, "name the image, `docker-image://NAME`, or a directory");
+            cx.problem(at, message, "specify an image as `docker-image://NAME`, or specify a directory");
         } else if value.starts_with("docker-image://") {
             contexts.insert(name, BuildContext::Remote(value));
         } else if let Some(context) = context(cx, &value, at) {
@@ -135,7 +143,7 @@ fn network(cx: &mut Context<'_>, field: &Field<'_>) -> BuildNetwork {
         Some("default") | None => BuildNetwork::Default,
         Some(other) => {
             let message = format!("`{}`: a build cannot join the network `{}`", field.path, shorten(other));
-            cx.problem(field.node.at, message, "write default, host or none");
+            cx.problem(field.node.at, message, "use `default`, `host` or `none`");
             BuildNetwork::Default
         }
     }
@@ -144,8 +152,9 @@ fn network(cx: &mut Context<'_>, field: &Field<'_>) -> BuildNetwork {
 fn hosts(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<HostEntry> {
     let hosts = naming::hosts(cx, field);
     if let Some(host) = hosts.iter().find(|host| host.address.is_none()) {
-        let message = format!("`{}`: a build has no `host-gateway` for `{}`", field.path, shorten(&host.name));
-        cx.problem(field.at, message, "write the address, or `network: host`");
+        let message =
+            format!("`{}`: `host-gateway` cannot be used for `{}` during a build", field.path, shorten(&host.name));
+        cx.problem(field.at, message, "specify the IP address, or use `network: host`");
     }
     hosts
 }
@@ -162,7 +171,10 @@ fn entitlements(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeSet<String>
         at = Some(field.at);
     }
     if let Some(at) = at.filter(|_| all.contains("security.insecure")) {
-        cx.remark(at, "privileged steps run only if the engine allows them: `security-insecure` in its daemon.json");
+        cx.remark(
+            at,
+            "privileged build steps run only if the Docker Engine allows `security-insecure` in its daemon.json",
+        );
     }
     all
 }
@@ -178,13 +190,20 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
             let (source, target) = (keys.take("source"), keys.take("target"));
             for key in ["uid", "gid", "mode"] {
                 if let Some(field) = keys.take(key) {
-                    let text = format!("`{}` has no effect: write it into `RUN --mount=type=secret`", field.path);
+                    let text = format!(
+                        "`{}` has no effect: set this option on `RUN --mount=type=secret` in the Dockerfile",
+                        field.path
+                    );
                     cx.notice(field.at, text);
                 }
             }
             keys.finish(cx, &[]);
             if source.is_none() {
-                cx.problem(item.at, format!("`{}` has no `source`", item.path), "name a secret of the file");
+                cx.problem(
+                    item.at,
+                    format!("`{}` has no `source`", item.path),
+                    "set `source` to a secret that the Compose file defines",
+                );
             }
             (source, target.and_then(|f| cx.filled_text(&f).map(str::to_owned)))
         };
@@ -208,14 +227,17 @@ fn ssh(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, PathBuf> {
     for (id, value, at) in cx.pairs(field) {
         let named = value.filter(|value| !value.is_empty()).or_else(|| cx.variable(at, SOCKET));
         let Some(written) = named.or_else(|| cfg!(windows).then(|| WINDOWS_AGENT.to_owned())) else {
-            let text =
-                format!("`{}`: there is no SSH agent: {SOCKET} is not set; steps that need one fail", field.path);
+            let text = format!(
+                "`{}`: there is no SSH agent, because {SOCKET} is not set; build steps that need an SSH \
+                     agent will fail",
+                field.path
+            );
             cx.remark(at, text);
             continue;
         };
         match host_path(cx, at, &written) {
             Ok(path) => drop(agents.insert(id, path)),
-            Err(why) => cx.problem(at, format!("`{}`: {why}", field.path), "name the socket of an SSH agent"),
+            Err(why) => cx.problem(at, format!("`{}`: {why}", field.path), "specify the socket path of an SSH agent"),
         }
     }
     agents
@@ -227,7 +249,7 @@ fn tags(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
         if proto_model::syntax::is_image(&text) {
             tags.push(text);
         } else {
-            let message = format!("`{}`: `{}` is not the name of an image", field.path, shorten(&text));
+            let message = format!("`{}`: `{}` is not a valid image name", field.path, shorten(&text));
             cx.problem(at, message, "write `NAME:TAG`");
         }
     }
@@ -244,7 +266,7 @@ fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
             if entry.kind == "registry" {
                 build.cache_from.push(entry);
             } else {
-                let text = format!("`{}`: a cache of type `{}` is not read", field.path, shorten(&entry.kind));
+                let text = format!("`{}`: a build cache of type `{}` is ignored", field.path, shorten(&entry.kind));
                 cx.notice(at, text);
             }
         }
@@ -257,7 +279,8 @@ fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
                 cx.notice(
                     at,
                     format!(
-                        "`{}`: the cache stays in the engine that builds; only `type=inline` is written",
+                        "`{}`: only `type=inline` is exported; the build cache stays in the Docker Engine \
+                         that builds the image",
                         field.path
                     ),
                 );

@@ -60,7 +60,7 @@ fn policy(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
     for (key, empty) in keys.all().filter(|(_, field)| field.node.value == Value::Null) {
         match key {
             "standby" => cx.empty(&empty, "write `true`, `false` or `{every: 1m}`"),
-            "backup" => cx.empty(&empty, "write `schedule` and `to` below it, or remove it"),
+            "backup" => cx.empty(&empty, "add `schedule` and `to` under this key, or remove the key"),
             _ => {}
         }
     }
@@ -90,8 +90,9 @@ fn standby(cx: &mut Context<'_>, field: &Field<'_>) -> Option<StandbyPolicy> {
     let max_age_ms = max_age.as_ref().and_then(|f| cx.duration_ms(f));
     let every_ms = every.map_or(Some(STANDBY_EVERY_DEFAULT_MS), |f| duration_within(cx, &f, STANDBY_EVERY_MS))?;
     if let Some(field) = max_age.filter(|_| max_age_ms.is_some_and(|ms| ms <= every_ms)) {
-        let message = format!("`{}` must be above `every`, which is {:?}", field.path, Duration::from_millis(every_ms));
-        cx.problem(field.node.at, message, "raise it, or remove it to allow three intervals");
+        let message =
+            format!("`{}` must be longer than `every`, which is {:?}", field.path, Duration::from_millis(every_ms));
+        cx.problem(field.node.at, message, "raise the value, or remove it to use the default of three times `every`");
     }
     Some(StandbyPolicy { every_ms, max_age_ms })
 }
@@ -109,8 +110,9 @@ fn backup(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
     let timezone = keys.take_filled("timezone");
     let schedule = required(cx, &mut keys, "schedule", "write `schedule: \"0 3 * * *\"`")
         .and_then(|f| triggers::cron(cx, &f, timezone.as_ref()));
-    let target = required(cx, &mut keys, "to", "name a target that an admin has defined with `ctl backup target add`")
-        .and_then(|f| cx.text_of_form(&f, "the name of a target from `ctl backup target add`", is_docker_name));
+    let target =
+        required(cx, &mut keys, "to", "specify a backup target that an admin has defined with `ctl backup target add`")
+            .and_then(|f| cx.text_of_form(&f, "the name of a target from `ctl backup target add`", is_docker_name));
     let keep = keys.take("keep").and_then(|f| retention(cx, &f)).unwrap_or_default();
     let [before, after] =
         ["before", "after"].map(|key| keys.take(key).map(|f| hooks(cx, &f, scope)).unwrap_or_default());
@@ -127,7 +129,7 @@ fn retention(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Retention> {
     let keep = Retention { last, hourly, daily, weekly, monthly, yearly };
     if keep == Retention::default() && cx.problem_count() == problems {
         let hint = "write a count such as `daily: 7`, or remove `keep` to keep every backup";
-        cx.problem(field.at, format!("`{}` keeps nothing", field.path), hint);
+        cx.problem(field.at, format!("`{}` would keep no backups", field.path), hint);
     }
     Some(keep)
 }
@@ -138,13 +140,14 @@ fn hooks(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Vec<Back
         _ => vec![field.clone()],
     };
     if is_like_exec_form(&items) {
-        let message = format!("`{}` is a list of hooks, but looks like the words of one command", field.path);
+        let message =
+            format!("`{}` must be a list of hooks, but looks like the arguments of a single command", field.path);
         cx.problem(field.at, message, "write `- command: [PROGRAM, ARGUMENT]` or `- command: TEXT` for each hook");
         return Vec::new();
     }
     if items.len() > BACKUP_HOOKS_MAX {
-        let message = format!("`{}` has {} hooks, at most {BACKUP_HOOKS_MAX} are allowed", field.path, items.len());
-        cx.problem(field.at, message, "join them with `&&`, or put them into a script");
+        let message = format!("`{}` has {} hooks, but at most {BACKUP_HOOKS_MAX} are allowed", field.path, items.len());
+        cx.problem(field.at, message, "join the commands with `&&`, or put them into a script");
         return Vec::new();
     }
     items.iter().filter_map(|item| hook(cx, item, scope)).collect()
@@ -174,7 +177,7 @@ fn hook(cx: &mut Context<'_>, item: &Field<'_>, scope: &Scope<'_>) -> Option<Bac
         });
     }
     let mut keys = cx.map_or(item, "a shell command, or a map with `command`")?;
-    let command = required(cx, &mut keys, "command", "write what is to be run").and_then(|f| command(cx, &f));
+    let command = required(cx, &mut keys, "command", "specify the command to run").and_then(|f| command(cx, &f));
     let service = match keys.take("service") {
         Some(field) => named_service(cx, &field, scope.declared),
         None => only_writer(cx, item, scope),
@@ -193,7 +196,7 @@ fn command(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Vec<String>> {
         return Some(["/bin/sh", "-c", cx.filled_text(field)?].map(str::to_owned).into());
     };
     if words.is_empty() {
-        cx.empty(field, "write what is to be run");
+        cx.empty(field, "specify the command to run");
     }
     cx.command(field)
 }
@@ -206,7 +209,7 @@ fn named_service(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_
             field.node.at,
             "service",
             name,
-            "name one that mounts the volume",
+            "specify a service that mounts the volume",
             declared.services.iter().copied(),
         );
     }

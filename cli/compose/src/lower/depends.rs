@@ -39,7 +39,7 @@ pub fn depends_on(
                     "`{name}` is written twice in `{}`: on line {} and on line {}",
                     field.path, first.line, at.line
                 );
-                cx.problem(at, message, "keep one of them");
+                cx.problem(at, message, "remove the duplicate entry");
             }
         } else if let Some(profiles) = cx.left_out.get(&name).cloned() {
             left_out(cx, at, &name, dependency, &profiles);
@@ -48,13 +48,16 @@ pub fn depends_on(
                 at,
                 "service",
                 &name,
-                "remove it from `depends_on`, or declare it under `services:`",
+                "remove the service from `depends_on`, or declare it under `services:`",
                 declared.services.iter().copied(),
             );
         } else {
             cx.remark(
                 at,
-                format!("there is no service `{}`: it is not waited for, as `required: false` allows", shorten(&name)),
+                format!(
+                    "there is no service `{}`: the dependency is ignored because it has `required: false`",
+                    shorten(&name)
+                ),
             );
         }
     }
@@ -65,10 +68,10 @@ pub fn depends_on(
 fn left_out(cx: &mut Context<'_>, at: Mark, name: &str, dependency: Dependency, profiles: &[String]) {
     let profile = profiles.first().map(String::as_str).unwrap_or_default();
     if dependency.required {
-        let message = format!("there is no service `{name}` here: its profile `{profile}` is not active");
+        let message = format!("the service `{name}` is not enabled: its profile `{profile}` is not active");
         cx.problem(at, message, &format!("use `--profile {profile}`, or write `required: false`"));
     } else {
-        cx.remark(at, format!("`{name}` is not waited for, as its profile `{profile}` is not active"));
+        cx.remark(at, format!("the dependency on `{name}` is ignored, because its profile `{profile}` is not active"));
     }
 }
 
@@ -90,7 +93,7 @@ fn long(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Dependency> {
         other => {
             cx.problem(
                 condition.node.at,
-                format!("`{}`: there is no condition `{}`", condition.path, shorten(other)),
+                format!("`{}`: `{}` is not a valid condition", condition.path, shorten(other)),
                 CONDITIONS,
             );
             return None;

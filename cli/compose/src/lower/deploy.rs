@@ -49,7 +49,7 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
             for field in count.iter().chain(&scale) {
                 let message =
                     format!("`{}` conflicts with `mode: global`, which runs one container per node", field.path);
-                cx.problem(field.at, message, "remove it, or write `mode: replicated`");
+                cx.problem(field.at, message, "remove this key, or use `mode: replicated`");
             }
         }
         if let Some(field) = keys.take("resources") {
@@ -67,8 +67,8 @@ pub fn deploy(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Deploy {
     if let (Some(a), Some(b), Some(field)) = (scaled, written, &scale)
         && a != b
     {
-        let message = format!("`scale` says {a} and `deploy.replicas` says {b}");
-        cx.problem(field.at, message, "keep `deploy.replicas`");
+        let message = format!("`scale` is {a}, but `deploy.replicas` is {b}");
+        cx.problem(field.at, message, "remove `scale`, and keep `deploy.replicas`");
     }
     deploy.replicas = written.or(scaled).unwrap_or(1);
     deploy
@@ -84,14 +84,15 @@ fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) {
         Some("global") => deploy.mode = ServiceMode::Global,
         Some("replicated") | None => {}
         Some(job @ ("global-job" | "replicated-job")) => {
-            let meaning = "a service that runs to completion, and again when it changes or its node is removed";
+            let meaning = "that the service runs to completion; it runs again when its definition changes or its node \
+                 is removed";
             cx.notice(field.at, format!("`{}: {job}` means {meaning}", field.path));
             deploy.mode = if job == "global-job" { ServiceMode::Global } else { ServiceMode::Replicated };
             deploy.job_mode_at = Some(field.at);
         }
         Some(other) => {
-            let message = format!("`{}`: there is no mode `{}`", field.path, super::super::tree::shorten(other));
-            cx.problem(field.at, message, "write replicated or global");
+            let message = format!("`{}`: `{}` is not a valid mode", field.path, super::super::tree::shorten(other));
+            cx.problem(field.at, message, "use `replicated` or `global`");
         }
     }
 }
@@ -128,14 +129,14 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
             cx.problem(
                 field.at,
                 format!("`{}` reserves more memory than the limit allows", field.path),
-                "lower it, or raise the limit",
+                "lower the reservation, or raise the limit",
             );
         }
         if exceeds(deploy.reservations.cpu_millis, deploy.limits.cpu_millis) {
             cx.problem(
                 field.at,
                 format!("`{}` reserves more CPUs than the limit allows", field.path),
-                "lower it, or raise the limit",
+                "lower the reservation, or raise the limit",
             );
         }
     }
@@ -151,8 +152,8 @@ pub fn cpus(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u64> {
 pub fn memory(cx: &mut Context<'_>, field: &Field<'_>, min: u64) -> Option<u64> {
     let bytes = cx.word(field, "a number of bytes", |s| words::bytes(&s.text))?;
     if bytes < min {
-        let message = format!("`{}` is below {} MiB, the least that Docker accepts", field.path, min >> 20);
-        cx.problem(field.node.at, message, "write more, such as `64m`");
+        let message = format!("`{}` is below {} MiB, the minimum that Docker accepts", field.path, min >> 20);
+        cx.problem(field.node.at, message, "use a larger value, such as `64m`");
         return None;
     }
     Some(bytes)

@@ -42,7 +42,11 @@ fn device(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Device> {
             let (source, target, permissions) = (keys.take("source"), keys.take("target"), keys.take("permissions"));
             keys.finish(cx, &[]);
             let Some(source) = source else {
-                cx.problem(item.at, format!("`{}` has no `source`", item.path), "name the device on the host");
+                cx.problem(
+                    item.at,
+                    format!("`{}` has no `source`", item.path),
+                    "set `source` to the device's path on the host",
+                );
                 return None;
             };
             let mut text = |field: Option<Field<'_>>| field.and_then(|f| cx.filled_text(&f).map(str::to_owned));
@@ -68,7 +72,11 @@ fn device(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Device> {
     let permissions = permissions.unwrap_or_else(|| "rwm".to_owned());
     if !(is_path && is_permissions(&permissions) || is_cdi_name(&source)) {
         let message = format!("`{}`: `{}` is not a valid device", item.path, shorten(&source));
-        cx.problem(item.at, message, "write absolute paths and letters of rwm, such as `/dev/fuse:/dev/fuse:rwm`");
+        cx.problem(
+            item.at,
+            message,
+            "use absolute paths and the permissions r, w or m, such as `/dev/fuse:/dev/fuse:rwm`",
+        );
         return None;
     }
     Some(Device { source, target, permissions })
@@ -104,7 +112,7 @@ pub fn reserved(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<DeviceRequest> {
         let Some(request) = request(cx, &item) else { continue };
         if request.capabilities.is_empty() {
             let message = format!("`{}` has no `capabilities`", item.path);
-            cx.problem(item.at, message, "write what they are for, such as `capabilities: [gpu]`");
+            cx.problem(item.at, message, "list the required device capabilities, such as `capabilities: [gpu]`");
         }
         requests.push(request);
     }
@@ -131,8 +139,8 @@ fn request(cx: &mut Context<'_>, item: &Field<'_>) -> Option<DeviceRequest> {
     };
     keys.finish(cx, &[]);
     if let Some(count) = count.filter(|_| !request.ids.is_empty()) {
-        let message = format!("`{}` and `device_ids` exclude each other", count.path);
-        cx.problem(count.at, message, "keep one of them");
+        let message = format!("`{}` and `device_ids` cannot be used together", count.path);
+        cx.problem(count.at, message, "remove either `count` or `device_ids`");
     }
     Some(request)
 }

@@ -42,7 +42,7 @@ fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
     say_kept_as_text(cx, field);
     for (name, value, at) in cx.pairs(field) {
         if !proto_model::syntax::is_variable(&name) {
-            cx.problem(at, format!("`{}`: `{}` is not the name of a variable", field.path, shorten(&name)), "");
+            cx.problem(at, format!("`{}`: `{}` is not a valid variable name", field.path, shorten(&name)), "");
             continue;
         }
         let value = value.or_else(|| cx.variable(at, &name));
@@ -74,7 +74,10 @@ fn say_kept_as_text(cx: &mut Context<'_>, field: &Field<'_>) {
             let name = shorten(&entry.key);
             cx.remark(
                 entry.at,
-                format!("`{name}` is passed as it is written; Compose rewrites it unless it is in quotes"),
+                format!(
+                    "the value of `{name}` is passed exactly as written; Docker Compose would reformat this \
+                     value unless it is in quotes"
+                ),
             );
         }
     }
@@ -101,8 +104,8 @@ pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, S
     if let Some(field) = keys.take("labels") {
         labels.extend(cx.labels(&field));
         if labels.contains_key("com.docker.compose.project") {
-            let text = "with the label `com.docker.compose.project`, `docker compose down -v` can remove this service's \
-                        containers and data; remove the label, and Wherry sets it to PROJECT.wherry";
+            let text = "with the label `com.docker.compose.project`, `docker compose down -v` can remove this \
+                 service's containers and data; remove the label, so that Wherry can set it to PROJECT.wherry";
             cx.remark(field.at, text.to_owned());
         }
     }
@@ -150,7 +153,7 @@ fn env_file(cx: &mut Context<'_>, field: &Field<'_>) -> Option<EnvFile> {
             cx.problem(
                 format.node.at,
                 format!("`{}` supports only `raw`", format.path),
-                "remove it for the format of Compose",
+                "remove `format` to use Compose's default format",
             );
             false
         }
@@ -185,7 +188,7 @@ fn read(
         Err(ReadError::NotFound) if !file.required => BTreeMap::new(),
         Err(e) => {
             let hint = match (&e, key) {
-                (ReadError::NotFound, "env_file") => "write it, or `required: false` beside its `path`",
+                (ReadError::NotFound, "env_file") => "create the file, or add `required: false` next to its `path`",
                 _ => "",
             };
             cx.problem(file.at, format!("{key} `{}`: {e}", shorten(&file.written)), hint);

@@ -11,11 +11,11 @@ use crate::tree::shorten;
 /// Keys that users expect here, and where their settings are.
 const MISPLACED: [(&str, &str); 6] = [
     ("autoscale", "did you mean `scale`?"),
-    ("blue_green", "write it under `x-wherry.update`"),
-    ("canary", "write it under `x-wherry.update`"),
-    ("discovery", "write it under `x-wherry` at the top of the file"),
-    ("otel", "write it under `x-wherry` at the top of the file"),
-    ("priority", "an admin sets it with `ctl quota set PROJECT --priority N`"),
+    ("blue_green", "move this key under `x-wherry.update`"),
+    ("canary", "move this key under `x-wherry.update`"),
+    ("discovery", "move this key under the top-level `x-wherry`"),
+    ("otel", "move this key under the top-level `x-wherry`"),
+    ("priority", "an admin sets the priority with `ctl quota set PROJECT --priority N`"),
 ];
 
 #[derive(Default)]
@@ -84,7 +84,11 @@ pub fn shared_storage(cx: &mut Context<'_>, field: &Field<'_>, mounts: &[Mount])
             shared.insert(text);
         } else {
             let message = format!("`{}`: the service does not mount `{}`", field.path, shorten(&text));
-            cx.problem(at, message, "write the name of one of its volumes, or the absolute path of a host directory");
+            cx.problem(
+                at,
+                message,
+                "use the name of one of the service's volumes, or the absolute path of a host directory",
+            );
         }
     }
     shared

@@ -15,8 +15,8 @@ const FORMS: &str = "write [\"CMD\", program, ...], [\"CMD-SHELL\", command] or 
 pub fn health(cx: &mut Context<'_>, service: &mut Fields<'_>, own: Option<Field<'_>>) -> HealthSpec {
     let compose = service.take("healthcheck");
     if let (Some(compose), Some(own)) = (&compose, &own) {
-        let message = format!("`{}` and `{}` exclude each other", compose.path, own.path);
-        cx.problem(own.at, message, "keep one of them");
+        let message = format!("`{}` and `{}` cannot be used together", compose.path, own.path);
+        cx.problem(own.at, message, "remove one of the two keys");
     }
     let own = own.and_then(|f| own_check(cx, &f));
     let compose = compose.and_then(|f| compose_check(cx, &f));
@@ -35,8 +35,11 @@ fn compose_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> 
     }
     let Some(test) = test else {
         if changed.is_some() {
-            let message =
-                format!("`{}` has no effect without `test`: the image's own check keeps its own times", field.path);
+            let message = format!(
+                "`{}` has no effect without `test`: the image's health check runs with the image's timing \
+                     settings",
+                field.path
+            );
             cx.notice(field.at, message);
         }
         return None;
@@ -64,7 +67,7 @@ fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> 
         Some("CMD-SHELL") if items.len() == 2 => Some(Some(shell(&items[1]))),
         Some("CMD-SHELL") if items.len() > 2 => {
             let message = format!(
-                "`{}`: the shell runs only `{}`; the items after it are its $0, $1, ...",
+                "`{}`: the shell runs only `{}`; the remaining items become the shell's arguments $0, $1, ...",
                 field.path,
                 shorten(&items[1])
             );
@@ -86,7 +89,7 @@ fn own_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> {
     let mut keys = cx.map(field)?;
     let (http, tcp, grpc) = (keys.take("http"), keys.take("tcp"), keys.take("grpc"));
     let check = check(cx, &mut keys, Probe::Tcp { port: 0 });
-    keys.finish(cx, &[("exec", "write Compose's `healthcheck`")]);
+    keys.finish(cx, &[("exec", "use the standard Compose `healthcheck` key instead")]);
     let probe = match (http, tcp, grpc) {
         (Some(http), None, None) => http_probe(cx, &http)?,
         (None, None, Some(grpc)) => grpc_probe(cx, &grpc)?,
@@ -113,7 +116,7 @@ fn http_probe(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Probe> {
                 cx.problem(
                     path.node.at,
                     format!("`{}`: `{}` is not a path", path.path, shorten(text)),
-                    "begin it with `/`",
+                    "begin the path with `/`",
                 );
             }
             text.to_owned()
@@ -142,7 +145,7 @@ fn port(cx: &mut Context<'_>, keys: &mut Fields<'_>, around: &Field<'_>) -> Opti
         cx.problem(
             around.at,
             format!("`{}` has no `port`", around.path),
-            "write `port: 8080`, the port inside the container",
+            "set `port` to the port inside the container, such as `port: 8080`",
         );
         return None;
     };

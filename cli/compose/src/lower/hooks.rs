@@ -20,7 +20,7 @@ fn hook(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Hook> {
     let hook = one(cx, &mut keys);
     keys.finish(cx, &[]);
     if hook.command.is_empty() {
-        cx.problem(item.at, format!("`{}` has no `command`", item.path), "write what is to be run");
+        cx.problem(item.at, format!("`{}` has no `command`", item.path), "specify the command to run");
         return None;
     }
     Some(hook)
@@ -45,7 +45,7 @@ fn environment(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, Stri
     for (name, value, at) in cx.pairs(field) {
         match value.or_else(|| cx.variable(at, &name)) {
             Some(value) => _ = variables.insert(name, value),
-            None => cx.remark(at, format!("the variable `{}` has no value here and is left out", shorten(&name))),
+            None => cx.remark(at, format!("the variable `{}` has no value, so it is ignored", shorten(&name))),
         }
     }
     variables

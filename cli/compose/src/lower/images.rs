@@ -23,9 +23,9 @@ pub fn image<'a>(
     let written = image.as_ref().and_then(|field| {
         let text = cx.text(field)?.trim();
         if text.is_empty() {
-            cx.empty(field, "name an image, such as `nginx:1.27`");
+            cx.empty(field, "specify an image, such as `nginx:1.27`");
         } else if !is_image(text) {
-            let message = format!("`{}`: `{}` is not the name of an image", field.path, shorten(text));
+            let message = format!("`{}`: `{}` is not a valid image name", field.path, shorten(text));
             cx.problem(field.node.at, message, "write `NAME:TAG`, such as `nginx:1.27`");
         }
         Some(text.to_owned())
@@ -45,14 +45,15 @@ pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
     let Some(field) = keys.take_filled("pull_policy") else {
         if let Some(after) = after {
             let message = format!("`{}` has no effect without `pull_policy: refresh`", after.path);
-            cx.problem(after.at, message, "write `pull_policy: refresh`, or remove it");
+            cx.problem(after.at, message, "set `pull_policy: refresh`, or remove this key");
         }
         return PullPolicy::default();
     };
     if let Some(after) = &after
         && cx.duration_ms(after).is_some()
     {
-        let message = format!("`{}` has no effect: the registry is asked at each `ctl apply`", after.path);
+        let message =
+            format!("`{}` has no effect: every `ctl apply` checks the registry for a newer image", after.path);
         cx.notice(after.at, message);
     }
     match cx.text(&field) {
@@ -62,20 +63,25 @@ pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
         Some("build") if is_built => PullPolicy::Never,
         Some("build") => {
             let message = format!("`{}: build` needs a `build` section", field.path);
-            cx.problem(field.node.at, message, "write `build`, or another policy");
+            cx.problem(field.node.at, message, "add a `build` section, or use a different `pull_policy`");
             PullPolicy::Never
         }
         Some(age) if is_age(age) => {
             let message = format!(
-                "`{}: {age}` asks the registry at each `ctl apply`, whatever the age of the image, as `always` does",
+                "`{}: {age}` behaves like `always`: every `ctl apply` checks the registry, regardless of \
+                 the image's age",
                 field.path
             );
             cx.notice(field.at, message);
             PullPolicy::Always
         }
         Some(other) => {
-            let message = format!("`{}`: there is no policy `{}`", field.path, shorten(other));
-            cx.problem(field.node.at, message, "write missing, always, never, build, daily, weekly or every_12h");
+            let message = format!("`{}`: `{}` is not a valid pull policy", field.path, shorten(other));
+            cx.problem(
+                field.node.at,
+                message,
+                "use `missing`, `always`, `never`, `build`, `daily`, `weekly` or `every_12h`",
+            );
             PullPolicy::default()
         }
     }
@@ -98,7 +104,7 @@ pub fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     }
     if parts[0] != "linux" {
         let message = format!("`{}: {}` is not supported: nodes run Linux", field.path, shorten(&text));
-        cx.problem(field.node.at, message, "write linux/amd64 or linux/arm64, or remove it");
+        cx.problem(field.node.at, message, "use linux/amd64 or linux/arm64, or remove the key");
         return None;
     }
     Some(text)

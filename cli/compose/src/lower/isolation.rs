@@ -86,7 +86,11 @@ fn security_option(cx: &mut Context<'_>, item: &Field<'_>) -> Option<String> {
         ("apparmor" | "label", value) if !value.is_empty() => Some(format!("{key}={value}")),
         ("systempaths", "unconfined") => Some("systempaths=unconfined".to_owned()),
         ("credentialspec", _) => {
-            cx.problem(item.node.at, format!("`{}`: it is for Windows containers", item.path), "remove it");
+            cx.problem(
+                item.node.at,
+                format!("`{}` applies only to Windows containers", item.path),
+                "remove this option",
+            );
             None
         }
         _ => {
@@ -118,7 +122,7 @@ fn seccomp(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Option<Stri
             None
         }
         Err((absent, why)) => {
-            let hint = if absent { "write the file, or `seccomp=unconfined`" } else { "" };
+            let hint = if absent { "provide a valid profile file, or use `seccomp=unconfined`" } else { "" };
             cx.problem(item.node.at, format!("seccomp profile `{}`: {why}", shorten(written)), hint);
             None
         }
@@ -163,13 +167,13 @@ fn namespace(cx: &mut Context<'_>, field: &Field<'_>, choices: &[(&str, Namespac
         return Some(*namespace);
     }
     let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-    let hint = format!("write {}, or remove it", words.join(", "));
+    let hint = format!("use {}, or remove the key", words.join(", "));
     if text.starts_with("service:") || text.starts_with("container:") {
         let message =
             format!("`{}: {}` is not supported: the containers may be on different nodes", field.path, shorten(text));
         cx.problem(field.node.at, message, &hint);
     } else {
-        cx.problem(field.node.at, format!("`{}`: there is no `{}`", field.path, shorten(text)), &hint);
+        cx.problem(field.node.at, format!("`{}`: `{}` is not a valid value", field.path, shorten(text)), &hint);
     }
     None
 }

@@ -14,25 +14,29 @@ use super::{extension, placement, service, triggers};
 use crate::context::{Context, Field, Fields};
 use crate::tree::{Node, Value};
 
-const IN_COMMAND: &str = "make it part of the job's `command`";
-const BY_NAME: &str = "use the service's name, on a network that both have";
+const IN_COMMAND: &str = "run this step as part of the job's `command`";
+const BY_NAME: &str = "connect to the service by its name, on a network that the job and the service share";
 
 /// The keys of a service that a job cannot have, each with a hint.
 const SERVICE_ONLY: &[(&str, &str)] = &[
-    ("attach", "remove it: `ctl run` and `ctl logs` show the output"),
-    ("container_name", "remove it: each run has a container of its own"),
-    ("deploy", "write `cpus` and `mem_limit` for limits, and `placement` or `every_node` under `x-wherry`"),
-    ("develop", "remove it"),
-    ("extends", "share keys with a YAML anchor, as in `<<: *app`"),
+    ("attach", "remove this key: `ctl run` and `ctl logs` show the job's output"),
+    ("container_name", "remove this key: each run of a job gets its own container"),
+    (
+        "deploy",
+        "set limits with `cpus` and `mem_limit`, and choose nodes with `placement` or `every_node` under \
+         `x-wherry`",
+    ),
+    ("develop", "remove this key"),
+    ("extends", "to reuse settings, use a YAML anchor, as in `<<: *app`"),
     ("external_links", BY_NAME),
     ("links", BY_NAME),
-    ("ports", "remove it: only services publish ports"),
+    ("ports", "remove this key: only services can publish ports"),
     ("post_start", IN_COMMAND),
-    ("pre_start", "make the step a job, and name it in `depends_on`"),
+    ("pre_start", "define the step as a separate job, and list that job in `depends_on`"),
     ("pre_stop", IN_COMMAND),
     ("provider", "write `image` or `build`"),
     ("restart", "write `x-wherry: {retries: 3}` to repeat a failed run"),
-    ("scale", "remove it: a run is one container"),
+    ("scale", "remove this key: each run of a job uses exactly one container"),
 ];
 
 pub fn job(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &Declared<'_>) -> Option<Service> {
@@ -64,7 +68,10 @@ fn report_service_keys(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         }
     }
     if let Some(field) = keys.take("healthcheck") {
-        cx.notice(field.at, format!("`{}` has no effect: a run is judged by its exit code", field.path));
+        cx.notice(
+            field.at,
+            format!("`{}` has no effect: the exit code determines whether a job succeeded", field.path),
+        );
     }
 }
 
@@ -112,7 +119,11 @@ pub fn check_dependents(cx: &mut Context<'_>, services: &mut [Service]) {
         for (job, at) in dependencies.iter().filter(|(other, _)| jobs.contains(*other)) {
             let Some(dependency) = spec.depends_on.get_mut(job) else { continue };
             if spec.container.isolation.network_of.as_ref() == Some(job) {
-                cx.problem(*at, format!("`{name}` cannot use the network of the job `{job}`"), "name a service");
+                cx.problem(
+                    *at,
+                    format!("`{name}` cannot use the network of the job `{job}`"),
+                    "specify a service instead of a job",
+                );
             } else if spec.job.is_none() {
                 let hint = format!("make `{job}` a service, and write `condition: service_completed_successfully`");
                 cx.problem(*at, format!("the service `{name}` cannot depend on the job `{job}`"), &hint);

@@ -59,7 +59,11 @@ fn is_zero(field: &Field<'_>) -> bool {
 fn agree<T: PartialEq>(cx: &mut Context<'_>, field: &Field<'_>, short: Option<T>, long: &mut Option<T>, name: &str) {
     let Some(short) = short else { return };
     if long.as_ref().is_some_and(|long| *long != short) {
-        cx.problem(field.at, format!("`{}` and `{name}` have different values", field.path), "keep one of them");
+        cx.problem(
+            field.at,
+            format!("`{}` and `{name}` have different values", field.path),
+            "remove one of the two keys",
+        );
     }
     *long = Some(short);
 }
@@ -89,7 +93,7 @@ fn soft_limit(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) -> O
         cx.problem(
             field.at,
             format!("`{}` reserves more memory than the limit allows", field.path),
-            "lower it, or raise the limit",
+            "lower the reservation, or raise the limit",
         );
     }
     let mut long = Some(deploy.reservations.memory_bytes).filter(|bytes| *bytes > 0);
@@ -103,8 +107,8 @@ fn with_swap(cx: &mut Context<'_>, field: &Field<'_>, limit: Option<u64>) -> Opt
         return None;
     }
     let Some(limit) = limit else {
-        let message = format!("`{}` counts memory and swap together, and memory has no limit", field.path);
-        cx.problem(field.at, message, "write `mem_limit` too");
+        let message = format!("`{}` limits the total of memory and swap, so it requires a memory limit", field.path);
+        cx.problem(field.at, message, "set `mem_limit` too");
         return None;
     };
     if matches!(&field.node.value, Value::Scalar(scalar) if scalar.text == "-1") {
@@ -112,8 +116,11 @@ fn with_swap(cx: &mut Context<'_>, field: &Field<'_>, limit: Option<u64>) -> Opt
     }
     let bytes = bytes(cx, field)?;
     if bytes < limit {
-        let message = format!("`{}` counts memory and swap together: it cannot be below the memory alone", field.path);
-        cx.problem(field.at, message, "write at least what `mem_limit` says");
+        let message = format!(
+            "`{}` limits the total of memory and swap, so it cannot be lower than the memory limit",
+            field.path
+        );
+        cx.problem(field.at, message, "use a value at least as large as `mem_limit`");
     }
     i64::try_from(bytes).ok()
 }
@@ -125,8 +132,8 @@ pub fn bytes(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u64> {
 fn cpu(cx: &mut Context<'_>, keys: &mut Fields<'_>, cpus_at: Option<&str>) -> CpuTuning {
     for key in ["cpu_period", "cpu_quota"] {
         if let (Some(field), Some(cpus)) = (keys.take(key), cpus_at) {
-            let message = format!("`{}` and `{cpus}` limit the same thing", field.path);
-            cx.problem(field.at, message, "keep one of them");
+            let message = format!("`{}` and `{cpus}` cannot be used together, because both limit CPU time", field.path);
+            cx.problem(field.at, message, "remove one of the two keys");
         }
     }
     let quota = keys.take("cpu_quota").and_then(|f| match &f.node.value {
@@ -197,12 +204,16 @@ fn ulimit(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Ulimit> {
     let (soft, hard) = (keys.take("soft"), keys.take("hard"));
     keys.finish(cx, &[]);
     let (Some(soft), Some(hard)) = (soft, hard) else {
-        cx.problem(field.at, format!("`{}` needs both `soft` and `hard`", field.path), "write the missing one");
+        cx.problem(field.at, format!("`{}` needs both `soft` and `hard`", field.path), "add the missing key");
         return None;
     };
     let (soft, hard) = (cx.whole(&soft, -1, i64::MAX)?, cx.whole(&hard, -1, i64::MAX)?);
     if hard != -1 && (soft > hard || soft == -1) {
-        cx.problem(field.at, format!("`{}`: soft {soft} is above hard {hard}", field.path), "raise `hard`");
+        cx.problem(
+            field.at,
+            format!("`{}`: the soft limit {soft} is above the hard limit {hard}", field.path),
+            "raise `hard`",
+        );
         return None;
     }
     Some(Ulimit { soft, hard })
@@ -248,7 +259,7 @@ fn rate(cx: &mut Context<'_>, item: &Field<'_>, number: &'static str) -> Option<
     let (path, rate) = (keys.take("path"), keys.take(number));
     keys.finish(cx, &[]);
     let (Some(path), Some(rate)) = (path, rate) else {
-        cx.problem(item.at, format!("`{}` needs `path` and `{number}`", item.path), "write the missing one");
+        cx.problem(item.at, format!("`{}` needs `path` and `{number}`", item.path), "add the missing key");
         return None;
     };
     let (path_text, is_weight) = (cx.filled_text(&path)?.to_owned(), number == "weight");

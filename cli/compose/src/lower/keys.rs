@@ -5,18 +5,23 @@
 /// Unsupported keys of one Compose map, as (key, hint).
 pub type NotYet = &'static [(&'static str, &'static str)];
 
-const MODELS: &str = "models are run by Docker Desktop, which nodes do not have: run one as a service of its own, such as `ollama/ollama`, and name it in `environment`";
+const MODELS: &str = "models need Docker Desktop, which nodes do not have: run the model as a separate service, such \
+     as `ollama/ollama`, and pass that service's name in `environment`";
 
 pub const TOP: NotYet = &[("models", MODELS)];
 
 pub const SERVICE: NotYet = &[
-    ("credential_spec", "it is for Windows containers: remove it"),
-    ("isolation", "it is for Windows containers: remove it"),
+    ("credential_spec", "this key applies only to Windows containers: remove it"),
+    ("isolation", "this key applies only to Windows containers: remove it"),
     ("models", MODELS),
-    ("provider", "it needs a Compose plugin, which nodes do not have: run the service itself"),
+    (
+        "provider",
+        "this key needs a Compose plugin, which nodes do not have: run the service as an ordinary container \
+         instead",
+    ),
 ];
 
-pub const BUILD: NotYet = &[("isolation", "it is for Windows containers: remove it")];
+pub const BUILD: NotYet = &[("isolation", "this key applies only to Windows containers: remove it")];
 
 pub const DEPLOY: NotYet = &[];
 
@@ -26,7 +31,8 @@ pub const LIMITS: NotYet = &[];
 /// Unsupported keys in `deploy.resources.reservations`.
 pub const RESERVATIONS: NotYet = &[(
     "generic_resources",
-    "nodes count CPUs and memory only: label those that have it (`ctl node label`), and name the label in `deploy.placement.constraints`",
+    "only CPUs and memory can be reserved: label the nodes that have this resource (`ctl node label`), \
+     and use the label in `deploy.placement.constraints`",
 )];
 
 /// Unsupported keys in the long form of `depends_on`.
@@ -38,7 +44,7 @@ pub const SERVICE_NETWORK: NotYet = &[];
 /// Unsupported keys in the long form of a service's `volumes`.
 pub const MOUNT: NotYet = &[];
 /// Unsupported keys in a mount's `bind`.
-pub const MOUNT_BIND: NotYet = &[("recursive", "remove it")];
+pub const MOUNT_BIND: NotYet = &[("recursive", "remove this key")];
 /// Unsupported keys in a mount's `volume`.
 pub const MOUNT_VOLUME: NotYet = &[];
 
@@ -47,13 +53,16 @@ pub const VOLUME: NotYet = &[];
 /// Unsupported keys in a top-level network.
 pub const NETWORK: NotYet = &[];
 /// Unsupported keys in a top-level config.
-pub const CONFIG: NotYet = &[("template_driver", "write the content out")];
+pub const CONFIG: NotYet = &[("template_driver", "provide the final content instead of a template")];
 /// Unsupported keys in a top-level secret.
 pub const SECRET: NotYet = &[
-    ("driver", "write `file` or `environment`"),
-    ("driver_opts", "write `file` or `environment`"),
-    ("template_driver", "write the content out"),
+    ("driver", "use `file` or `environment` instead"),
+    ("driver_opts", "use `file` or `environment` instead"),
+    ("template_driver", "provide the final content instead of a template"),
 ];
 
 /// Unsupported keys in a service's `x-wherry`.
-pub const X_WHERRY: NotYet = &[("fence_lease", "write `lost_after`, which is the lease of `on_lost: fence`")];
+pub const X_WHERRY: NotYet = &[(
+    "fence_lease",
+    "use `lost_after` instead: with `on_lost: fence`, it sets how long a container may run on a disconnected node",
+)];

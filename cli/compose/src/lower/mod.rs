@@ -60,7 +60,7 @@ pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -
     let mut top = cx.map(&whole)?;
     top.take("name");
     if let Some(version) = top.take("version") {
-        cx.notice(version.at, "`version` has no meaning any more and can be removed");
+        cx.notice(version.at, "`version` is obsolete and can be removed");
     }
     let integrations = integrations::Integrations::read(cx, &mut top);
     let sections = Sections {
@@ -141,11 +141,11 @@ fn lower_sections(
 fn refuse_empty(cx: &mut Context<'_>, services: Option<&Field<'_>>, is_listed: bool, root: &Node) {
     match services {
         Some(field) if matches!(field.node.value, Value::Map(_)) => {
-            cx.problem(field.at, "`services` has no entries", "write at least one service below it");
+            cx.problem(field.at, "`services` has no entries", "add at least one service under `services:`");
         }
         Some(_) => {}
         None => {
-            let message = if is_listed { "`services` has no entries" } else { "there is no `services` in this file" };
+            let message = if is_listed { "`services` has no entries" } else { "this file has no `services` section" };
             cx.problem(root.at, message, "write `services:` with at least one service below it");
         }
     }
@@ -156,8 +156,8 @@ fn services_and_jobs(cx: &mut Context<'_>, sections: &Sections<'_>, declared: &D
     let count = declared.services.len();
     if let Some(section) = services.as_ref().or(jobs.as_ref()).filter(|_| count > SERVICES_PER_PROJECT_MAX) {
         let what = if jobs.is_some() { "services and jobs" } else { "services" };
-        let message = format!("{count} {what} in one project, at most {SERVICES_PER_PROJECT_MAX} are allowed");
-        cx.problem(section.at, message, "split it into several projects");
+        let message = format!("the project has {count} {what}, but at most {SERVICES_PER_PROJECT_MAX} are allowed");
+        cx.problem(section.at, message, "split the project into several projects");
         return Vec::new();
     }
     let mut all = Vec::with_capacity(count);
@@ -170,8 +170,8 @@ fn services_and_jobs(cx: &mut Context<'_>, sections: &Sections<'_>, declared: &D
         if services.as_ref().is_some_and(|services| services.has(name)) {
             cx.problem(
                 field.at,
-                format!("`{}` is the name of a service and of a job", shorten(name)),
-                "rename one of them",
+                format!("`{}` is the name of both a service and a job", shorten(name)),
+                "rename the service or the job",
             );
         } else {
             all.extend(job::job(cx, name, &field, declared));
@@ -202,7 +202,8 @@ fn check_key(cx: &mut Context<'_>, what: &str, name: &str, at: Mark) -> bool {
     let is_good = is_docker_name(name);
     if !is_good {
         let message = format!(
-            "{what} name `{}` may hold only letters, digits, `.`, `-` and `_`, and starts with a letter or digit",
+            "{what} name `{}` may contain only letters, digits, `.`, `-` and `_`, and must start with a \
+             letter or digit",
             shorten(name)
         );
         cx.problem(at, message, "");

@@ -89,7 +89,7 @@ pub fn hosts(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<HostEntry> {
     if let Value::List(_) = field.node.value {
         for (text, at) in cx.text_list(field).unwrap_or_default() {
             let Some((name, address)) = text.split_once(['=', ':']) else {
-                let message = format!("`{}`: `{}` names no address", field.path, shorten(&text));
+                let message = format!("`{}`: `{}` has no IP address", field.path, shorten(&text));
                 cx.problem(at, message, "write NAME:ADDRESS");
                 continue;
             };
@@ -119,7 +119,7 @@ fn host(cx: &mut Context<'_>, field: &Field<'_>, name: &str, address: &str, at: 
         Ok(address) => Some(HostEntry { name: name.to_owned(), address: Some(address) }),
         Err(_) => {
             let message = format!("`{}`: `{}` is not an IP address", field.path, shorten(address));
-            cx.problem(at, message, "write an address, or `host-gateway` for the node's own");
+            cx.problem(at, message, "use an IP address, or `host-gateway` for the address of the node");
             None
         }
     }
@@ -134,8 +134,10 @@ pub fn logging(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Logging {
         && let Some(text) = cx.filled_text(&driver)
     {
         if text == "none" {
-            let message =
-                format!("`{}: none` keeps no output: `ctl logs` and `ctl why` have none to show", driver.path);
+            let message = format!(
+                "`{}: none` discards the container's output, so `ctl logs` and `ctl why` cannot show it",
+                driver.path
+            );
             cx.notice(driver.at, message);
         }
         logging.driver = Some(text.to_owned());
@@ -188,7 +190,8 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         let (name, alias) = text.split_once(':').unwrap_or((&text, &text));
         if name == alias {
             let message = format!(
-                "`{}` has no effect: `{}` is found by its own name, and a service of another project as `SERVICE.PROJECT`, if they share a network",
+                "`{}` has no effect: on a shared network, `{}` is already reachable by its name; to reach \
+                 a service of another project, use `SERVICE.PROJECT`",
                 field.path,
                 shorten(name)
             );

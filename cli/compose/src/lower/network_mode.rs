@@ -12,14 +12,22 @@ use crate::context::{Context, Field, Fields};
 pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_>, service: &mut Service) {
     let Some(field) = keys.take("network_mode") else { return of_builtin_network(cx, service) };
     if keys.has("networks") {
-        cx.problem(field.at, format!("`{}` and `networks` exclude each other", field.path), "keep one of them");
+        cx.problem(
+            field.at,
+            format!("`{}` and `networks` cannot be used together", field.path),
+            "remove one of the conflicting settings",
+        );
     }
     let Some(text) = cx.filled_text(&field) else { return };
     let unsupported = |why: &str| format!("`{}: {}` is not supported: {why}", field.path, shorten(text));
     match (text, text.split_once(':')) {
         ("none", _) => {
             for key in ["ports", "expose"].into_iter().filter(|key| keys.has(key)) {
-                cx.problem(field.at, format!("`{}: none` leaves nothing for `{key}`", field.path), "keep one of them");
+                cx.problem(
+                    field.at,
+                    format!("`{}: none` disables networking, so `{key}` cannot be used", field.path),
+                    "remove one of the conflicting settings",
+                );
             }
             Arc::make_mut(&mut service.spec.container).isolation.no_network = true;
         }
@@ -32,7 +40,7 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
         ("host", _) => of_host(cx, field.at, service),
         (_, Some(("service", owner))) => of_service(cx, keys, &field, owner, declared, service),
         (_, Some(("container", name))) if let Some(owner) = declared.containers.get(name) => {
-            cx.notice(field.at, format!("`{}` means `service:{owner}`", field.path));
+            cx.notice(field.at, format!("`{}` is treated as `service:{owner}`", field.path));
             of_service(cx, keys, &field, owner, declared, service);
         }
         (_, Some(("container", _))) => {
@@ -42,7 +50,7 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
                 "write `service:NAME`",
             );
         }
-        _ => cx.problem(field.node.at, unsupported("there is no such mode"), "write none, host or service:NAME"),
+        _ => cx.problem(field.node.at, unsupported("there is no such mode"), "use `none`, `host` or `service:NAME`"),
     }
 }
 
@@ -52,9 +60,12 @@ fn of_builtin_network(cx: &mut Context<'_>, service: &mut Service) {
     let mut names = connectivity.networks.values().filter_map(|on| on.name.clone());
     let Some(builtin) = names.find(|name| name == "host" || name == "none") else { return };
     if service.spec.networks.len() > 1 || builtin == "none" && !service.ports.is_empty() {
-        let message =
-            format!("`{}` is on the network `{builtin}`, which excludes other networks and ports", service.name);
-        return cx.problem(service.at, message, "keep one of them");
+        let message = format!(
+            "`{}` is on the network `{builtin}`, but `host` and `none` cannot be combined with other \
+             networks, and `none` does not allow published ports",
+            service.name
+        );
+        return cx.problem(service.at, message, "remove one of the conflicting settings");
     }
     connectivity.networks.clear();
     service.spec.aliases.clear();
@@ -72,7 +83,11 @@ fn of_host(cx: &mut Context<'_>, at: Mark, service: &mut Service) {
         service.spec.ports.clear();
     }
     if service.spec.replicas > 1 && service.spec.placement.max_per_node != 1 {
-        cx.notice(at, "replicas on one node share the host's ports; if they listen, write `max_replicas_per_node: 1`");
+        cx.notice(
+            at,
+            "replicas on the same node share the host's ports; if the replicas listen on a port, set \
+             `max_replicas_per_node: 1`",
+        );
     }
     Arc::make_mut(&mut service.spec.container).isolation.host_network = true;
     stop_first(service);
@@ -91,7 +106,7 @@ fn of_service(
             field.node.at,
             "service",
             owner,
-            "name a service of this project",
+            "specify a service of this project",
             declared.services.iter().copied(),
         );
     };
@@ -99,8 +114,8 @@ fn of_service(
     for key in
         ["ports", "hostname", "dns", "extra_hosts", "links", "mac_address"].into_iter().filter(|key| keys.has(key))
     {
-        let message = format!("`{key}` cannot be set beside `{}: service:{owner}`", field.path);
-        cx.problem(field.at, message, &format!("move it to `{owner}`"));
+        let message = format!("`{key}` cannot be used together with `{}: service:{owner}`", field.path);
+        cx.problem(field.at, message, &format!("move this key to the service `{owner}`"));
     }
     // A new container of the owner has a new network namespace.
     let started = Dependency { condition: DependencyCondition::Started, required: true, restart: true };

@@ -33,19 +33,22 @@ const DEFAULT: &str = "default";
 
 /// What a network may say that has no effect here, each with why.
 const WITHOUT_EFFECT: [(&str, &str); 5] = [
-    ("attachable", "only services of the cluster can join it"),
-    ("driver_opts", "the cluster has a network of its own, and TCP follows the MTU of the host's routes"),
-    ("enable_ipv4", "containers have an IPv4 address each"),
-    ("enable_ipv6", "containers have an IPv4 address each"),
-    ("labels", "the cluster has a network of its own"),
+    ("attachable", "only services of the cluster can join the network"),
+    (
+        "driver_opts",
+        "Wherry manages the cluster's network itself, and TCP connections use the MTU of the host's routes",
+    ),
+    ("enable_ipv4", "each container always gets one IPv4 address"),
+    ("enable_ipv6", "each container always gets one IPv4 address"),
+    ("labels", "Wherry manages the cluster's network itself"),
 ];
 
 /// What a service may say of a network that has no effect here, each with why.
 const WITHOUT_EFFECT_ON_SERVICE: [(&str, &str); 5] = [
-    ("driver_opts", "the cluster has a network of its own"),
+    ("driver_opts", "Wherry manages the cluster's network itself"),
     ("gw_priority", "a container has one interface for all its networks"),
     ("interface_name", "a container has one interface, `eth0`"),
-    ("link_local_ips", "addresses are given by the cluster"),
+    ("link_local_ips", "the cluster assigns the addresses"),
     ("priority", "a container has one interface for all its networks"),
 ];
 
@@ -76,25 +79,29 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
     });
     let name = name.or_else(|| external.then(|| key.to_owned()));
     if let Some(builtin @ ("host" | "none")) = name.as_deref() {
-        cx.notice(field.at, format!("`{}` means `network_mode: {builtin}` for its services", field.path));
+        cx.notice(
+            field.at,
+            format!("`{}` is treated as `network_mode: {builtin}` for the services on this network", field.path),
+        );
     }
     if let Some(driver) = keys.take("driver")
         && let Some(text) = cx.text(&driver)
     {
         match text {
-            "bridge" | "default" | "overlay" => {
-                cx.notice(driver.at, format!("`{}` has no effect: the cluster has a network of its own", driver.path))
-            }
+            "bridge" | "default" | "overlay" => cx.notice(
+                driver.at,
+                format!("`{}` has no effect: Wherry manages the cluster's network itself", driver.path),
+            ),
             "macvlan" | "ipvlan" => cx.problem(
                 driver.node.at,
                 format!("`{}: {text}` is not supported: a container has no address on the LAN", driver.path),
-                "publish its ports on one address of a node, as in `192.168.1.53:53:53/udp`; for broadcast, multicast \
-                 or DHCP on the LAN, use `network_mode: host`",
+                "publish the service's ports on one address of a node, as in `192.168.1.53:53:53/udp`; \
+                 for broadcast, multicast or DHCP on the LAN, use `network_mode: host`",
             ),
             _ => cx.problem(
                 driver.node.at,
                 format!("`{}: {}` is not supported yet", driver.path, shorten(text)),
-                "remove it: what is published in `ports` is reached at the node's own addresses",
+                "remove this key: the ports published with `ports` are reachable at the node's own addresses",
             ),
         }
     }
@@ -127,8 +134,11 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
                 }
                 Ok(net) => {
                     first = Some(net);
-                    let limits = "containers send from addresses of the cluster's own range";
-                    cx.notice(subnet.at, format!("`{path}` holds only the services' `ipv4_address`: {limits}"));
+                    let limits = "outgoing connections come from addresses in the cluster's own IP range";
+                    cx.notice(
+                        subnet.at,
+                        format!("`{path}` is used only for the `ipv4_address` settings of services: {limits}"),
+                    );
                 }
                 Err(_) => cx.mismatch(&subnet, "a subnet such as 10.211.5.0/24"),
             }
@@ -138,7 +148,7 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
             &mut pool,
             &[
                 ("aux_addresses", BY_CLUSTER),
-                ("gateway", "each node is the gateway of its containers"),
+                ("gateway", "containers use their node as the default gateway"),
                 ("ip_range", BY_CLUSTER),
             ],
         );
@@ -180,7 +190,7 @@ pub fn joined(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
             joined.names.insert(name, aliases);
         } else {
             let known = declared.networks.iter().copied().chain([DEFAULT]);
-            cx.undefined(at, "network", &name, "declare it under the top-level `networks:`", known);
+            cx.undefined(at, "network", &name, "declare the network under the top-level `networks:`", known);
         }
     }
     if joined.names.is_empty() {
@@ -210,7 +220,9 @@ fn joined_one(cx: &mut Context<'_>, name: &str, field: &Field<'_>, joined: &mut 
         let Some(field) = keys.take(key) else { continue };
         let Some(text) = cx.filled_text(&field) else { continue };
         match text.parse::<IpAddr>() {
-            Ok(ip) if ip.is_ipv4() != (key == "ipv4_address") => cx.mismatch(&field, "an address of that family"),
+            Ok(ip) if ip.is_ipv4() != (key == "ipv4_address") => {
+                cx.mismatch(&field, "an IPv4 address for `ipv4_address`, or an IPv6 address for `ipv6_address`")
+            }
             Ok(IpAddr::V4(ip)) => joined.settings.entry(name.to_owned()).or_default().ipv4_address = Some(ip),
             Ok(ip) => joined.addresses.push(FixedAddress { ip, path: field.path, at: field.at }),
             Err(_) => cx.mismatch(&field, "an address"),
@@ -251,16 +263,16 @@ pub fn mac_address(
     let (text, at) = own.or(on_network)?;
     let is_pair = |pair: &str| pair.len() == 2 && pair.bytes().all(|b| b.is_ascii_hexdigit());
     if text.split([':', '-']).count() != 6 || !text.split([':', '-']).all(is_pair) {
-        let message = format!("`mac_address`: `{}` is not a hardware address", shorten(&text));
-        cx.problem(at, message, "write it such as `02:42:ac:11:65:43`");
+        let message = format!("`mac_address`: `{}` is not a MAC address", shorten(&text));
+        cx.problem(at, message, "use a MAC address such as `02:42:ac:11:65:43`");
         return None;
     }
     if deploy.replicas > 1 && deploy.mode == ServiceMode::Replicated {
-        let message = format!("`mac_address`: {} replicas cannot share one hardware address", deploy.replicas);
-        cx.problem(at, message, "remove it, or write one replica");
+        let message = format!("`mac_address`: {} replicas cannot share one MAC address", deploy.replicas);
+        cx.problem(at, message, "remove `mac_address`, or run only one replica");
     }
     if let Some(at) = deploy.updates.start_first_at.take() {
-        let why = "both would have one hardware address";
+        let why = "both containers would have the same MAC address";
         cx.notice(at, format!("`order: start-first` is ignored, and the old container stops first: {why}"));
     }
     for order in [&mut deploy.updates.update.order, &mut deploy.updates.rollback.order] {
@@ -291,7 +303,7 @@ pub fn check_ipv6_addresses(cx: &mut Context<'_>, services: &[Service]) {
             Some(other) => {
                 let message =
                     format!("`{path}`: `{}` relies on {ip}, but services have IPv4 addresses only", other.name);
-                cx.problem(*at, message, "write the service's name there, and remove the address");
+                cx.problem(*at, message, "refer to the service by its name instead, and remove the IPv6 address");
             }
         }
     }

@@ -28,14 +28,17 @@ pub fn placement(cx: &mut Context<'_>, field: &Field<'_>, mode: ServiceMode) -> 
             placement.spread.extend(preference(cx, &item));
         }
         if mode == ServiceMode::Global && !placement.spread.is_empty() {
-            cx.notice(field.at, format!("`{}` has no effect with `mode: global`: it is on each node", field.path));
+            cx.notice(
+                field.at,
+                format!("`{}` has no effect with `mode: global`: the service runs on every node", field.path),
+            );
             placement.spread.clear();
         }
     }
     let most = keys.take("max_replicas_per_node");
     if let Some(field) = most.as_ref().filter(|_| mode == ServiceMode::Global) {
         let message = format!("`{}` conflicts with `mode: global`, which runs one container per node", field.path);
-        cx.problem(field.at, message, "remove it, or write `mode: replicated`");
+        cx.problem(field.at, message, "remove this key, or use `mode: replicated`");
     }
     let most = most.and_then(|f| cx.whole(&f, 0, REPLICAS_MAX.into()));
     placement.max_per_node = most.and_then(|n| u32::try_from(n).ok()).unwrap_or_default();
@@ -51,7 +54,11 @@ fn constraint(cx: &mut Context<'_>, item: &Field<'_>, text: &str) -> Option<Cons
         return None;
     };
     if value.is_empty() {
-        cx.problem(item.node.at, format!("`{}` compares `{}` with nothing", item.path, shorten(attribute)), FORM);
+        cx.problem(
+            item.node.at,
+            format!("`{}` has no value to compare `{}` with", item.path, shorten(attribute)),
+            FORM,
+        );
         return None;
     }
     if attribute == "node.role" {
@@ -71,17 +78,20 @@ fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) -> Opt
         ("worker", true) | ("manager", false) => {
             cx.notice(
                 item.at,
-                format!("`{}` has no effect: every node is a worker, also on a server's host", item.path),
+                format!(
+                    "`{}` has no effect: every node is a worker, even if its host also runs a Wherry server",
+                    item.path
+                ),
             );
             None
         }
         ("worker", false) | ("manager", true) => {
-            cx.notice(item.at, format!("`{}` means the nodes on a server's host", item.path));
+            cx.notice(item.at, format!("`{}` selects the nodes whose host also runs a Wherry server", item.path));
             Some(Constraint { attribute: "node.role".to_owned(), equal: true, value: "manager".to_owned() })
         }
         _ => {
-            let message = format!("`{}`: there is no role `{}`", item.path, shorten(value));
-            cx.problem(item.node.at, message, "write manager or worker");
+            let message = format!("`{}`: `{}` is not a valid role", item.path, shorten(value));
+            cx.problem(item.node.at, message, "use `manager` or `worker`");
             None
         }
     }
@@ -107,11 +117,11 @@ fn is_attribute(cx: &mut Context<'_>, path: &str, at: Mark, attribute: &str) -> 
     let hint = match attribute.strip_prefix("engine.labels.") {
         Some(key) => {
             let key = shorten(key);
-            let engines = "labels of the Docker Engine are not looked at";
+            let engines = "Docker Engine labels are not used for placement";
             format!("{engines}: label the node (`ctl node label`), and write {LABEL}{key}")
         }
         None => KNOWN.to_owned(),
     };
-    cx.problem(at, format!("`{path}`: nodes have no `{}`", shorten(attribute)), &hint);
+    cx.problem(at, format!("`{path}`: nodes have no attribute `{}`", shorten(attribute)), &hint);
     false
 }

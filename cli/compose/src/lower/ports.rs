@@ -35,7 +35,7 @@ pub fn ports(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<(PortSpec, M
             cx.problem(
                 item.at,
                 format!("`{}` has more than {PORTS_PER_SERVICE_MAX} ports", field.path),
-                "publish fewer, or use `network_mode: host`, which needs no `ports`",
+                "publish fewer ports, or use `network_mode: host`, which needs no `ports`",
             );
             return Vec::new();
         }
@@ -120,7 +120,7 @@ fn protocol_of(text: &str) -> Result<Protocol, String> {
     match text.to_ascii_lowercase().as_str() {
         "tcp" => Ok(Protocol::Tcp),
         "udp" => Ok(Protocol::Udp),
-        other => Err(format!("the protocol `{}` is not supported, only tcp and udp are", shorten(other))),
+        other => Err(format!("the protocol `{}` is not supported; use tcp or udp", shorten(other))),
     }
 }
 
@@ -155,7 +155,7 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Vec<PortSpec>> {
         cx.problem(
             item.at,
             format!("`{}` has no `target`", item.path),
-            "write `target: PORT`, the port inside the container",
+            "set `target` to the port inside the container",
         );
         return None;
     };
@@ -170,7 +170,7 @@ fn port_name(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let text = cx.filled_text(field)?;
     let allowed = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if text.len() > 63 || !text.chars().all(allowed) || text.starts_with('-') {
-        cx.mismatch(field, "a name of a-z, 0-9 and `-`");
+        cx.mismatch(field, "a name that contains only a-z, 0-9 and `-`");
         return None;
     }
     Some(text.to_owned())
@@ -207,7 +207,7 @@ pub fn expose(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Vec<ExposedPort
             cx.problem(
                 item.at,
                 format!("`{}` has more than {PORTS_PER_SERVICE_MAX} ports", field.path),
-                "expose fewer",
+                "expose fewer ports",
             );
             return Vec::new();
         }

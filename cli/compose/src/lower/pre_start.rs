@@ -24,7 +24,7 @@ fn step(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Step> {
     let image = keys.take("image").and_then(|f| cx.filled_text(&f).map(str::to_owned));
     let entrypoint = keys.take("entrypoint").and_then(|f| cx.command(&f));
     let hook = hooks::one(cx, &mut keys);
-    keys.finish(cx, &[("per_replica", "remove it: a step runs once for the service")]);
+    keys.finish(cx, &[("per_replica", "remove this key: a `pre_start` step runs once for the whole service")]);
     Some(Step { hook, image, entrypoint, at: item.at })
 }
 
@@ -37,7 +37,11 @@ pub fn add(cx: &mut Context<'_>, services: &mut Vec<Service>) {
         for (number, step) in (1..).zip(std::mem::take(&mut service.pre_start)) {
             let written = format!("{}-pre-start-{number}", service.name);
             let Ok(name) = written.parse::<ServiceName>() else {
-                cx.problem(step.at, format!("`{written}` is too long for a name"), "give the service a shorter one");
+                cx.problem(
+                    step.at,
+                    format!("the generated name `{written}` is too long"),
+                    "give the service a shorter name",
+                );
                 continue;
             };
             let (mut depends_on, mut dependencies) = (waits.clone(), places.clone());

@@ -23,7 +23,7 @@ pub fn restart(
     if let (Some(field), Some((by_deploy, _)), Some((own, _))) = (&written, &by_deploy, &own)
         && by_deploy != own
     {
-        cx.notice(field.at, format!("`{}` has no effect beside `{winner}`", field.path));
+        cx.notice(field.at, format!("`{}` has no effect, because `{winner}` takes precedence", field.path));
     }
     by_deploy.or(own)
 }
@@ -56,8 +56,8 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>, is_job: bool) -> Option<(
     let condition = keys.take("condition");
     let attempts = keys.take("max_attempts");
     for (key, text) in [
-        ("delay", "the first restart is at once, later ones back off from 100 ms to 60 s"),
-        ("window", "failures count until a task was ready for a while"),
+        ("delay", "the first restart is immediate, and the delay for later restarts grows from 100 ms to 60 s"),
+        ("window", "the failure count is reset after the container has been ready for some time"),
     ] {
         if let Some(field) = keys.take(key)
             && cx.duration_ms(&field).is_some()
@@ -79,7 +79,7 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>, is_job: bool) -> Option<(
         "unless-stopped" => RestartPolicy::UnlessStopped {},
         _ => {
             let message = format!("`{}.condition`: expected none, on-failure or any", field.path);
-            cx.problem(field.at, message, "write one of them");
+            cx.problem(field.at, message, "use one of these values");
             return None;
         }
     };

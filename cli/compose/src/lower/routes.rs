@@ -67,14 +67,14 @@ fn route(
     };
     // A protection whose list was commented out must not leave the route open.
     for (_, empty) in keys.all().filter(|(_, field)| field.node.value == Value::Null) {
-        cx.problem(empty.at, format!("`{}` has no value", empty.path), "write one, or remove the key");
+        cx.problem(empty.at, format!("`{}` has no value", empty.path), "add a value, or remove the key");
     }
     keys.finish(cx, &[]);
     // A named middleware may redirect, but this form of route has `redirect` for that.
     let lacks_port = route.port == 0 && !route.port_from_image && !redirects;
     let checked = if lacks_port { Route { middlewares: Vec::new(), ..route.clone() }.check() } else { route.check() };
     if let (Err(why), true) = (checked, cx.problem_count() == errors) {
-        let hint = if lacks_port { "write `port:` with the port that the program listens on" } else { "" };
+        let hint = if lacks_port { "set `port` to the port that the program listens on" } else { "" };
         cx.problem(field.at, format!("`{}`: {why}", field.path), hint);
     }
     Some(route)
@@ -113,7 +113,9 @@ fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
     let readers: [(&str, Read); 8] = [
         ("allow", |cx, f| vec![Middleware::Allow(texts(cx, f))]),
         ("rate_limit", |cx, f| {
-            Vec::from_iter(cx.word(f, "a rate", |s| rate(&s.text).ok_or("write it as 10/s, 100/m or 5/10m".to_owned())))
+            Vec::from_iter(
+                cx.word(f, "a rate", |s| rate(&s.text).ok_or("use a rate such as 10/s, 100/m or 5/10m".to_owned())),
+            )
         }),
         // A preflight carries no password.
         ("cors", |cx, f| Vec::from_iter(cors(cx, f))),
@@ -139,7 +141,7 @@ fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
 
 fn named(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<Middleware> {
     if field.node.value == Value::List(Vec::new()) {
-        cx.problem(field.at, format!("`{}` is empty", field.path), "name a middleware, or remove the key");
+        cx.problem(field.at, format!("`{}` is empty", field.path), "specify a middleware, or remove the key");
     }
     texts(cx, field).iter().map(|name| Middleware::Named(middleware_name(name))).collect()
 }
@@ -192,12 +194,16 @@ fn cors(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
 /// As browsers send it: in lower case, and without the scheme's usual port.
 fn origin(text: &str, with_credentials: bool) -> Result<String, String> {
     match text.to_ascii_lowercase().split_once("://") {
-        None if text == "*" && with_credentials => Err("browsers refuse `*` with `credentials`; name each".to_owned()),
+        None if text == "*" && with_credentials => {
+            Err("browsers reject the origin `*` when `credentials` is set; list each origin instead".to_owned())
+        }
         None if text == "*" => Ok(text.to_owned()),
         Some((scheme, host)) if !host.contains(['/', '*']) => {
             Ok(format!("{scheme}://{}", host.trim_end_matches(if scheme == "https" { ":443" } else { ":80" })))
         }
-        _ => Err("write it as https://app.example.com, without a path or a wildcard; or \"*\" for all".to_owned()),
+        _ => Err("use an origin such as https://app.example.com, without a path or a wildcard, or use \"*\" to \
+             allow all origins"
+            .to_owned()),
     }
 }
 

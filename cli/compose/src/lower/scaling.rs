@@ -30,12 +30,18 @@ pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<ScaleSpec> {
         idle_ms: keys.take("idle").and_then(|f| cx.duration_ms(&f)),
         shrink_after_ms: keys.take("shrink_after").and_then(|f| cx.duration_ms(&f)),
     };
-    keys.finish(cx, &[("memory", "scale by `cpu`, `requests` or `metric`: memory seldom falls with more replicas")]);
+    keys.finish(
+        cx,
+        &[("memory", "scale by `cpu`, `requests` or `metric` instead: adding replicas rarely reduces memory usage")],
+    );
     if cx.problem_count() == known_problems && max.is_none() && (scale.has_target() || scale.min > 0) {
-        cx.problem(field.at, format!("`{}` has no `max`", field.path), "write the most replicas that may run");
+        cx.problem(field.at, format!("`{}` has no `max`", field.path), "set `max` to the maximum number of replicas");
     }
     if scale.cpu_millis >= Some(CPU_LIKE_PERCENT_MILLIS) {
-        cx.notice(field.at, format!("`{}.cpu` counts cores, not percent; 70% of one core is 0.7", field.path));
+        cx.notice(
+            field.at,
+            format!("`{}.cpu` is a number of cores, not a percentage; for 70% of one core, write 0.7", field.path),
+        );
     }
     (cx.problem_count() == known_problems).then_some(scale)
 }
@@ -62,13 +68,17 @@ pub fn canary(cx: &mut Context<'_>, update: &mut Fields<'_>) -> Option<CanarySpe
     let [canary, blue_green] = ["canary", "blue_green"].map(|key| {
         let field = update.take(key);
         if field.is_none() && update.has(key) {
-            let hint = format!("write `{key}: {{}}` for the defaults, or remove it");
+            let hint = format!("write `{key}: {{}}` to use the defaults, or remove the key");
             cx.problem(update.at, format!("`{}.{key}` has no value", update.path), &hint);
         }
         field
     });
     if let (Some(_), Some(second)) = (&canary, &blue_green) {
-        cx.problem(second.at, format!("`{}` conflicts with `canary`", second.path), "keep one of them");
+        cx.problem(
+            second.at,
+            format!("`{}` conflicts with `canary`", second.path),
+            "remove either `canary` or `blue_green`",
+        );
     }
     let mut keys = cx.map(canary.as_ref().or(blue_green.as_ref())?)?;
     let steps = match canary {
@@ -86,11 +96,11 @@ fn steps(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Vec<u32>> {
         let number = text.strip_suffix('%').and_then(|digits| words::whole(digits.trim_end()));
         number.ok_or_else(|| "write a whole percentage, such as `10%`".to_owned())
     };
-    cx.list(field)?.iter().map(|item| cx.word(item, "a share of requests", |s| percent(&s.text))).collect()
+    cx.list(field)?.iter().map(|item| cx.word(item, "a percentage of requests", |s| percent(&s.text))).collect()
 }
 
 fn is_manual(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
-    cx.word(field, "a way to promote", |scalar| match &*scalar.text {
+    cx.word(field, "a promotion mode", |scalar| match &*scalar.text {
         "auto" => Ok(false),
         "manual" => Ok(true),
         _ => Err("write `auto` or `manual`".to_owned()),
@@ -115,7 +125,13 @@ fn services(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) ->
         if declared.services.contains(name.as_str()) || cx.left_out.contains_key(&name) {
             names.extend(name.parse::<ServiceName>());
         } else {
-            cx.undefined(at, "service", &name, "declare it under `services:`", declared.services.iter().copied());
+            cx.undefined(
+                at,
+                "service",
+                &name,
+                "declare the service under `services:`",
+                declared.services.iter().copied(),
+            );
         }
     }
     names

@@ -26,10 +26,10 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     let node = if field.node.value == Value::Null { &empty } else { field.node };
     let mut keys = cx.map(&Field { path: field.path.clone(), at: field.at, node })?;
     for (key, text) in [
-        ("attach", "`attach` has no meaning on a cluster: use `ctl logs -f`"),
-        ("develop", "`develop` is read by Compose only: files are not watched"),
-        ("cpu_count", "`cpu_count` has no effect: it is for Windows containers; write `cpus`"),
-        ("cpu_percent", "`cpu_percent` has no effect: it is for Windows containers; write `cpus`"),
+        ("attach", "`attach` has no effect on a cluster: use `ctl logs -f` to follow the output"),
+        ("develop", "`develop` is used only by Docker Compose: Wherry does not watch files"),
+        ("cpu_count", "`cpu_count` has no effect: it applies only to Windows containers; use `cpus` instead"),
+        ("cpu_percent", "`cpu_percent` has no effect: it applies only to Windows containers; use `cpus` instead"),
     ] {
         if let Some(field) = keys.take(key) {
             cx.notice(field.at, text);

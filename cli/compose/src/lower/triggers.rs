@@ -17,11 +17,18 @@ pub fn triggers(cx: &mut Context<'_>, field: &Field<'_>) -> JobSpec {
     match (&manual, is_manual, &schedule) {
         (None, _, None) => cx.problem(field.at, format!("`{}` has neither `manual` nor a schedule", field.path), HINT),
         (Some(manual), Some(true), Some(_)) => {
-            let message = format!("`{}: true` and `schedule` exclude each other", manual.path);
-            cx.problem(manual.at, message, "remove `manual`: `ctl run` also starts a scheduled job");
+            let message = format!("`{}: true` and `schedule` cannot be used together", manual.path);
+            cx.problem(
+                manual.at,
+                message,
+                "remove `manual`: you can still start a scheduled job manually with `ctl run`",
+            );
         }
         (Some(manual), Some(false), None) => {
-            cx.remark(manual.at, format!("`{}: false` without a schedule leaves the job no trigger", manual.path));
+            cx.remark(
+                manual.at,
+                format!("the job can never start, because it has `{}: false` and no schedule", manual.path),
+            );
         }
         _ => {}
     }
@@ -32,8 +39,9 @@ pub fn triggers(cx: &mut Context<'_>, field: &Field<'_>) -> JobSpec {
 fn schedules(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<JobSchedule> {
     let items = cx.list_or(field, "a list such as [\"0 3 * * *\"]").unwrap_or_default();
     if items.len() > JOB_SCHEDULES_MAX {
-        let message = format!("`{}` has {} entries, at most {JOB_SCHEDULES_MAX} are allowed", field.path, items.len());
-        cx.problem(field.at, message, "combine them with lists, as in \"0 3,15 * * *\"");
+        let message =
+            format!("`{}` has {} entries, but at most {JOB_SCHEDULES_MAX} are allowed", field.path, items.len());
+        cx.problem(field.at, message, "combine schedules by using comma-separated values, as in \"0 3,15 * * *\"");
         return Vec::new();
     }
     let mut all: Vec<JobSchedule> = Vec::new();
@@ -65,10 +73,13 @@ fn job_cron(cx: &mut Context<'_>, field: &Field<'_>, timezone: Option<&Field<'_>
     let extension = match &cron.expression {
         text if text.starts_with('@') => "a shorthand with `@`",
         text if text.split_whitespace().count() > 5 => "a first field for seconds",
-        text if text.contains(|c: char| c.is_alphabetic() || c == '?') => "names or `?`",
+        text if text.contains(|c: char| c.is_alphabetic() || c == '?') => "day names, month names or `?`",
         _ => return Some(cron),
     };
-    cx.notice(field.node.at, format!("`{}` works here, but Docker Compose does not take {extension}", field.path));
+    cx.notice(
+        field.node.at,
+        format!("`{}` works in Wherry, but Docker Compose does not accept {extension}", field.path),
+    );
     Some(cron)
 }
 
@@ -92,13 +103,13 @@ fn concurrency(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Concurrency> {
         _ => Err("write `forbid`, `queue` or `allow`".to_owned()),
     });
     if concurrency == Some(Concurrency::Allow) {
-        cx.notice(field.at, format!("`{}: allow` works here, but Docker Compose does not take it", field.path));
+        cx.notice(field.at, format!("`{}: allow` works in Wherry, but Docker Compose does not accept it", field.path));
     }
     concurrency
 }
 
 fn skips_missed(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
-    cx.word(field, "a policy for missed times", |scalar| match &*scalar.text {
+    cx.word(field, "a policy for missed runs", |scalar| match &*scalar.text {
         "one" => Ok(false),
         "skip" => Ok(true),
         _ => Err("write `one` or `skip`".to_owned()),

@@ -36,7 +36,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
                 cx.problem(
                     f.node.at,
                     message,
-                    "mount a bare path, such as `- /data`: each replica then keeps a volume of its own",
+                    "use an anonymous volume, such as `- /data`, so that each replica keeps its own volume",
                 );
             } else {
                 cx.mismatch(&f, "the name of a volume");
@@ -49,7 +49,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
     if external {
         for written in [&driver, &driver_opts, &labels].into_iter().flatten() {
             let message = format!("`{}` cannot be set on an external volume", written.path);
-            cx.problem(written.at, message, "remove it: an external volume is neither made nor changed");
+            cx.problem(written.at, message, "remove this key: Wherry does not create or change an external volume");
         }
     }
     let driver = driver.and_then(|f| cx.filled_text(&f)).filter(|driver| *driver != LOCAL).map(str::to_owned);
@@ -83,7 +83,7 @@ fn options(cx: &mut Context<'_>, field: &Field<'_>, is_local: bool) -> BTreeMap<
         match host_path(cx, field.node.at, device) {
             Ok(_) if cfg!(windows) => {
                 let message =
-                    format!("`{}.device`: `{}` is a Windows path, which no node has", field.path, shorten(device));
+                    format!("`{}.device`: `{}` is a Windows path, but nodes run Linux", field.path, shorten(device));
                 cx.problem(field.at, message, "write the absolute path on the node, which begins with `/`");
             }
             Ok(path) => *device = path.to_string_lossy().into_owned(),

@@ -14,7 +14,7 @@ use super::{Declared, keys};
 use crate::context::{Context, Field, Fields};
 use crate::windows_paths;
 
-const TYPES: &str = "write volume, bind, tmpfs or image";
+const TYPES: &str = "use `volume`, `bind`, `tmpfs` or `image`";
 
 /// A service's mounts, with source positions. Rejects duplicate targets.
 pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declared<'_>) -> Vec<(Mount, Mark)> {
@@ -33,14 +33,15 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
             }
             let (target, place) = (shorten(&mount.target), cx.elsewhere(first, item.at));
             let message = format!("`{target}` is mounted twice: {place} and on line {}", item.at.line);
-            cx.problem(item.at, message, "keep one of them");
+            cx.problem(item.at, message, "remove one of the two mounts");
         }
         if mount.source == MountSource::Anonymous {
             let target = shorten(&mount.target);
             cx.remark(
                 item.at,
                 format!(
-                    "`{target}` is an anonymous volume, kept for this service; to name it before its first start, write `data:{target}`"
+                    "`{target}` is an anonymous volume, which Wherry keeps for this service; to use a \
+                     named volume instead, write `data:{target}` before the service first starts"
                 ),
             );
         }
@@ -55,7 +56,10 @@ pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mou
     if cx.boolean(&field) != Some(true) {
         return None;
     }
-    cx.notice(field.at, format!("`{}` mounts the engine's socket, without credentials of registries", field.path));
+    cx.notice(
+        field.at,
+        format!("`{}` mounts the Docker socket, but does not provide registry credentials", field.path),
+    );
     let path = "/var/run/docker.sock".to_owned();
     let source = MountSource::Bind { path: path.clone(), create: false, propagation: None };
     Some((Mount { source, target: path, read_only: false, selinux: None }, field.at))
@@ -78,7 +82,7 @@ pub fn memory(cx: &mut Context<'_>, service: &mut Fields<'_>, mounts: &[(Mount, 
         }
         let is_taken = mounts.iter().any(|(mount, _)| comparable(&mount.target) == comparable(target));
         if is_taken || memory.insert(target.to_owned(), options.to_owned()).is_some() {
-            cx.problem(at, format!("`{}` is mounted twice", shorten(target)), "keep one of them");
+            cx.problem(at, format!("`{}` is mounted twice", shorten(target)), "remove one of the two mounts");
         }
     }
     memory
@@ -130,7 +134,7 @@ pub fn check_target(cx: &mut Context<'_>, field: &Field<'_>, target: &str) -> bo
     if !is_good {
         let message =
             format!("`{}`: the target `{}` is not an absolute path inside the container", field.path, shorten(target));
-        cx.problem(field.node.at, message, "begin it with `/`, without `..`");
+        cx.problem(field.node.at, message, "begin the path with `/`, and do not use `..`");
     }
     is_good
 }
@@ -143,8 +147,8 @@ fn short(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opt
         [source, target] => (Some(*source), *target, ""),
         [source, target, options] => (Some(*source), *target, *options),
         _ => {
-            let message = format!("`{}`: `{}` has too many `:`", item.path, shorten(text));
-            cx.problem(item.node.at, message, "write [SOURCE:]TARGET[:ro], or the long form");
+            let message = format!("`{}`: `{}` has too many colons", item.path, shorten(text));
+            cx.problem(item.node.at, message, "write [SOURCE:]TARGET[:ro], or use the long syntax");
             return None;
         }
     };
@@ -186,10 +190,11 @@ impl Options {
             other if !of_volume && propagation.is_none() => Some(other),
             _ => {
                 let message = format!(
-                    "`{}`: `nocopy` and `subpath` are for named volumes, propagation is for host paths",
+                    "`{}`: `nocopy` and `subpath` apply only to named volumes, and propagation applies \
+                     only to host paths",
                     item.path
                 );
-                cx.problem(item.at, message, "remove the options that do not fit this mount type");
+                cx.problem(item.at, message, "remove the options that do not apply to this mount type");
                 None
             }
         }
@@ -209,12 +214,12 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
             word if PROPAGATIONS.contains(&word) => options.propagation = Some(word.to_owned()),
             "z" | "Z" => options.selinux = Relabel::of(option),
             "consistent" | "cached" | "delegated" => {
-                let message = format!("`{option}` in `{}` has no effect: it is for Docker Desktop", item.path);
+                let message = format!("`{option}` in `{}` has no effect: it applies only to Docker Desktop", item.path);
                 cx.notice(item.at, message);
             }
             // Compose ignores it. It may be a mistyped `ro`, and ignoring that would let the container write.
             other => {
-                let message = format!("`{}`: there is no option `{}`", item.path, shorten(other));
+                let message = format!("`{}`: `{}` is not a valid mount option", item.path, shorten(other));
                 let hint =
                     "use ro, rw, z, Z, nocopy or a propagation mode such as rslave, with commas between them: `ro,z`";
                 cx.problem(item.node.at, message, hint);
@@ -239,13 +244,16 @@ fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Op
             let is_substituted = matches!(&field.node.value, Value::Scalar(scalar) if scalar.substituted);
             let is_by_pwd = is_substituted && absolute.starts_with(dir) && dir.parent().is_some();
             if is_of_windows(path) && !is_by_pwd || cfg!(windows) && path.starts_with('~') {
-                let message = format!("`{}`: `{}` is a Windows path, which no node has", field.path, shorten(path));
+                let message = format!("`{}`: `{}` is a Windows path, but nodes run Linux", field.path, shorten(path));
                 cx.problem(field.node.at, message, windows_paths::HINT);
                 return None;
             }
             let absolute = absolute.to_string_lossy().replace(MAIN_SEPARATOR, "/");
             if path.starts_with('~') {
-                let message = format!("`{}` means {absolute} on the node; `~` is not uploaded", shorten(path));
+                let message = format!(
+                    "`{}` refers to {absolute} on the node; paths that begin with `~` are not uploaded",
+                    shorten(path)
+                );
                 cx.remark(field.node.at, message);
             } else if is_by_pwd || !path.starts_with('/') {
                 cx.relative_paths.insert(absolute.clone());
@@ -263,7 +271,7 @@ fn volume(cx: &mut Context<'_>, field: &Field<'_>, name: &str, declared: &Declar
     if declared.volumes.contains(name) {
         return Some(MountSource::Volume { name: name.to_owned(), nocopy: false, subpath: None });
     }
-    let declare = "declare it under the top-level `volumes:`, or begin a host path with `./`";
+    let declare = "declare the volume under the top-level `volumes:`, or begin a host path with `./`";
     cx.undefined(field.node.at, "volume", name, declare, declared.volumes.iter().copied());
     None
 }
@@ -276,7 +284,7 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opti
     let create = bind_options(cx, &mut keys, &mut options);
     volume_options(cx, &mut keys, &mut options);
     if let Some(field) = keys.take("consistency") {
-        cx.notice(field.at, format!("`{}` has no effect: it is for Docker Desktop", field.path));
+        cx.notice(field.at, format!("`{}` has no effect: it applies only to Docker Desktop", field.path));
     }
     let tmpfs = tmpfs(cx, &mut keys);
     let image_subpath = image_subpath(cx, &mut keys);
@@ -294,7 +302,11 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opti
         other => other,
     };
     let Some(target) = target else {
-        cx.problem(item.at, format!("`{}` has no `target`", item.path), "name the path inside the container");
+        cx.problem(
+            item.at,
+            format!("`{}` has no `target`", item.path),
+            "set `target` to the path inside the container",
+        );
         return None;
     };
     let path = cx.filled_text(&target)?;
@@ -315,7 +327,11 @@ fn long_without_source(
         "tmpfs" => Some(tmpfs),
         "volume" => Some(MountSource::Anonymous),
         "bind" | "image" => {
-            cx.problem(item.at, format!("`{}` has no `source`", item.path), "name the path on the host, or the image");
+            cx.problem(
+                item.at,
+                format!("`{}` has no `source`", item.path),
+                "set `source` to the host path or the image name",
+            );
             None
         }
         other => unknown_type(cx, kind, other),
@@ -335,7 +351,7 @@ fn long_source(
         "bind" => bind(cx, source, text, create),
         "image" => Some(MountSource::Image { reference: text.to_owned(), subpath: None }),
         "tmpfs" => {
-            cx.problem(source.at, format!("`{}`: a tmpfs has no source", source.path), "remove it");
+            cx.problem(source.at, format!("`{}`: a tmpfs mount cannot have a source", source.path), "remove this key");
             None
         }
         other => unknown_type(cx, kind, other),
@@ -345,13 +361,13 @@ fn long_source(
 fn unknown_type(cx: &mut Context<'_>, kind: &Field<'_>, written: &str) -> Option<MountSource> {
     let why = match written {
         "cluster" => "volumes are local to their nodes",
-        "npipe" => "it is for Windows containers",
+        "npipe" => "this mount type applies only to Windows containers",
         _ => "",
     };
     if !why.is_empty() {
         cx.problem(kind.node.at, format!("`{}: {written}` is not supported: {why}", kind.path), TYPES);
     } else {
-        let message = format!("`{}`: there is no type `{}`", kind.path, shorten(written));
+        let message = format!("`{}`: `{}` is not a valid mount type", kind.path, shorten(written));
         cx.problem(kind.node.at, message, TYPES);
     }
     None
@@ -389,7 +405,7 @@ fn volume_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Op
     options.nocopy = keys.take("nocopy").and_then(|f| cx.boolean(&f)).unwrap_or_default();
     options.subpath = keys.take("subpath").and_then(|f| subpath(cx, &f));
     if let Some(field) = keys.take("labels") {
-        let message = format!("`{}` has no effect: a volume has the labels of the top-level `volumes`", field.path);
+        let message = format!("`{}` has no effect: set a volume's labels under the top-level `volumes`", field.path);
         cx.notice(field.at, message);
     }
     keys.finish(cx, keys::MOUNT_VOLUME);

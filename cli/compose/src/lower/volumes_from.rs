@@ -25,11 +25,12 @@ pub fn volumes_from(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Decl
             cx.problem(
                 at,
                 message,
-                "name the volume in `volumes` of this service, with `external: true` below `volumes:`",
+                "mount the volume in this service's `volumes`, and declare it with `external: true` under \
+                 the top-level `volumes:`",
             );
         } else if !declared.services.contains(name) {
             let known = declared.services.iter().copied();
-            cx.undefined(at, "service", name, "declare it under `services:`", known);
+            cx.undefined(at, "service", name, "declare the service under `services:`", known);
         } else if !["ro", "rw"].contains(&access) {
             cx.problem(at, format!("`{}`: `{}` is neither `ro` nor `rw`", field.path, shorten(access)), "");
         } else if let Ok(service) = name.parse() {
@@ -50,7 +51,7 @@ pub fn apply(cx: &mut Context<'_>, services: &mut [Service]) {
             let Some(stuck) = services.get_mut(at) else { return };
             for from in std::mem::take(&mut stuck.volumes_from) {
                 let message = format!("`volumes_from` has a cycle through `{}`", from.service);
-                cx.problem(from.at, message, "name the volumes in `volumes` of each service");
+                cx.problem(from.at, message, "list the volumes under `volumes` in each service");
             }
             continue;
         };
@@ -74,9 +75,12 @@ fn take_over(cx: &mut Context<'_>, services: &mut [Service], to: usize, from: &V
     if nameless.is_some() || !all.iter().any(is_shared) {
         let what = match nameless {
             Some(mount) => format!("the volume of `{}` at `{}` is anonymous", from.service, shorten(&mount.target)),
-            None => format!("`{}` mounts no volumes in this file, and its image's cannot be shared", from.service),
+            None => format!(
+                "`{}` mounts no volumes in this file, and volumes declared by its image cannot be shared",
+                from.service
+            ),
         };
-        cx.problem(from.at, format!("`volumes_from`: {what}"), "name the volume, and mount it in both services");
+        cx.problem(from.at, format!("`volumes_from`: {what}"), "use a named volume, and mount it in both services");
         return;
     }
     let Some(service) = services.get_mut(to) else { return };

@@ -11,7 +11,7 @@ fn the_same_comes_out() {
     for (what, bytes) in [
         ("UTF-16", utf16(PLAIN)),
         ("a byte-order mark", [b"\xef\xbb\xbf", PLAIN.as_bytes()].concat()),
-        ("Windows line ends", PLAIN.replace('\n', "\r\n").into()),
+        ("Windows line endings", PLAIN.replace('\n', "\r\n").into()),
         ("line ends of old Macs", PLAIN.replace('\n', "\r").into()),
         ("no-break spaces", PLAIN.replace(": ", ":\u{a0}").replace("    ", " \u{a0} \u{a0}").into()),
         ("turned quotes", PLAIN.replace(" \"", " “").replace("[\"", "[“").replace('"', "”").into()),
@@ -33,11 +33,11 @@ fn what_cannot_be_known_is_named_with_its_line() {
     for (bytes, want) in [
         (PLAIN.replace('ë', "\u{1}").into_bytes(), "compose.yaml:5:35: the control character U+0001"),
         (b"services:\n  web:\n    image: caf\xe9\n".to_vec(), "compose.yaml:3:15: the byte 0xe9 is not UTF-8 text"),
-        (b"s\0e\0r\0v\0".to_vec(), "compose.yaml:1:1: this is UTF-16 without a byte-order mark"),
+        (b"s\0e\0r\0v\0".to_vec(), "compose.yaml:1:1: the file is encoded as UTF-16 without a byte-order mark"),
         (b"```\na: 1\n```\nor\n```\na: 2\n```".to_vec(), "compose.yaml:1:1: the file has more than one ```"),
         (
             "services:\n  web:\n    image: \"nginx”\n".into(),
-            "compose.yaml:4:1: this is not YAML: a quote is not closed",
+            "compose.yaml:4:1: this is not valid YAML: a quote is not closed",
         ),
     ] {
         let said = shown(&world().load(bytes).expect_err(want));

@@ -107,25 +107,25 @@ fn files_and_depth_are_bounded() {
         world = world.file(&format!("d{n}.yaml"), format!("include: [d{}.yaml]\n{service}", n + 1));
     }
     let problems = world.load(format!("include: [d0.yaml]\n{service}")).expect_err("too deep");
-    assert!(shown(&problems).contains("files include each other deeper than 16 levels"), "{}", shown(&problems));
+    assert!(shown(&problems).contains("`include` is nested deeper than 16 levels"), "{}", shown(&problems));
 
     let many: String = (0..120).map(|n| format!("  - m{n}.yaml\n")).collect();
     let world = (0..120).fold(World::default(), |w, n| w.file(&format!("m{n}.yaml"), format!("volumes: {{v{n}: }}\n")));
     let problems = world.load(format!("{service}include:\n{many}")).expect_err("too many");
-    assert!(shown(&problems).contains("more than 100 files make up this manifest"), "{}", shown(&problems));
+    assert!(shown(&problems).contains("the project consists of more than 100 Compose files"), "{}", shown(&problems));
 
     let big = |n: usize| format!("x-{n}: {}\n", "y".repeat(600_000));
     let world = (0..6).fold(World::default(), |w, n| w.file(&format!("b{n}.yaml"), big(n)));
     let problems = world.load(format!("{service}include: [b0.yaml, b1.yaml, b2.yaml, b3.yaml, b4.yaml, b5.yaml]\n"));
     let problems = shown(&problems.expect_err("too large"));
-    assert!(problems.contains("the files of this manifest have more than 2621440 bytes"), "{problems}");
+    assert!(problems.contains("the project's Compose files have more than 2621440 bytes"), "{problems}");
 }
 
 #[test]
 fn what_extends_copies_is_bounded() {
     let chain: String = (0..30).map(|n| format!("  s{n}: {{extends: s{}}}\n", n + 1)).collect();
     let problems = World::default().load(format!("services:\n{chain}  s30: {{image: a}}\n")).expect_err("too long");
-    assert!(shown(&problems).contains("more than 16 services extend each other"), "{}", shown(&problems));
+    assert!(shown(&problems).contains("the `extends` chain has more than 16 services"), "{}", shown(&problems));
 
     let labels: String = (0..2000).map(|n| format!("      l{n}: x\n")).collect();
     let many: String = (0..400).map(|n| format!("  s{n}: {{extends: base}}\n")).collect();

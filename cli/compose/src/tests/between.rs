@@ -64,7 +64,7 @@ fn one_hardware_address_is_one_container() {
     assert_eq!(web.container.mac_address.as_deref(), Some("02:42:ac:11:65:43"));
     assert_eq!((web.update.order, web.rollback.order), (Some(UpdateOrder::StopFirst), Some(UpdateOrder::StopFirst)));
     let two = refused(&manifest("    scale: 2\n"));
-    assert!(two.contains("2 replicas cannot share one hardware address"), "{two}");
+    assert!(two.contains("2 replicas cannot share one MAC address"), "{two}");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_service_on_anothers_network_is_replaced_with_it_and_publishes_nothing_itsel
     let loaded = world().load(manifest("").as_str()).expect("it is valid");
     let app = loaded.spec.services.values().next().expect("the first by name");
     assert!(app.depends_on[app.container.isolation.network_of.as_ref().expect("its owner")].restart);
-    assert!(refused(&manifest(", ports: ['80:80']")).contains("move it to `vpn`"));
+    assert!(refused(&manifest(", ports: ['80:80']")).contains("move this key to the service `vpn`"));
 }
 
 #[test]

@@ -19,7 +19,7 @@ fn a_bomb_of_aliases_is_refused_by_its_budget() {
     }
     assert_eq!(
         refusal(bomb),
-        "compose.yaml:5:11: aliases copy more than 20000 values or 4194304 bytes\n  hint: write fewer `*aliases` of aliases\n"
+        "compose.yaml:5:11: YAML aliases expand to more than 20000 values or 4194304 bytes\n  hint: use fewer nested `*aliases`\n"
     );
 }
 
@@ -27,7 +27,7 @@ fn a_bomb_of_aliases_is_refused_by_its_budget() {
 fn a_long_text_copied_often_is_refused_by_its_budget() {
     let text = "x".repeat(500_000);
     let said = refusal(format!("x-a: &a {text}\nx-b: [*a, *a, *a, *a, *a, *a, *a, *a, *a, *a]\n"));
-    assert!(said.starts_with("compose.yaml:2:39: aliases copy more than"), "{said}");
+    assert!(said.starts_with("compose.yaml:2:39: YAML aliases expand to more than"), "{said}");
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn nesting_is_bounded_in_every_notation() {
     };
     for manifest in [flow, maps, block, items, aliases] {
         let said = refusal(manifest);
-        assert!(said.contains("nested deeper than 64 levels"), "{said}");
+        assert!(said.contains("the YAML is nested deeper than 64 levels"), "{said}");
     }
 }
 
@@ -58,10 +58,10 @@ fn a_file_beyond_the_limit_is_not_parsed() {
     let said = refusal(vec![b'a'; 10 << 20]);
     assert_eq!(
         said,
-        "compose.yaml: cannot be read: it has more than 655360 bytes\n  hint: move long texts to files of their own under `configs:`\n"
+        "compose.yaml: cannot be read: the file has more than 655360 bytes\n  hint: move long text values into separate files, and list those files under `configs:`\n"
     );
     let fault = parse::parse(&"a".repeat(10 << 20), 0).expect_err("ten megabytes");
-    assert_eq!(fault.message, "the file has 10485760 bytes, at most 655360 are read");
+    assert_eq!(fault.message, "the file has 10485760 bytes, but at most 655360 are allowed");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn substitution_cannot_multiply_without_end() {
     let manifest = format!("services:\n  web:\n    image: a\n    environment:\n{keys}");
     let problems = world().env("BIG", &"x".repeat(1000)).load(manifest).expect_err("20 MB");
     assert_eq!(problems.len(), 1);
-    assert_eq!(problems[0].message, "substituted values have more than 2621440 bytes in all");
+    assert_eq!(problems[0].message, "substituted values have more than 2621440 bytes in total");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn too_many_services_are_refused() {
     let services: String = (0..501).map(|n| format!("  s{n}: {{image: a}}\n")).collect();
     assert_eq!(
         refusal(format!("services:\n{services}")),
-        "compose.yaml:1:1: 501 services in one project, at most 500 are allowed\n  hint: split it into several projects\n"
+        "compose.yaml:1:1: the project has 501 services, but at most 500 are allowed\n  hint: split the project into several projects\n"
     );
 }
 
@@ -91,7 +91,7 @@ fn a_content_beyond_the_limit_of_blobs_is_refused() {
     assert!(world().load(manifest(512_000)).is_ok());
     assert_eq!(
         refusal(manifest(512_001)),
-        "compose.yaml:5:14: the config `big` has 512001 bytes, at most 512000 are allowed\n  hint: put large files into the image or on a volume\n"
+        "compose.yaml:5:14: the config `big` has 512001 bytes, but at most 512000 are allowed\n  hint: put large files into the image or on a volume\n"
     );
 }
 

@@ -161,8 +161,8 @@ fn declared_volumes_and_networks() {
     assert_eq!(got["volumes"]["ext"], json!({"docker_name": "ext", "external": true, "labels": {}}));
     assert_eq!(
         notices(&loaded),
-        "compose.yaml:2:3: no `restart`, so restarted unless they exit with 0: a, b, c\n\
-         compose.yaml:15:11: `networks.front.driver` has no effect: the cluster has a network of its own\n"
+        "compose.yaml:2:3: services without a `restart` policy are restarted unless they exit with code 0: a, b, c\n\
+         compose.yaml:15:11: `networks.front.driver` has no effect: Wherry manages the cluster's network itself\n"
     );
 }
 
@@ -232,11 +232,11 @@ fn restart_policies_of_deploy() {
     let keys = "restart: \"no\"\ndeploy:\n  endpoint_mode: vip\n  restart_policy: {delay: 1s, window: 1m, max_attempts: 3}\n  placement: {constraints: [node.role == worker]}";
     assert_eq!(
         notices(&loaded(&format!("services:\n  web:\n    image: a\n{}", indented(keys)))),
-        "compose.yaml:4:5: `services.web.restart` has no effect beside `deploy.restart_policy`\n\
-         compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is at once, later ones back off from 100 ms to 60 s\n\
-         compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: failures count until a task was ready for a while\n\
+        "compose.yaml:4:5: `services.web.restart` has no effect, because `deploy.restart_policy` takes precedence\n\
+         compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is immediate, and the delay for later restarts grows from 100 ms to 60 s\n\
+         compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: the failure count is reset after the container has been ready for some time\n\
          compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts continue with backoff\n\
-         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, also on a server's host\n"
+         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, even if its host also runs a Wherry server\n"
     );
 }
 
@@ -252,7 +252,7 @@ fn placement() {
     let spread = "services:\n  web:\n    image: a\n    restart: always\n    deploy: {mode: global, placement: {preferences: [{spread: node.labels.a}]}}\n";
     assert_eq!(
         notices(&loaded(spread)),
-        "compose.yaml:5:40: `services.web.deploy.placement.preferences` has no effect with `mode: global`: it is on each node\n"
+        "compose.yaml:5:40: `services.web.deploy.placement.preferences` has no effect with `mode: global`: the service runs on every node\n"
     );
 }
 
@@ -292,8 +292,8 @@ fn dependencies() {
     assert_eq!(got["job"]["restart"], json!("no"));
     assert_eq!(
         notices(&loaded),
-        "compose.yaml:8:7: there is no service `gone`: it is not waited for, as `required: false` allows\n\
-         compose.yaml:13:3: `job` runs once: others wait for it to complete, and it has no `restart`\n"
+        "compose.yaml:8:7: there is no service `gone`: the dependency is ignored because it has `required: false`\n\
+         compose.yaml:13:3: `job` runs once, because other services wait for it to complete and it has no `restart` policy\n"
     );
 }
 
@@ -373,7 +373,7 @@ fn builds() {
         (&directory("/home/me/shop"), &Dockerfile::Inline("FROM scratch".to_owned()))
     );
     assert!(
-        notices(&loaded).contains("6:69: the build argument `NOPE` has no value here and is left out"),
+        notices(&loaded).contains("6:69: the build argument `NOPE` has no value, so it is not passed to the build"),
         "{}",
         notices(&loaded)
     );
@@ -424,14 +424,14 @@ fn notices_say_what_is_otherwise() {
     let manifest = format!("version: \"3\"\nservices:\n  web:\n    image: a\n{}", indented(keys));
     assert_eq!(
         notices(&loaded(&manifest)),
-        "compose.yaml:1:1: `version` has no meaning any more and can be removed\n\
+        "compose.yaml:1:1: `version` is obsolete and can be removed\n\
          compose.yaml:6:13: `services.web.links` has no effect: there is no service `db`\n\
-         compose.yaml:7:5: `attach` has no meaning on a cluster: use `ctl logs -f`\n\
-         compose.yaml:8:5: `develop` is read by Compose only: files are not watched\n\
-         compose.yaml:9:5: `services.web.command` is not read by a shell: `|` is passed on as it is; for a shell write [\"sh\", \"-c\", \"...\"]\n\
+         compose.yaml:7:5: `attach` has no effect on a cluster: use `ctl logs -f` to follow the output\n\
+         compose.yaml:8:5: `develop` is used only by Docker Compose: Wherry does not watch files\n\
+         compose.yaml:9:5: `services.web.command` does not run in a shell, so `|` is passed to the program literally; to use a shell, write [\"sh\", \"-c\", \"...\"]\n\
          compose.yaml:11:22: `services.web.ports[0].app_protocol` has no effect: connections are forwarded unchanged\n\
          compose.yaml:12:19: the variable `NOPE` has no value: it is unset in the container, even if the image sets it\n\
-         compose.yaml:13:16: the variable `GONE` is not set: taken as empty\n"
+         compose.yaml:13:16: the variable `GONE` is not set: an empty string is used\n"
     );
 }
 
@@ -484,7 +484,7 @@ fn an_order_that_cannot_be_had_is_said() {
         )
     };
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data\"]\nvolumes: {data: {}}\n")));
-    let told = "6:9: `order: start-first` is ignored, and the old container stops first: both write to volume `data`";
+    let told = "6:9: `order: start-first` is ignored, and the old container stops first: both containers write to volume `data`";
     assert!(said.contains(told), "{said}");
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data:ro\"]\nvolumes: {data: {}}\n")));
     assert!(!said.contains("start-first"), "{said}");

@@ -53,5 +53,5 @@ fn mistakes_are_refused() {
 fn an_included_file_switches_nothing_on_and_says_so() {
     let loaded = world().file("part.yaml", manifest("discovery: consul", "")).load("include: [part.yaml]").unwrap();
     assert!(service(&loaded, "web").discovery.is_empty());
-    assert!(notices(&loaded).contains("`x-wherry` of an included file has no effect"));
+    assert!(notices(&loaded).contains("`x-wherry` has no effect in an included file"));
 }

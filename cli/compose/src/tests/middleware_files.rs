@@ -66,9 +66,9 @@ fn nothing_is_left_out_of_a_middleware_in_silence() {
         ("{compress: {}, basicAuth: {users: [x]}}", "does not support this"),
         ("{headers: {customRequestHeaders: {X-Key: '{{ env \"KEY\" }}'}}}", "templates are not expanded"),
         ("{basicAuth: {usersFile: /users}}", "copy its lines into `users`"),
-        ("{basicAuth: {users: ['a:$$apr1$$H6uskkkW$$IgXLP6ewTrSuBkTrqE8wj/']}}", "with single `$`"),
+        ("{basicAuth: {users: ['a:$$apr1$$H6uskkkW$$IgXLP6ewTrSuBkTrqE8wj/']}}", "with each `$` written only once"),
         ("{chain: {middlewares: [m]}}", "contains itself"),
-        ("{chain: {middlewares: []}}", "member of the chain is empty"),
+        ("{chain: {middlewares: []}}", "chain has an empty entry"),
         ("{}", "does not support this"),
         ("", "does not support this"),
     ] {

@@ -67,7 +67,7 @@ fn a_file_that_is_not_there_says_so() {
     let problems = load(&options, &World::default()).expect_err("gone");
     assert_eq!(
         shown(&problems),
-        "gone.yaml: cannot be read: there is no such file\n  hint: name the file with `-f FILE`\n"
+        "gone.yaml: cannot be read: there is no such file\n  hint: specify the Compose file with `-f FILE`\n"
     );
 }
 

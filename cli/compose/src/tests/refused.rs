@@ -42,12 +42,12 @@ fn files_that_are_not_yaml_text() {
         (
             world(),
             b"services:\n\tweb:\n\t\timage: nginx\n".to_vec(),
-            "compose.yaml:2:1: a tab cannot indent YAML\n  hint: use spaces\n",
+            "compose.yaml:2:1: YAML does not allow tabs for indentation\n  hint: use spaces\n",
         ),
         (
             world(),
             b"services:\n  web:\n    image: nginx\n    labels:\n    \ta: b\n".to_vec(),
-            "compose.yaml:5:5: a tab cannot indent YAML\n  hint: use spaces\n",
+            "compose.yaml:5:5: YAML does not allow tabs for indentation\n  hint: use spaces\n",
         ),
         (
             world(),
@@ -57,12 +57,12 @@ fn files_that_are_not_yaml_text() {
         (
             world(),
             b"\x7fELF\x02".to_vec(),
-            "compose.yaml:1:1: the control character U+007F is not allowed in YAML\n  hint: is this a text file?\n",
+            "compose.yaml:1:1: the control character U+007F is not allowed in YAML\n  hint: check that this is a text file\n",
         ),
         (
             world(),
             b"a: b\0c".to_vec(),
-            "compose.yaml:1:5: the control character U+0000 is not allowed in YAML\n  hint: is this a text file?\n",
+            "compose.yaml:1:5: the control character U+0000 is not allowed in YAML\n  hint: check that this is a text file\n",
         ),
         (
             world().file(".env", "A=1\nB='x\n"),
@@ -77,17 +77,17 @@ fn files_that_are_not_yaml_text() {
         (
             world().file("big", vec![b'x'; 600 * 1024]),
             format!("{services}    secrets: [s]\nsecrets:\n  s:\n    file: big\n").into(),
-            "compose.yaml:7:11: the secret `s` has more than 512000 bytes, at most 512000 are allowed\n  hint: put large files into the image or on a volume\n",
+            "compose.yaml:7:11: the secret `s` has more than 512000 bytes, but at most 512000 are allowed\n  hint: put large files into the image or on a volume\n",
         ),
         (
             world().named("Shop!"),
             services.into(),
-            "compose.yaml: -p Shop!: project name `Shop!` may hold only a-z, 0-9, `-` and `_`, and starts with a letter or digit\n  hint: use a-z, 0-9, `-` and `_`, a letter or digit first, at most 63 characters\n",
+            "compose.yaml: -p Shop!: project name `Shop!` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit\n",
         ),
         (
             world().env("COMPOSE_PROJECT_NAME", "A"),
             services.into(),
-            "compose.yaml: COMPOSE_PROJECT_NAME=A: project name `A` may hold only a-z, 0-9, `-` and `_`, and starts with a letter or digit\n  hint: use a-z, 0-9, `-` and `_`, a letter or digit first, at most 63 characters\n",
+            "compose.yaml: COMPOSE_PROJECT_NAME=A: project name `A` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit\n",
         ),
     ];
     for (world, manifest, want) in cases {

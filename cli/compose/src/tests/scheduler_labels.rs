@@ -55,7 +55,7 @@ fn job_exec_is_a_copy_of_its_service_which_does_not_change() {
     assert_eq!(job.isolation.network_of, "app".parse().ok());
     assert_eq!((&job.mounts, with.builds.len()), (&service(&with, "app").container.mounts, 2));
     assert_eq!(with.spans.locate("services.app-tidy.image").unwrap().line, 6);
-    assert!(notices(&with).contains("does not see the service's processes"));
+    assert!(notices(&with).contains("cannot access the service's processes"));
 
     let without = loaded(&ofelia("job-exec", &options, &format!("{keys}\nx-wherry: {{scheduler_labels: false}}")));
     assert_eq!((service(&without, "app"), without.spec.services.len()), (service(&with, "app"), 2));
@@ -92,20 +92,20 @@ fn what_is_not_translated_says_why_and_still_applies() {
     for (manifest, why) in [
         (exec.replace("image: a", "image: 'mcuadros/ofelia:0.3'"), "runs its own ofelia"),
         (exec.replace("enabled=true", "enabled=false"), "is not true"),
-        (exec.replace("other:", "App-Tidy:"), "is taken"),
+        (exec.replace("other:", "App-Tidy:"), "is already in use"),
         (exec.replace("tidy", &"t".repeat(70)), "will not run"),
         (exec.replace("@daily", "nightly"), "five fields"),
         (exec.replace("job-exec", "job-local"), "ofelia's own container"),
-        (ofelia("job-exec", &[], ""), "no label `command`"),
+        (ofelia("job-exec", &[], ""), "the label `command` is missing"),
         (ofelia("job-exec", &["command=x", "magic=1"], ""), "`magic` is not supported"),
-        (ofelia("job-exec", &["command=x", "container=other"], ""), "does not name this service"),
+        (ofelia("job-exec", &["command=x", "container=other"], ""), "does not refer to this service"),
         (ofelia("job-run", &["image=a", "volume=/etc:/x"], ""), "host path"),
         (ofelia("job-run", &["image=a", "volume=data:/x"], ""), "Docker's name for a volume"),
         (cron.replace("image: a", "image: crazymax/swarm-cronjob"), "runs its own swarm-cronjob"),
-        (cron.replace("image: a", "image: a, depends_on: [app]"), "`other` depends on it"),
+        (cron.replace("image: a", "image: a, depends_on: [app]"), "`other` depends on this service"),
         (cronjob(&["replicas=3"], "replicas: 0"), "one container"),
-        (cronjob(&[], "replicas: 1"), "keeps running"),
-        (cronjob(&[], "replicas: 0\nports: ['80:80']"), "neither ports"),
+        (cronjob(&[], "replicas: 1"), "runs continuously"),
+        (cronjob(&[], "replicas: 0\nports: ['80:80']"), "cannot have ports"),
         (cronjob(&[], "mode: global\nvolumes: ['data:/d']"), "named volume"),
         (manifest("labels: [swarm.cronjob.enable=true]"), "move it to `deploy.labels`"),
     ] {

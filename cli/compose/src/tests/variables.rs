@@ -48,10 +48,10 @@ fn a_variable_that_is_not_set_is_told_where_it_stands() {
     let manifest = "services:\n  web:\n    image: a\n    restart: always\n    env_file: w.env\n    environment:\n      A: 1\n      \
                     PASSWORD: \"eggs$ham7\"\n    command: >\n      echo\n      ${GONE} $ham7\n";
     let loaded = world().file("w.env", "X=1\nP=Winter$Tale.1990\n").load(manifest).expect("it is accepted");
-    let dollar = "is not set: taken as empty; for a dollar sign itself write `$$`";
+    let dollar = "is not set: an empty string is used; for a literal dollar sign, write `$$`";
     let want = format!(
         "compose.yaml:8:22: the variable `ham7` {dollar}\n\
-         compose.yaml:11:7: the variable `GONE` is not set: taken as empty\n\
+         compose.yaml:11:7: the variable `GONE` is not set: an empty string is used\n\
          w.env:2:9: the variable `Tale` {dollar}\n"
     );
     assert_eq!(notices(&loaded), want);

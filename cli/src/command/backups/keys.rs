@@ -28,7 +28,7 @@ pub(super) fn read_password(session: &mut Session, file: &Path) -> Result<String
         stored::read(std::io::stdin(), FILE_MAX_BYTES, "the password")?
     };
     match text(&bytes, file)?.trim() {
-        "" => Err(Failure::refused("the password is empty").hint("--new-password-file FILE generates one")),
+        "" => Err(Failure::refused("the password is empty").hint("generate a password with --new-password-file FILE")),
         password => Ok(password.to_owned()),
     }
 }
@@ -40,8 +40,10 @@ pub(super) fn create_password(session: &mut Session, file: &Path) -> Result<Stri
     let password = String::from_iter(random.iter().map(|byte| format!("{byte:02x}")));
     let path = session.dir.join(file);
     let mut new = files::private_file().create_new(true).open(&path).map_err(|error| match error.kind() {
-        ErrorKind::AlreadyExists => Failure::refused(format!("{} exists, and is not overwritten", file.display()))
-            .hint("use the password in it with --password-file, or name another file"),
+        ErrorKind::AlreadyExists => {
+            Failure::refused(format!("{} already exists and was not overwritten", file.display()))
+                .hint("to use the password in that file, pass --password-file; otherwise choose another file name")
+        }
         _ => cannot("write", file)(error),
     })?;
     writeln!(new, "{password}")
@@ -60,17 +62,20 @@ pub(super) fn environment(session: &Session, args: &TargetAddArgs) -> Result<BTr
         let bytes = read(session, file)?;
         let lines = (1..).zip(text(&bytes, file)?.lines().map(str::trim));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
-            let wrong = || Failure::refused(format!("{}:{number}: write NAME=VALUE", file.display()));
+            let wrong = || Failure::refused(format!("{}:{number}: expected NAME=VALUE", file.display()));
             let (name, value) = assignment(line).ok_or_else(wrong)?;
             all.insert(name.to_owned(), value.to_owned());
         }
     }
     for name in &args.env {
         if !is_name(name) {
-            return Err(Failure::usage("--env takes only a variable's name, since others can read a command line")
-                .hint("export the variable, or put it in a file for --env-file"));
+            return Err(Failure::usage(
+                "--env accepts only a variable name, because other users can read values on the command line",
+            )
+            .hint("export the variable, or put it in a file for --env-file"));
         }
-        let unset = || Failure::usage(format!("--env: {name} is not set")).hint("export it, or use --env-file");
+        let unset =
+            || Failure::usage(format!("--env: {name} is not set")).hint("export the variable, or use --env-file");
         all.insert(name.clone(), session.env.get(name).ok_or_else(unset)?.clone());
     }
     Ok(all)

@@ -28,7 +28,9 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
     print(session, format, &list, &table(&listed.backups, format == Format::Wide))?;
     if !listed.problems.is_empty() {
-        return Err(Failure::refused("the list is incomplete: a target could not be read").lines(listed.problems));
+        return Err(
+            Failure::refused("the list is incomplete: a backup target could not be read").lines(listed.problems)
+        );
     }
     if listed.backups.is_empty() {
         session.terminal.say("there are no backups");
@@ -84,7 +86,9 @@ pub(super) async fn targets(session: &mut Session, format: Format) -> Result<Exi
         ]);
     }
     if table.is_empty() {
-        session.terminal.say(&format!("there are no backup targets; `{} backup target add` adds one", session.ctl()));
+        session
+            .terminal
+            .say(&format!("there are no backup targets; add one with `{} backup target add`", session.ctl()));
     }
     print(session, format, &list, &table).map(|()| Exit::Done)
 }

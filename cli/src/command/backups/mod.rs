@@ -38,7 +38,9 @@ async fn verify(session: &mut Session, only: Option<&str>, quick: bool) -> Resul
     }
     let targets = client.backup_targets().await?.ok_or_else(too_old)?;
     if targets.is_empty() {
-        return Err(Failure::refused("there is no backup target").hint("add one with `ctl backup target add`"));
+        return Err(
+            Failure::refused("there is no backup target").hint("add a backup target with `ctl backup target add`")
+        );
     }
     let mut failed = Vec::new();
     for target in targets {
@@ -51,6 +53,6 @@ async fn verify(session: &mut Session, only: Option<&str>, quick: bool) -> Resul
     if failed.is_empty() {
         Ok(Exit::Done)
     } else {
-        Err(Failure::refused("not every target was verified").lines(failed))
+        Err(Failure::refused("some backup targets could not be verified").lines(failed))
     }
 }

@@ -27,15 +27,19 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     session.terminal.say(table(&chosen, false).render(None).trim_end());
     let doubts = Vec::from_iter(chosen.iter().flat_map(empty_starts));
     if !doubts.is_empty() && args.snapshot.is_none() {
-        let failure = Failure::refused("the newest backup may not have your data; nothing was changed");
-        return Err(failure.lines(doubts).hint("choose one of them with --snapshot"));
+        let failure = Failure::refused("the newest backup might not contain your data; nothing was changed");
+        return Err(failure.lines(doubts).hint("choose a snapshot with --snapshot"));
     }
     doubts.iter().for_each(|doubt| warn(session, doubt));
     for warning in chosen.iter().flat_map(|one| warnings(one, &listed.backups, args.snapshot.is_none())) {
         warn(session, &warning);
     }
     let names = Vec::from_iter(keys.iter().map(|key| format!("{project}/{key}"))).join(", ");
-    agree(session, args.yes, &format!("Restore into {names}? Tasks stop meanwhile, and previous content is kept."))?;
+    agree(
+        session,
+        args.yes,
+        &format!("Restore into {names}? Containers are stopped during the restore, and the previous content is kept."),
+    )?;
     let rename = args.rename.clone().unwrap_or_default();
     for (index, one) in chosen.iter().enumerate() {
         let request = v1::RestoreBackupRequest {
@@ -52,7 +56,9 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
         restored.map_err(|failure| failure.lines(later.map(|key| format!("{project}/{key} was not restored"))))?;
     }
     if !before.projects.iter().any(|known| known.name == project) {
-        session.terminal.say(&format!("next: `{} apply` starts project {project} on this data", session.ctl()));
+        session
+            .terminal
+            .say(&format!("next: run `{} apply` to start project {project} with the restored data", session.ctl()));
         return Ok(Exit::Done);
     }
     until_users_run(session, &client, &before, &project, &keys).await
@@ -62,14 +68,18 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
 fn choose(args: &BackupRestoreArgs, listed: &v1::ListBackupsResponse) -> Result<Vec<BackupSnapshot>, Failure> {
     let (subject, prefix) = (&args.subject, args.snapshot.as_deref().unwrap_or_default());
     if prefix.is_empty() && !listed.problems.is_empty() {
-        let failure = Failure::refused("the newest backup is unknown, because a target could not be read");
-        return Err(failure.lines(listed.problems.clone()).hint("fix that, or choose with --target or --snapshot"));
+        let failure = Failure::refused("cannot determine the newest backup, because a backup target could not be read");
+        return Err(failure
+            .lines(listed.problems.clone())
+            .hint("fix the backup target, or choose a backup with --target or --snapshot"));
     }
     let mut found = listed.backups.clone();
     found.retain(|backup| subject.is_in(backup) && backup.id.starts_with(prefix));
     if !prefix.is_empty() && found.iter().any(|backup| backup.id != found[0].id) {
         let failure = Failure::refused(format!("the ids of several snapshots begin with `{prefix}`"));
-        return Err(failure.lines(found.into_iter().map(|backup| backup.id)).hint("write more of the id"));
+        return Err(failure
+            .lines(found.into_iter().map(|backup| backup.id))
+            .hint("specify more characters of the snapshot id"));
     }
     found.sort_by_key(|backup| backup.at_unix_ms);
     found.reverse();
@@ -94,8 +104,8 @@ fn destination(args: &BackupRestoreArgs, chosen: &[BackupSnapshot]) -> Result<(S
     let project = &args.subject.project;
     let Some(new) = &args.rename else { return Ok((project.clone(), keys)) };
     if keys.len() > 1 {
-        let failure = Failure::usage(format!("--as names one volume, but {project} has {}", keys.join(", ")));
-        return Err(failure.hint(format!("name one of them, such as {project}/{}", keys[0])));
+        let failure = Failure::usage(format!("--as works with only one volume, but {project} has {}", keys.join(", ")));
+        return Err(failure.hint(format!("specify one volume, such as {project}/{}", keys[0])));
     }
     Ok((if new.project.is_empty() { project } else { &new.project }.clone(), vec![new.volume.clone()]))
 }
@@ -104,7 +114,10 @@ fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {
     let (id, project) = (short_id(chosen), &chosen.project);
     let taken = chosen.before_empty_start.iter().filter(|(key, _)| chosen.volumes.contains_key(*key));
     let sentence = |(key, before)| {
-        format!("snapshot {id} is from after {project}/{key} started empty; {before} is the last one from before")
+        format!(
+            "snapshot {id} was taken after {project}/{key} was started as an empty volume; {before} is \
+             the last snapshot from before that"
+        )
     };
     taken.map(sentence).collect()
 }
@@ -116,7 +129,8 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
     let left = Vec::from_iter(whole.volumes.keys().map(String::as_str).filter(|key| !is_taken(key))).join("`, `");
     if !left.is_empty() {
         warnings.push(format!(
-            "only part of snapshot {id} is restored: it also has `{left}`, so the volumes may not match afterwards"
+            "only part of snapshot {id} is restored: it also contains `{left}`, so the volumes may be \
+             inconsistent with each other afterwards"
         ));
     }
     let earlier = all.iter().filter(|b| b.at_unix_ms < chosen.at_unix_ms && b.volumes.keys().any(|key| is_taken(key)));
@@ -126,7 +140,8 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
     {
         let (now, then, other) = (with_unit(chosen.bytes), with_unit(before.bytes), short_id(before));
         warnings.push(format!(
-            "snapshot {id} ({now}) is much smaller than the one before it ({then}); `--snapshot {other}` restores that one"
+            "snapshot {id} ({now}) is much smaller than the previous snapshot ({then}); to restore the \
+             previous snapshot, use `--snapshot {other}`"
         ));
     }
     warnings

@@ -28,37 +28,42 @@ pub(super) async fn add(session: &mut Session, args: &TargetAddArgs) -> Result<E
     };
     follow(session, &client, CopyCall::PutTarget(request)).await.map_err(|failure| match new_file {
         Some(file) => failure.hint(format!(
-            "keep the new password, which the repository may have already: repeat with --password-file {}",
+            "keep the new password, because the repository may already use it; run the command again with \
+             --password-file {}",
             shell_word(&file.to_string_lossy())
         )),
         None => failure,
     })?;
     session
         .terminal
-        .notes(["keep the password and the storage's keys outside the cluster: no backup can be read without them"]);
+        .notes(["keep the password and the storage access keys outside the cluster: no backup can be read \
+             without them"]);
     if args.state_schedule.is_some() {
         session
             .terminal
-            .notes(["restoring the cluster's state also needs a server's seal.key; keep a copy of it, too"]);
+            .notes(["to restore the cluster's state, you also need the seal.key file from a server; keep a copy of that file too"]);
     }
     Ok(Exit::Done)
 }
 
 fn no_password() -> Failure {
-    Failure::usage("name a file for the repository's password: if only the cluster had it, the backups would be lost with the cluster")
-        .hint("--new-password-file FILE generates a password, and --password-file FILE reads an existing one")
+    Failure::usage(
+        "specify a file for the backup repository's password: if the password were stored only \
+         in the cluster, losing the cluster would make the backups unreadable",
+    )
+    .hint("--new-password-file FILE generates a password, and --password-file FILE reads an existing one")
 }
 
 fn state_schedule(args: &TargetAddArgs) -> Result<Option<v1::Cron>, Failure> {
     let Some(expression) = args.state_schedule.clone() else { return Ok(None) };
     let timezone = args.timezone.clone().unwrap_or_default();
     Schedule::parse(&expression, &timezone)
-        .map_err(|error| Failure::usage(format!("the state's schedule: {error}")))?;
+        .map_err(|error| Failure::usage(format!("invalid schedule for backups of the cluster's state: {error}")))?;
     Ok(Some(v1::Cron { expression, timezone }))
 }
 
 pub(super) async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     session.client().await?.remove_backup_target(name).await?;
-    session.terminal.line(&format!("backup target {name} is removed; its repository was not touched"))?;
+    session.terminal.line(&format!("backup target {name} was removed; its repository was not changed"))?;
     Ok(Exit::Done)
 }

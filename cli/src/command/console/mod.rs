@@ -12,9 +12,9 @@ use crate::session::Session;
 pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<Exit, Failure> {
     match &args.command {
         None => serve::run(session, args).await,
-        Some(_) if args.no_open || args.port.is_some() => {
-            Err(Failure::usage("--port and --no-open are for the console on this machine; leave them out"))
-        }
+        Some(_) if args.no_open || args.port.is_some() => Err(Failure::usage(
+            "--port and --no-open apply only to a console that runs on this machine; remove these flags",
+        )),
         Some(ConsoleCommand::Publish(args)) => published::publish(session, args).await,
         Some(ConsoleCommand::Link(args)) => published::link(session, args).await,
         Some(ConsoleCommand::Status) => published::status(session).await,

@@ -56,9 +56,11 @@ impl Proxy {
             }
             ("/v1/Console/SignIn", _) => match self.sign_in(request.into_body()).await {
                 Some(token) => ok(&json!({"token": token, "expires_at_unix_ms": "0"})),
-                None => {
-                    error(StatusCode::CONFLICT, Code::FailedPrecondition, "this link was used already, or has expired")
-                }
+                None => error(
+                    StatusCode::CONFLICT,
+                    Code::FailedPrecondition,
+                    "this link has already been used, or has expired",
+                ),
             },
             (_, None) => {
                 error(StatusCode::UNAUTHORIZED, Code::Unauthenticated, "sign in with a link from `ctl console`")
@@ -97,7 +99,7 @@ impl Proxy {
             Ok(response) if response.status() == StatusCode::UNAUTHORIZED => error(
                 StatusCode::FORBIDDEN,
                 Code::PermissionDenied,
-                "the server has refused ctl's own identity; `ctl ps` says why",
+                "the server rejected ctl's credentials; run `ctl ps` to see why",
             ),
             Ok(response) => response,
             Err(why) => error(StatusCode::SERVICE_UNAVAILABLE, Code::Unavailable, &why),

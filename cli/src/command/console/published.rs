@@ -38,18 +38,18 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
     session.terminal.print(&describe(&now))?;
     let ctl = session.ctl();
     let mut notes = vec![match now.provider {
-        Some(_) => format!("register {} as the redirect URI at the provider", now.url),
-        None => format!("`{ctl} console link NAME` lets somebody in"),
+        Some(_) => format!("register {} as the redirect URI at your identity provider", now.url),
+        None => format!("to give someone access, create a sign-in link with `{ctl} console link NAME`"),
     }];
     if let (Some(earlier), None) = (before.provider, &now.provider) {
-        notes.push(format!("sign-in by {} is off now, because --issuer was left out", earlier.issuer));
+        notes.push(format!("sign-in through {} is now disabled, because --issuer was not specified", earlier.issuer));
     }
     let gateway = client.gateway("", &now.host).await?;
     if now.state == "ready" && gateway.routes.iter().flat_map(|route| &route.certificates).any(|c| c.issuer == "local")
     {
         notes.push(format!(
-            "its certificate is from the cluster's own CA, which browsers do not trust; for a public name, run \
-             `{ctl} gateway settings acme=letsencrypt`"
+            "the console's certificate is from the cluster's own CA, which browsers do not trust; for a \
+             public name, run `{ctl} gateway settings acme=letsencrypt`"
         ));
     }
     session.terminal.notes(notes);
@@ -58,7 +58,7 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
 
 pub async fn unpublish(session: &mut Session) -> Result<(), Failure> {
     session.client().await?.publish("", None).await?;
-    session.terminal.say("the console is not published any more, and its links and sessions have ended");
+    session.terminal.say("the console is no longer published, and its sign-in links and sessions are no longer valid");
     Ok(())
 }
 
@@ -75,7 +75,11 @@ pub async fn status(session: &mut Session) -> Result<(), Failure> {
 pub async fn link(session: &mut Session, args: &LinkArgs) -> Result<(), Failure> {
     let valid_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX).max(1);
     let (name, role, project) = (args.name.clone(), args.role.clone(), args.project.clone().unwrap_or_default());
-    let note = format!("it signs {name} in as {}, once, within {}", rights(&role, &project), age(valid_ms));
+    let note = format!(
+        "this link signs {name} in as {}; it can be used once and expires in {}",
+        rights(&role, &project),
+        age(valid_ms)
+    );
     let client = session.client().await?;
     let link = client.create_link(v1::CreateLinkRequest { name, role, project, valid_ms }).await?;
     session.terminal.line(&link.url)?;

@@ -35,8 +35,7 @@ pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failur
     let (client, port) = (session.client().await?, args.port.unwrap_or(0));
     let caller = client.caller().await?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| {
-        Failure::refused(format!("cannot listen on 127.0.0.1:{port}: {error}"))
-            .hint("leave --port out for any free one")
+        Failure::refused(format!("cannot listen on 127.0.0.1:{port}: {error}")).hint("omit --port to use any free port")
     })?;
     let (address, proxy) =
         (listener.local_addr()?, Arc::new(Proxy::new(RestConnection::new(client.clone()), &session.ctl())));
@@ -44,8 +43,10 @@ pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failur
     let (mut signals, mut lines, mut connections) = (EndSignals::catch()?, lines_of_input(), JoinSet::new());
     session.terminal.line(&new_link()?)?;
     let (who, valid) = (caller.who, age(CODE_VALID_MS));
-    let note =
-        format!("The link signs in as {who}, once, within {valid}. Enter prints another; Ctrl-C stops the console.");
+    let note = format!(
+        "The link signs you in as {who}. It can be used once and expires in {valid}. Press Enter \
+             for a new link, or Ctrl-C to stop the console."
+    );
     session.terminal.say(&paint(DIM, &note));
     let _page = if args.no_open { None } else { open_browser(&new_link()?) };
     let mut stopped = Box::pin(dev_cluster_stopped(&client));

@@ -52,12 +52,13 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
         exceptions(&export)
     ));
     if args.sample_ppm.is_none() && !args.replace && signals(&export).any(|signal| signal == Signal::Traces) {
-        let note = "services that make their own traces now follow the gateway's sampling; --sample sets its share";
+        let note = "services that create their own traces now follow the gateway's sampling decisions; set \
+             the sampling rate with --sample";
         session.terminal.notes([note.to_owned()]);
     }
     if expires {
         session.terminal.notes([
-            "AWS_SESSION_TOKEN is set, so the keys are temporary; the export fails when they expire".to_owned(),
+            "AWS_SESSION_TOKEN is set, so the keys are temporary; the export will fail when they expire".to_owned(),
         ]);
     }
     if let Ok(snapshot) = client.snapshot(&export.project, 0).await {
@@ -66,7 +67,9 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
         }
         let unknown =
             export.excluded.iter().filter(|key| snapshot.services.iter().all(|s| s.key.as_ref() != Some(key)));
-        session.terminal.notes(unknown.map(|key| format!("there is no service {} to exclude yet", full_name(key))));
+        session
+            .terminal
+            .notes(unknown.map(|key| format!("the excluded service {} does not exist yet", full_name(key))));
     }
     Ok(())
 }
@@ -80,8 +83,8 @@ async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Fail
         Format::Yaml => to_yaml(&list),
         Format::Name => exports.iter().map(|export| format!("{}\n", export.name)).collect(),
         _ if exports.is_empty() => {
-            let (ctl, whose) = (session.ctl(), if project.is_empty() { "" } else { " for this project alone" });
-            session.terminal.say(&format!("there are no exports{whose}; `{ctl} export add NAME URL` adds one"));
+            let (ctl, whose) = (session.ctl(), if project.is_empty() { "" } else { " specific to this project" });
+            session.terminal.say(&format!("there are no exports{whose}; add one with `{ctl} export add NAME URL`"));
             String::new()
         }
         Format::Table => table(&exports).render(session.terminal.width),
@@ -130,8 +133,8 @@ fn table(exports: &[v1::ExportSummary]) -> Table {
 fn troubles(export: &v1::ExportSummary) -> impl Iterator<Item = String> {
     let name = &export.name;
     let loss = rfc3339(export.last_loss_at_unix_ms)
-        .map(|at| format!("the latest loss or gap of {name} was at {at}: {}", export.last_loss));
-    export.problems.iter().map(move |problem| format!("{name} fails on {problem}")).chain(loss)
+        .map(|at| format!("export {name} last lost or missed data at {at}: {}", export.last_loss));
+    export.problems.iter().map(move |problem| format!("export {name} is failing on {problem}")).chain(loss)
 }
 
 fn signals(export: &v1::ExportSummary) -> impl Iterator<Item = Signal> {

@@ -14,7 +14,7 @@ use crate::exit::Failure;
 
 pub(super) fn of(args: &ExportAddArgs) -> Result<v1::PutExportRequest, Failure> {
     if args.name.contains("://") {
-        return Err(Failure::usage("the export's name comes before its URL").hint("ctl export add NAME URL"));
+        return Err(Failure::usage("the export's name must come before its URL").hint("ctl export add NAME URL"));
     }
     let [from_file, ca] = [&args.headers_from, &args.ca].map(|path| path.as_deref().map(read).transpose());
     let excluded =
@@ -28,7 +28,9 @@ pub(super) fn of(args: &ExportAddArgs) -> Result<v1::PutExportRequest, Failure> 
         aws: args.aws_sigv4.as_deref().map(aws_signing).transpose()?,
         project: match args.project.as_deref() {
             Some("") => {
-                return Err(Failure::usage("--project is empty").hint("leave it out to export the whole cluster"));
+                return Err(
+                    Failure::usage("--project is empty").hint("omit --project to export data from the whole cluster")
+                );
             }
             project => project.unwrap_or_default().to_owned(),
         },
@@ -78,7 +80,7 @@ fn headers(options: &[String], file: &str) -> Result<BTreeMap<String, String>, S
 fn service(name: &str, project: Option<&str>) -> Result<v1::ServiceKey, Failure> {
     let full = project.filter(|_| !name.contains('/')).map_or(name.to_owned(), |project| format!("{project}/{name}"));
     let key: ServiceKey =
-        full.parse().map_err(|_| Failure::usage(format!("--exclude {name} is not PROJECT/SERVICE")))?;
+        full.parse().map_err(|_| Failure::usage(format!("--exclude {name} must have the form PROJECT/SERVICE")))?;
     match project.filter(|project| *project != key.project.as_str()) {
         Some(project) => Err(Failure::usage(format!("--exclude {name} is not in the project {project}"))),
         None => Ok((&key).into()),

@@ -40,8 +40,10 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
     }
     let scope = manifest_loader::scope(session, &args.scope);
     if args.names.is_empty() && scope.project().is_none() {
-        return Err(Failure::usage("no service is named, and no Compose file here names a project")
-            .hint("name a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
+        return Err(Failure::usage(
+            "no service was specified, and no Compose file in this directory defines a project",
+        )
+        .hint("specify a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
     }
     let printer = Printer::of(args)?;
     let client = session.client().await?;
@@ -136,7 +138,7 @@ async fn stream(
 fn cut_short(problem: CallError) -> Failure {
     let is_cut = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
     let failure = Failure::from(problem);
-    if is_cut { failure.hint("some lines are missing: run it again") } else { failure }
+    if is_cut { failure.hint("some lines are missing; run the command again") } else { failure }
 }
 
 /// Reports missing logs. That is an error, unless the container has simply not started yet.
@@ -250,8 +252,8 @@ impl Printer {
                 .build(text)
                 .map(Box::new)
                 .map_err(|_| {
-                    Failure::usage(format!("--grep: `{text}` is not a regular expression, or too complex"))
-                        .hint("put a backslash before ( [ { * + ? to match them as they are")
+                    Failure::usage(format!("--grep: `{text}` is not a valid regular expression, or is too complex"))
+                        .hint("put a backslash before ( [ { * + ? to match them literally")
                 })
         };
         let pattern = args.grep.as_ref().map(compile).transpose()?;

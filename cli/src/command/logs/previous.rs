@@ -24,10 +24,11 @@ pub(super) async fn run(
         return Err(Failure::refused("some output may be missing").lines(answer.problems));
     }
     if answer.cut {
-        return Err(Failure::refused("older containers were left out").hint("name fewer, or a shorter time"));
+        return Err(Failure::refused("the logs of older containers were omitted")
+            .hint("specify fewer services or a shorter time range"));
     }
     if answer.logs.is_empty() {
-        return Err(Failure::refused("no node has kept the output of such a container").hint(
+        return Err(Failure::refused("no node has logs of a matching previous container").hint(
             "a container that crashed is restarted in place: its earlier output is in `ctl logs` without --previous",
         ));
     }

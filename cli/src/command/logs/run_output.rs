@@ -91,7 +91,7 @@ fn show_kept(
     if !kept.logs.is_empty() {
         previous::print(session, args, &kept.logs, printer)?;
     } else if kept.problems.is_empty() {
-        session.terminal.say(&format!("run {name} wrote nothing, or its node no longer keeps the output"));
+        session.terminal.say(&format!("run {name} wrote nothing, or its node no longer has the logs"));
     } else {
         return Err(Failure::refused(format!("the output of run {name} cannot be read")).lines(kept.problems));
     }

@@ -33,7 +33,7 @@ pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, F
     let info = node.info.clone().unwrap_or_default();
     match node.state() {
         Some(NodeState::Ready) => Ok(info),
-        _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("name a node that is ready")),
+        _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("specify a node that is ready")),
     }
 }
 
@@ -125,7 +125,7 @@ pub(super) async fn choose(
         }
         _ => Err(Failure::refused(format!("several volumes are called `{}`", choice.volume))
             .lines(found.into_iter().map(|volume| describe_copy(&snapshot, volume)))
-            .hint("write PROJECT/NAME, and name the node with --node")),
+            .hint("specify the volume as PROJECT/NAME, and the node with --node")),
     }
 }
 
@@ -137,7 +137,10 @@ pub(super) fn say_still_awaited(session: &mut Session, snapshot: &v1::Snapshot, 
     session.terminal.notes(snapshot.volumes.iter().filter(is_left).filter_map(|other| {
         let service = other.services.iter().find(|service| done.services.contains(service))?;
         let (title, host) = (title(other), host(snapshot, other));
-        Some(format!("{service} also has {title} on {host}, and waits for it unless it is shared storage; restore or abandon it too"))
+        Some(format!(
+            "{service} also uses volume {title} on {host}, and will wait for that volume unless it \
+             is on shared storage; restore or abandon that volume too"
+        ))
     }));
 }
 
@@ -149,8 +152,8 @@ pub(super) fn project_of<'a>(typed: &'a str, copies: &[&'a v1::Volume]) -> Resul
     match (split(typed).0, &owners[..]) {
         (Some(project), _) => Ok(project),
         (None, [owner]) => Ok(owner),
-        (None, _) => Err(Failure::refused(format!("it is not clear which project `{typed}` is for"))
-            .hint("write PROJECT/NAME, or PROJECT:/PATH for a host path")),
+        (None, _) => Err(Failure::refused(format!("cannot determine which project `{typed}` belongs to"))
+            .hint("specify the volume as PROJECT/NAME, or PROJECT:/PATH for a host path")),
     }
 }
 

@@ -42,12 +42,15 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs, live: b
     let chosen = [choose(session, &args.choice, true).await?];
     let path = session.dir.join(&args.file);
     if args.file.as_os_str() == "-" || path.symlink_metadata().is_ok_and(|present| !present.is_file()) {
-        return Err(
-            Failure::usage(format!("`{}` is not a plain file", args.file.display())).hint("name one, such as data.tar")
-        );
+        return Err(Failure::usage(format!("`{}` is not a regular file", args.file.display()))
+            .hint("specify a file, such as data.tar"));
     }
     readable(&chosen[0].client.snapshot("", 0).await?, &chosen[0])?;
-    agree(session, args.choice.yes || live, &format!("Stop the tasks of {} for the backup?", chosen[0].title))?;
+    agree(
+        session,
+        args.choice.yes || live,
+        &format!("Stop the tasks that use {} during the backup?", chosen[0].title),
+    )?;
     let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), trouble("write", &path));
     let mut file =
         OpenOptions::from(files::private_file()).create_new(true).open(&partial).await.map_err(&unwritable)?;
@@ -81,12 +84,17 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
     let (to_node, onto) = to.map_or_else(Default::default, |to| (to.id, format!(" onto {}", to.hostname)));
     if to_node.is_empty() {
         reachable(&snapshot, &chosen[0])
-            .map_err(|failure| failure.hint("restore it onto another node with --to NODE"))?;
+            .map_err(|failure| failure.hint("restore the volume onto another node with --to NODE"))?;
     } else if !is_lost(&snapshot, volume) {
-        check_together(&snapshot, &chosen)
-            .map_err(|failure| failure.hint("move both with `ctl volume move`, and then restore without --to"))?;
+        check_together(&snapshot, &chosen).map_err(|failure| {
+            failure.hint("move both volumes with `ctl volume move`, and then restore without --to")
+        })?;
     }
-    agree(session, choice.yes, &format!("Stop the tasks of {title}, and restore it{onto} from {}?", path.display()))?;
+    agree(
+        session,
+        choice.yes,
+        &format!("Stop the tasks that use {title}, and restore the volume{onto} from {}?", path.display()),
+    )?;
     let mut previous = Vec::new();
     let copy = async {
         let next = async || file.try_next().await.map_err(&unreadable);
@@ -116,7 +124,7 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
     for volume in args.volumes.iter().cloned() {
         let one = choose(session, &VolumeChoice { volume, node: None, yes: true }, true).await?;
         if one.volume.node == to.id {
-            session.terminal.line(&format!("{} is on {} already", volumes::title(&one.volume), to.hostname))?;
+            session.terminal.line(&format!("{} is already on {}", volumes::title(&one.volume), to.hostname))?;
             continue;
         }
         readable(&snapshot, &one)?;
@@ -128,8 +136,12 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
         }
         chosen.push(one);
     }
-    check_together(&snapshot, &chosen).map_err(|failure| failure.hint("name both in one command"))?;
-    agree(session, args.yes || chosen.is_empty(), &format!("Stop their tasks and move them to {}?", to.hostname))?;
+    check_together(&snapshot, &chosen).map_err(|failure| failure.hint("specify both volumes in one command"))?;
+    agree(
+        session,
+        args.yes || chosen.is_empty(),
+        &format!("Stop the tasks that use these volumes, and move the volumes to {}?", to.hostname),
+    )?;
     let goals = match Box::pin(move_directly(session, &chosen, &to)).await? {
         Some(goals) => goals,
         None => Box::pin(move_through_ctl(session, &chosen, &to)).await?,
@@ -269,7 +281,7 @@ async fn locked(
         for one in volumes {
             one.client.change_volume(&one.volume, VolumeAction::Lock, to_node).await?;
         }
-        session.terminal.say("stopping the tasks that have the volume; they start again afterwards");
+        session.terminal.say("stopping the tasks that use the volume; they start again afterwards");
         while any(&client.snapshot("", 0).await?, volumes, |now, v| v.mounted && !is_lost(now, v)) {
             sleep(LOOK_EVERY).await;
         }
@@ -287,7 +299,10 @@ async fn locked(
 
 async fn unlocked(session: &mut Session, work: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
     let mut signals = EndSignals::catch()?;
-    session.terminal.say("the node copies the volume first; its tasks are paused only for the last changes");
+    session.terminal.say(
+        "the node copies the volume first; the tasks that use it are paused only while the \
+         last changes are copied",
+    );
     tokio::select! {
         ended = Box::pin(work) => ended,
         kind = signals.next() => Err(Failure::new(tty::killed_by(kind), "the copy was interrupted")),
@@ -298,8 +313,8 @@ async fn unlocked(session: &mut Session, work: impl Future<Output = Result<(), F
 async fn prepare(client: &Client, volumes: &[ChosenVolume], to_node: &str) -> Result<Vec<WaitGoal>, Failure> {
     let now = client.snapshot("", 0).await?;
     if any(&now, volumes, |_, v| v.state() == Some(VolumeState::Locked)) {
-        return Err(Failure::refused("the volume is being copied already")
-            .hint("wait for that; a lock that was left behind ends within 30 s"));
+        return Err(Failure::refused("the volume is already being copied")
+            .hint("wait for the other copy to finish; if it was interrupted, its lock expires within 30 s"));
     }
     refuse_foreign_users(&inventory(client, "", false).await?.0, volumes, to_node)?;
     Ok(running_services(&now, volumes))
@@ -319,8 +334,7 @@ fn refuse_foreign_users(snapshot: &v1::Snapshot, volumes: &[ChosenVolume], to_no
     for volume in snapshot.volumes.iter().filter(is_copied) {
         if let Some(user) = volume.foreign_users.iter().find(|user| user.running) {
             let (name, host) = (&volume.docker_name, volumes::host(snapshot, volume));
-            let failure =
-                Failure::refused(format!("the container `{}` on {host} runs with volume `{name}`", user.name));
+            let failure = Failure::refused(format!("the container `{}` on {host} is using volume `{name}`", user.name));
             return Err(failure.hint("stop that container first; nothing was changed"));
         }
     }
@@ -335,7 +349,7 @@ async fn prolong(volumes: &[ChosenVolume]) -> Result<(), Failure> {
         let asked = now_ms();
         change_all(volumes, VolumeAction::Lock).await?;
         if now_ms().saturating_sub(std::mem::replace(&mut last, asked)) > LOCK_TRUSTED_MS {
-            return Err(Failure::refused("the lock of the volume expired during the copy").hint("try again"));
+            return Err(Failure::refused("the lock on the volume expired during the copy").hint("try again"));
         }
     }
 }

@@ -18,13 +18,15 @@ const REMOVED_WITHIN: Duration = Duration::from_secs(120);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 fn agrees(session: &mut Session, choice: &VolumeChoice, effect: &str) -> Result<bool, Failure> {
-    Ok(choice.yes || confirm(session, &format!("{effect}. Go on?"), "nothing was changed")?)
+    Ok(choice.yes || confirm(session, &format!("{effect}. Continue?"), "nothing was changed")?)
 }
 
 pub(super) async fn abandon(session: &mut Session, choice: &VolumeChoice) -> Result<Exit, Failure> {
     let ChosenVolume { client, volume, title } = choose(session, choice, true).await?;
-    let effect =
-        format!("{title}: its services start on another node without its data, and stay there if the node returns");
+    let effect = format!(
+        "{title}: the services that use this volume will start on another node without its data, \
+             and will stay there even if the original node returns"
+    );
     if !agrees(session, choice, &effect)? {
         return Ok(Exit::Refused);
     }
@@ -50,10 +52,17 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
         None => choose(session, &args.choice, true).await.map(|chosen| (chosen.volume, chosen.title))?,
     };
     let (action, effect) = match args.empty {
-        true => (VolumeAction::UseEmpty, format!("{title}: its services start there without any of its data")),
-        false => {
-            (VolumeAction::Use, format!("{title}: its services run on this copy, and any other is kept but not used"))
-        }
+        true => (
+            VolumeAction::UseEmpty,
+            format!("{title}: the services that use this volume will start on that node with an empty volume"),
+        ),
+        false => (
+            VolumeAction::Use,
+            format!(
+                "{title}: the services that use this volume will run on this copy; \
+                 other copies are kept but not used"
+            ),
+        ),
     };
     if !agrees(session, &args.choice, &effect)? {
         return Ok(Exit::Refused);
@@ -68,7 +77,7 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
     // Other commands take `shop/data` for `shop_data`, even if that key is gone. A removal does not guess.
     if ![&volume.name, &volume.docker_name].iter().any(|name| *name == split(&args.choice.volume).1) {
         let failure = Failure::refused(format!("there is no volume `{}`", args.choice.volume));
-        return Err(failure.hint(format!("there is {title}; `ctl volume list` shows what it holds")));
+        return Err(failure.hint(format!("did you mean {title}? `ctl volume list` shows what it contains")));
     }
     let is_it = |other: &&v1::Volume| (&other.node, &other.docker_name) == (&volume.node, &volume.docker_name);
     if !args.choice.yes && session.terminal.can_ask {
@@ -83,8 +92,8 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
         };
         let holds = snapshot.volumes.iter().find(is_it).map(size).unwrap_or_default();
         let effect = match is_path(&volume.docker_name) {
-            true => format!("{title}: the cluster forgets it; its files stay"),
-            false => format!("{title}: its node deletes it with all its data (size: {holds}); {others}"),
+            true => format!("{title}: the cluster will stop tracking this host path; its files are kept"),
+            false => format!("{title}: this volume will be deleted with all its data (size: {holds}); {others}"),
         };
         if !agrees(session, &args.choice, &effect)? {
             return Ok(Exit::Refused);
@@ -112,7 +121,10 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
     }
     let (snapshot, _) = inventory(&client, "", false).await?;
     let stays = is_path(&volume.docker_name) || snapshot.volumes.iter().any(|other| is_it(&other));
-    session.terminal.line(&format!("{title} is {}", if stays { "forgotten; its files stay" } else { "removed" }))?;
+    session.terminal.line(&format!(
+        "{title} is {}",
+        if stays { "no longer tracked by the cluster; its files are kept" } else { "removed" }
+    ))?;
     Ok(Exit::Done)
 }
 
@@ -136,8 +148,10 @@ pub(super) async fn grant(
     session.terminal.line(&match action {
         VolumeAction::Share => format!("project {grantee} may mount {typed}"),
         VolumeAction::Unshare => format!("project {grantee} may no longer mount {typed}"),
-        VolumeAction::AllowWriter => format!("the container `{grantee}` may write to {typed} beside its tasks"),
-        _ => format!("the container `{grantee}` may no longer write to {typed} beside its tasks"),
+        VolumeAction::AllowWriter => {
+            format!("the container `{grantee}` may write to {typed} while tasks use the volume")
+        }
+        _ => format!("the container `{grantee}` may no longer write to {typed} while tasks use the volume"),
     })?;
     Ok(Exit::Done)
 }

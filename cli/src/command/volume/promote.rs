@@ -17,14 +17,15 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
     let ChosenVolume { client, volume, title } = &chosen;
     let before = client.snapshot("", 0).await?;
     let Some((place, at)) = volume.standby.as_ref().and_then(|copy| Some((&copy.place, copy.taken_at_unix_ms?))) else {
-        let hint = format!("`{} backup list {}` shows whether it has a backup", session.ctl(), volume.project);
+        let hint = format!("`{} backup list {}` shows whether the volume has a backup", session.ctl(), volume.project);
         return Err(Failure::refused(format!("{title} has no standby copy")).hint(hint));
     };
     let age = age_since(before.at_unix_ms, at);
     session.terminal.say(&format!(
-        "the standby copy on {place} is {age} old: if it is promoted, {title} lacks the later writes; the old copy is kept"
+        "the standby copy on {place} is {age} old. If you switch to it, {title} will not contain the data \
+         written since then. The old copy is kept"
     ));
-    agree(session, yes, "Continue on the standby copy?")?;
+    agree(session, yes, "Switch to the standby copy?")?;
     let request = v1::PromoteVolumeRequest { project: volume.project.clone(), volume: chosen.api_name() };
     copy_progress::follow(session, client, CopyCall::Promote(request)).await?;
     until_users_run(session, client, &before, &volume.project, std::slice::from_ref(&volume.name)).await

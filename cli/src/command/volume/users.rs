@@ -39,7 +39,9 @@ pub async fn until_users_run(
         let name = crate::name::full(key);
         match now.volumes.iter().filter(is_blocked).find(|v| v.services.contains(&name)) {
             _ if !users.contains(&&name) => {}
-            Some(other) => session.terminal.notes([format!("{name} still waits for {}", describe_copy(&now, other))]),
+            Some(other) => {
+                session.terminal.notes([format!("{name} is still waiting for {}", describe_copy(&now, other))])
+            }
             None => drop(goal.services.insert(key.service.clone(), service.replicas)),
         }
     }

@@ -25,7 +25,7 @@ pub fn private_directory() -> DirBuilder {
 pub fn privacy_warning(file: &Path) -> Option<String> {
     let profile = std::env::home_dir().and_then(|home| home.canonicalize().ok());
     let is_in_profile = profile.zip(file.canonicalize().ok()).is_some_and(|(profile, file)| file.starts_with(profile));
-    let text = "is outside your user profile, and whoever may read its directory may read it";
+    let text = "is outside your user profile, so anyone who can read its directory can read the file";
     (!is_in_profile).then(|| format!("{} {text}", file.display()))
 }
 
@@ -46,13 +46,17 @@ pub fn unpack(archive: &mut tar::Archive<impl Read>, into: &Path) -> io::Result<
     for entry in archive.entries()? {
         let mut entry = entry?;
         let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
-        let refused = |why: &str| io::Error::other(format!("{path:?} {why}; copy to `-` for a tar archive"));
+        let refused = |why: &str| {
+            io::Error::other(format!("{path:?} {why}; use `-` as the destination to get a tar archive instead"))
+        };
         if !path.split('/').all(is_file_name) {
             return Err(refused("is not a valid file name on Windows"));
         }
         let is_link = entry.header().entry_type().is_symlink();
         entry.unpack_in(into).map_err(|error| match is_link {
-            true => refused("is a symbolic link that cannot be created: Windows allows that in Developer Mode"),
+            true => {
+                refused("is a symbolic link that cannot be created (enable Developer Mode in Windows to allow links)")
+            }
             false => error,
         })?;
     }

@@ -22,9 +22,11 @@ pub fn volume(cluster: &Deployment, key: &str) -> Option<Directory> {
 /// A volume that was left for a host path or an upload has old data, and `fill` would go on with that.
 pub fn refuse_to_fill(key: &str, volume: &Directory) -> Failure {
     let (volume, key) = (volume.volume(key), shell_word(key));
-    Failure::refused(format!("{key} cannot fill the volume {volume}, which has earlier data; nothing was applied"))
-        .hint(format!("to continue with that data, use --directory {key}=empty"))
-        .hint("to fill it anew, first back it up and remove it; see `ctl volume --help`")
+    Failure::refused(format!(
+        "cannot copy {key} into the volume {volume}, which already contains data; nothing was applied"
+    ))
+    .hint(format!("to keep using the volume's existing data, use --directory {key}=empty"))
+    .hint("to fill the volume again, first back it up and remove it; see `ctl volume --help`")
 }
 
 /// The host path that the project has, or has left behind, in place of this one. Refuses where that would be a guess.
@@ -49,10 +51,10 @@ pub fn host_path<'a>(
             Some(DirectoryMode::Host) => Ok(Some(old)),
             _ if leaves(old) => Ok(None),
             None if Path::new(old) == path.absolute => Ok(Some(old)),
-            _ => Err(Failure::refused(format!("{old} may have the data of {key}; nothing was applied"))
-                .hint(format!("to continue with that data, add {}", flag("host")))
+            _ => Err(Failure::refused(format!("{old} may contain the data of {key}; nothing was applied"))
+                .hint(format!("to keep using the existing data, add {}", flag("host")))
                 .hint(format!(
-                    "to continue without it, or if you have moved it yourself, add {}; nothing is deleted",
+                    "to continue without the data, or if you have moved it yourself, add {}; nothing is deleted",
                     leave(old)
                 ))),
         };
@@ -70,8 +72,8 @@ pub fn host_path<'a>(
     }
     let on_host = if is_deleted { format!("{} {}", flag("host"), leave(&volume)) } else { flag("host") };
     Err(Failure::refused(format!("{key} has data both in {old} and in the volume {volume}; nothing was applied"))
-        .hint(format!("to continue with the host path, use {on_host}"))
-        .hint(format!("to continue with the volume as it is, use {} {}", flag("empty"), leave(old))))
+        .hint(format!("to keep using the host path, use {on_host}"))
+        .hint(format!("to keep using the volume's existing data, use {} {}", flag("empty"), leave(old))))
 }
 
 /// The host path that the present release mounts in place of this one. Another checkout has the project in another

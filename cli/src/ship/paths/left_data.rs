@@ -48,13 +48,15 @@ pub fn refuse(
         let named = |name: &String| if name.starts_with('/') { name.clone() } else { format!("the volume {name}") };
         let places = Vec::from_iter(left.keys().map(named)).join(" and ");
         let flags = Vec::from_iter(left.keys().map(|name| format!("--leave-data {}", shell_word(name)))).join(" ");
-        let failure =
-            Failure::refused(format!("{} would not have the data in {places}; nothing was applied", mapping.path.key));
+        let failure = Failure::refused(format!(
+            "{} would no longer use the data in {places}; nothing was applied",
+            mapping.path.key
+        ));
         return Err(left
             .iter()
-            .fold(failure, |failure, (name, how)| failure.hint(format!("to continue with {}, {how}", named(name))))
+            .fold(failure, |failure, (name, how)| failure.hint(format!("to keep using {}, {how}", named(name))))
             .hint(format!(
-                "to continue without it, or if you have moved it yourself, add {flags}; nothing is deleted"
+                "to continue without the data, or if you have moved it yourself, add {flags}; nothing is deleted"
             )));
     }
     Ok(())
@@ -88,7 +90,7 @@ impl Change<'_> {
             _ => Some(known.volume(key)),
         });
         let used = places.filter(|name| self.cluster.volumes.contains(name) && self.cluster.is_mounted(name));
-        let how = format!("leave out --directory for {}, and put it there with `ctl cp` if it is new", path.key);
+        let how = format!("omit --directory for {}, and copy any new content in with `ctl cp`", path.key);
         used.map(|name| (name, how.clone())).collect()
     }
 
@@ -106,7 +108,7 @@ impl Change<'_> {
         if self.cluster.release.is_none() {
             let is_new = !matches!(self.mapping.decision, Decision::Keep(_));
             let left = self.cluster.volumes.iter().filter(|name| is_new && self.is_of_a_path(name) && !stays(name));
-            return left.map(|name| (name.clone(), "mount it by the path that it had".to_owned())).collect();
+            return left.map(|name| (name.clone(), "mount it with its previous path".to_owned())).collect();
         }
         let mut places = ours.iter().filter_map(|(service, target)| place(covering(self.rewritten, service, target)?));
         if places.any(|name| self.cluster.is_mounted(name)) {
@@ -126,13 +128,15 @@ impl Change<'_> {
         let path = self.written_as(old).unwrap_or_else(|| name.to_owned());
         let is_this_path = path == *key || path == name && is_on_host && Path::new(name).ends_with(ending(key));
         let how = match (is_this_path, is_on_host) {
-            (true, true) if self.mapping.mode() == Some(DirectoryMode::Host) => "move it back".to_owned(),
+            (true, true) if self.mapping.mode() == Some(DirectoryMode::Host) => {
+                "move the directory back to its previous location".to_owned()
+            }
             (true, true) => format!("use --directory {}=host", shell_word(key)),
             (true, false) => keep_the_volume(key),
             _ if !self.loaded.spec.services.contains_key(service) => {
                 format!("mount {path} at {}, as {service} did", old.target)
             }
-            (false, _) => format!("let {service} mount {path} at {}", old.target),
+            (false, _) => format!("mount {path} in {service} at {}", old.target),
         };
         Some((name.to_owned(), how))
     }
@@ -173,7 +177,7 @@ impl Change<'_> {
 }
 
 fn keep_the_volume(key: &str) -> String {
-    format!("use --directory {}=empty; a volume that exists is never emptied", shell_word(key))
+    format!("use --directory {}=empty; an existing volume is never emptied", shell_word(key))
 }
 
 fn mounts(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Mount)> {

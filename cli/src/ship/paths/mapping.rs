@@ -100,9 +100,9 @@ fn answers(
         }
         let known = Vec::from_iter(paths.iter().map(|path| path.key.as_str())).join(", ");
         let hint = if known.is_empty() {
-            "the file has no relative paths".to_owned()
+            "the Compose file has no relative paths".to_owned()
         } else {
-            format!("the file has {known}")
+            format!("the Compose file mounts {known}")
         };
         Err(Failure::usage(format!("--directory {written}: no service mounts that path")).hint(hint))
     });
@@ -110,15 +110,17 @@ fn answers(
 }
 
 const CHOICES: [&str; 3] = [
-    "send   it is configuration: upload it with every release; what containers write there is lost",
-    "fill   it is first data: copy it into a new volume, once",
-    "empty  it is only for this machine: start with an empty volume",
+    "send   for configuration: upload it with every release; changes made by containers are lost",
+    "fill   for initial data: copy it into a new volume, once",
+    "empty  for local-only data: start with an empty volume",
 ];
 
 fn ask(session: &mut Session, path: &RelativePath) -> Option<DirectoryMode> {
     let choices = &CHOICES[..if path.kind == Kind::DataFile { 2 } else { 3 }];
     session.terminal.can_ask.then(|| {
-        session.terminal.say(&format!("{} has content, and containers may write to it. What is it?", path.key))
+        session
+            .terminal
+            .say(&format!("{} has content, and containers can write to it. How should it be deployed?", path.key))
     })?;
     choices.iter().for_each(|choice| session.terminal.say(&format!("  {choice}")));
     loop {
@@ -136,8 +138,9 @@ fn ask(session: &mut Session, path: &RelativePath) -> Option<DirectoryMode> {
 fn unanswered(keys: &[String]) -> Failure {
     let flags = Vec::from_iter(keys.iter().map(|key| format!("--directory {}=MODE", shell_word(key)))).join(" ");
     let message =
-        format!("ctl cannot know what to do with the content of {}, which containers may write to", keys.join(", "));
-    Failure::refused(message)
-        .lines(CHOICES.map(str::to_owned))
-        .hint(format!("add {flags}, with one of those words; the cluster remembers it. Nothing was applied"))
+        format!("you must choose how to deploy the content of {}, which containers can write to", keys.join(", "));
+    Failure::refused(message).lines(CHOICES.map(str::to_owned)).hint(format!(
+        "add {flags}, where MODE is one of the listed modes; the cluster remembers your choice. \
+             Nothing was applied"
+    ))
 }

@@ -66,8 +66,11 @@ impl Paths {
             let volume =
                 paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
             if let Some(volume) = volume.filter(|volume| loaded.spec.volumes.contains_key(volume)) {
-                let why = format!("{key} becomes the volume `{volume}`, and the file has one of that name");
-                return Err(Failure::refused(why).hint("rename one of them"));
+                let why = format!(
+                    "{key} would become the volume `{volume}`, but the Compose file already has a \
+                     volume with that name"
+                );
+                return Err(Failure::refused(why).hint("rename the path or the volume"));
             }
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
@@ -79,9 +82,8 @@ impl Paths {
         }
         for (name, volume) in loaded.spec.volumes.iter().filter(|_| shipment.cluster.here().is_none()) {
             let is_local = |device: &&String| Path::new(device).starts_with(&loaded.dir) || device.starts_with('.');
-            let note = |device| {
-                format!("volume {name} has the device {device}: that is a path on the node, and is not uploaded")
-            };
+            let note =
+                |device| format!("the device {device} of volume {name} is a path on the node, and is not uploaded");
             session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
         }
         Ok(paths)
@@ -102,7 +104,7 @@ impl Paths {
             Decision::ReadOnly => return self.prepare_send(session, shipment, mapping),
             Decision::Keep(Directory { mode: DirectoryMode::Send, .. }) | Decision::Becomes(DirectoryMode::Send) => {
                 if shipment.cluster.volumes.contains(&volume) && matches!(mapping.decision, Decision::Becomes(_)) {
-                    session.terminal.notes([format!("volume {volume} is no longer mounted, and is kept")]);
+                    session.terminal.notes([format!("volume {volume} is no longer mounted, but its data is kept")]);
                 }
                 (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, mapping)?)
             }
@@ -111,18 +113,26 @@ impl Paths {
                 let (name, cluster) = (known.volume(key), shipment.cluster);
                 if cluster.volumes.contains(&name) && !cluster.is_mounted(&name) {
                     session.terminal.notes([format!(
-                        "{key} gets the volume {name} as an earlier release left it; nothing is sent from this machine"
+                        "{key} uses the volume {name} with the data from an earlier release; nothing is uploaded \
+                         from this machine"
                     )]);
                 }
                 self.warn_if_changed(session, mapping, known);
-                (known.clone(), ("volume", format!("is the volume {name}, which apply never overwrites")))
+                (
+                    known.clone(),
+                    ("volume", format!("is stored in the volume {name}, which `ctl apply` never overwrites")),
+                )
             }
             Decision::Becomes(DirectoryMode::Host) => {
-                let away = || Failure::usage(format!("{key} cannot stay this host's path: ctl does not run on a node"));
+                let away = || {
+                    Failure::usage(format!(
+                        "{key} cannot be mounted as a host path, because ctl is not running on a cluster node"
+                    ))
+                };
                 let node = shipment
                     .cluster
                     .here()
-                    .ok_or_else(|| away().hint("write the node's absolute path in the Compose file"))?;
+                    .ok_or_else(|| away().hint("in the Compose file, use the absolute path on the node"))?;
                 let path = mapping.path.absolute.to_string_lossy().into_owned();
                 let directory = Directory { path, node: node.name.clone(), ..Directory::of(DirectoryMode::Host) };
                 (directory.clone(), stays_on_host(&directory))
@@ -130,7 +140,7 @@ impl Paths {
             Decision::Becomes(DirectoryMode::Fill) => {
                 let tree = self.list(session, mapping)?;
                 let fingerprint = tree.fingerprint().map_err(|error| unreadable(key, &error))?;
-                let detail = format!("fills the new volume {volume} once, with {}", contents(&tree));
+                let detail = format!("is copied once into the new volume {volume}: {}", contents(&tree));
                 self.trees.insert(key.clone(), if is_file { tree.within_directory() } else { tree });
                 let name = mapping.path.absolute.file_name().filter(|_| is_file).unwrap_or_default();
                 let path = name.to_string_lossy().into_owned();
@@ -147,7 +157,7 @@ impl Paths {
     fn prepare_empty(&mut self, mapping: &Mapping) -> Result<(Directory, (&'static str, String)), Failure> {
         let key = &mapping.path.key;
         if matches!(mapping.path.kind, Kind::File | Kind::DataFile) && mapping.decision != Decision::Ask {
-            return Err(Failure::usage(format!("{key} is a file, and cannot start empty"))
+            return Err(Failure::usage(format!("{key} is a file, so it cannot become an empty volume"))
                 .hint(format!("use --directory {key}=fill")));
         }
         self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(mapping, |_| true)));
@@ -156,7 +166,10 @@ impl Paths {
         let report = match mapping.decision {
             Decision::Ask => (
                 "undecided",
-                format!("has content and may be written: apply asks, or takes --directory {key}=send, fill or empty"),
+                format!(
+                    "has content and is writable; choose a mode when `ctl apply` prompts you, or pass \
+                     --directory {key}=send, fill or empty"
+                ),
             ),
             _ => ("empty", format!("becomes the volume {}, which starts empty", Directory::volume_key(key, false))),
         };
@@ -176,19 +189,20 @@ impl Paths {
             let what = if kind == Kind::Special { "is a socket or device" } else { "does not exist on this machine" };
             if shipment.purpose == Purpose::Plan {
                 self.trees.insert(key.clone(), Tree::empty());
-                return Ok(("missing", format!("{what}, so apply refuses it")));
+                return Ok(("missing", format!("{what}, so `ctl apply` will reject it")));
             }
-            let hint = "put it there; or, if it is on the nodes, write its absolute path";
+            let hint = "create the file or directory on this machine; if it is on the nodes, use its absolute path \
+                 instead";
             return Err(Failure::refused(format!("{key} {what}; nothing was applied")).hint(hint));
         }
         let tree = self.list(session, mapping)?;
         for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
-            session.terminal.notes([format!("{key} is uploaded with its {private}")]);
+            session.terminal.notes([format!("the upload of {key} includes {private}")]);
         }
         let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
             (_, true) => format!(
-                "is uploaded, {}, and mounted read-only; --directory {key}=send makes it writable",
+                "is uploaded ({}) and mounted read-only; --directory {key}=send makes it writable",
                 contents(&tree)
             ),
             (_, false) => format!("is uploaded with the release: {}", contents(&tree)),
@@ -215,8 +229,9 @@ impl Paths {
     fn list(&self, session: &mut Session, mapping: &Mapping) -> Result<Tree, Failure> {
         let key = &mapping.path.key;
         if let Some(outside) = &mapping.path.leads_to {
-            let why = format!("{key} leads out of the project's directory, to {}", outside.display());
-            return Err(Failure::refused(why).hint("if that is meant to be uploaded, name it by its own relative path"));
+            let why = format!("{key} points outside the project's directory, to {}", outside.display());
+            return Err(Failure::refused(why)
+                .hint("to upload the link's target, use the target's relative path in the Compose file"));
         }
         let tree = match mapping.path.kind {
             Kind::Missing => Tree::empty(),
@@ -226,7 +241,7 @@ impl Paths {
         if let Some(link) = tree.outward_links.first() {
             let link = Path::new(key).join(link);
             session.terminal.notes([format!(
-                "{} is a link that leads out of {key}; what it points to is not uploaded",
+                "{} is a symbolic link that points outside {key}; the link's target is not uploaded",
                 link.display()
             )]);
         }
@@ -245,8 +260,9 @@ impl Paths {
         let is_other = || known.fingerprint == NO_CONTENT || now().ok().is_none_or(|now| now != known.fingerprint);
         if has_content && !known.fingerprint.is_empty() && is_other() {
             session.terminal.notes([format!(
-                "{key} has changed on this machine since it became a volume, and the change is not sent; `ctl cp` copies \
-                 files into it, and --directory {key}=send replaces it by this machine's copy in every release"
+                "{key} has changed on this machine since it became a volume, and the changes are not uploaded. Use \
+                 `ctl cp` to copy files into the volume, or --directory {key}=send to replace the volume with this \
+                 machine's copy in every release"
             )]);
         }
     }
@@ -291,9 +307,9 @@ fn stays_on_host(directory: &Directory) -> (&'static str, String) {
     let place = if directory.node.is_empty() {
         "its node".to_owned()
     } else {
-        format!("{}, and its services run there", directory.node)
+        format!("{}, so the services that mount it run on that node", directory.node)
     };
-    ("host", format!("stays {} on {place}", directory.path))
+    ("host", format!("is mounted from {} on {place}", directory.path))
 }
 
 fn contents(tree: &Tree) -> String {
@@ -304,7 +320,8 @@ fn unreadable(key: &str, error: &io::Error) -> Failure {
     let failure = Failure::refused(format!("{key} cannot be uploaded: {error}"));
     match error.kind() {
         io::ErrorKind::FileTooLarge => failure.hint(format!(
-            "put it into an image; or onto a node, and write its absolute path or use --directory {key}=host there"
+            "put the files into an image, or copy them to a node. For files on a node, use their absolute path, or \
+             run ctl on that node with --directory {key}=host"
         )),
         _ => failure.hint("nothing was applied"),
     }

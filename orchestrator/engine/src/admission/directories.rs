@@ -19,12 +19,14 @@ pub(crate) fn admit(present: &ProjectSpec, spec: &ProjectSpec) -> Vec<FieldProbl
         let had = present.services.get(name).into_iter().flat_map(|had| &had.container.mounts).filter(is_directory);
         for Mount { target, .. } in had {
             if service.container.mounts.iter().any(|mount| mount.target == *target && mount.host_path().is_some()) {
-                let message =
-                    format!("its data at {target} is in a volume, which this ctl would replace by a host path");
+                let message = format!(
+                    "the service's data at {target} is in a volume, which this version of ctl would replace \
+                         with a host path"
+                );
                 problems.push(problem(
                     &format!("services.{name}.volumes"),
                     &message,
-                    "use a ctl as new as the cluster",
+                    "use a version of ctl that is as new as the cluster",
                 ));
             }
         }

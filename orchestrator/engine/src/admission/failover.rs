@@ -16,12 +16,19 @@ pub(super) fn admit(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpe
         return Some(problem(&at, "the tasks of a global service never move", "remove `on_lost` and `lost_after`"));
     }
     if failover.on_lost == Some(OnLost::Wait) && failover.lost_after_ms.is_some() {
-        return Some(problem(&at, "`on_lost: wait` waits without a limit", "remove `lost_after`, or `on_lost`"));
+        return Some(problem(
+            &at,
+            "`on_lost: wait` waits without a time limit",
+            "remove either `lost_after` or `on_lost`",
+        ));
     }
     let own = volumes_used(service, &spec.volumes);
     for (other, its) in spec.services.iter().filter(|(_, its)| failover.leaves_volumes() && its.failover != failover) {
         if let Some((volume, _)) = volumes_used(its, &own).iter().find(|(_, volume)| !volume.external) {
-            let message = format!("it would leave volume `{volume}` behind while `{other}` waits for it");
+            let message = format!(
+                "if the node is lost, this service would move without volume `{volume}`, while `{other}` waits for \
+                 that volume"
+            );
             return Some(problem(&at, &message, "give both services the same `on_lost` and `lost_after`"));
         }
     }
@@ -30,7 +37,7 @@ pub(super) fn admit(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpe
 }
 
 pub(crate) fn lost_after(field: &str, ms: u64, least_ms: u64) -> Option<FieldProblem> {
-    let hint = format!("write a time from {} to {}h", span(least_ms), LOST_AFTER_MAX_MS / 3_600_000);
+    let hint = format!("use a duration from {} to {}h", span(least_ms), LOST_AFTER_MAX_MS / 3_600_000);
     (!(least_ms..=LOST_AFTER_MAX_MS).contains(&ms))
         .then(|| problem(field, &format!("{} is out of range", span(ms)), &hint))
 }

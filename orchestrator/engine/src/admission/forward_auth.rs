@@ -31,12 +31,14 @@ pub(crate) fn admit(before: &State, after: &State, spec: &ProjectSpec) -> Option
         let (name, field) = (auth.service_name()?, |key: &ServiceKey| format!("services.{}", key.service));
         if key.project == spec.name {
             let (first, last) = (now.first()?, now.last()?);
-            let message = format!("forward auth names `{name}`, which is both `{first}` and `{last}`");
-            let hint = format!("name the project, too, as in `{}.{}`", first.service, first.project);
+            let message =
+                format!("the forward-auth host `{name}` is ambiguous: it matches both `{first}` and `{last}`");
+            let hint = format!("add the project name, as in `{}.{}`", first.service, first.project);
             return Some(problem(&field(key), &message, &hint));
         }
         let own = now.iter().find(|candidate| candidate.project == spec.name)?;
-        let message = format!("on a shared network, `{name}` is the forward-auth service of `{key}` already");
-        Some(problem(&field(own), &message, "choose another name, or leave that network"))
+        let message =
+            format!("on a shared network, `{name}` is already the name of the forward-auth service of `{key}`");
+        Some(problem(&field(own), &message, "choose another name, or remove the service from that network"))
     })
 }

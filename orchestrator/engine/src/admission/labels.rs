@@ -18,13 +18,17 @@ pub fn admit(
     let lost = remove.iter().filter(|key| present.contains_key(*key)).count();
     let most = (present.len() + gained).saturating_sub(lost).max(set.len()).max(remove.len());
     if most > NODE_LABELS_MAX {
-        let message = format!("{most} labels, at most {NODE_LABELS_MAX} are allowed on a node");
-        return vec![problem("labels", &message, "remove unused ones: `ctl node label NODE KEY-`")];
+        let message = format!("the node would have {most} labels, but at most {NODE_LABELS_MAX} are allowed");
+        return vec![problem("labels", &message, "remove unused labels with `ctl node label NODE KEY-`")];
     }
     let mut problems: Vec<FieldProblem> = set.keys().chain(remove).filter_map(|key| wrong_key(key)).collect();
     problems.extend(set.iter().filter_map(|(key, value)| wrong_value(key, value)));
     for key in set.keys().filter(|key| remove.contains(*key)) {
-        problems.push(problem(&field(key), "is set and removed at once", "set it or remove it, not both"));
+        problems.push(problem(
+            &field(key),
+            "is both set and removed in the same request",
+            "either set the label or remove it",
+        ));
     }
     problems
 }
@@ -34,17 +38,19 @@ fn wrong_key(key: &str) -> Option<FieldProblem> {
     if (1..=NODE_LABEL_KEY_MAX_BYTES).contains(&key.len()) && key.bytes().all(is_allowed) {
         return None;
     }
-    let message = format!("a key has 1 to {NODE_LABEL_KEY_MAX_BYTES} letters, digits, `.`, `_`, `/` and `-`");
+    let message =
+        format!("a label key must consist of 1 to {NODE_LABEL_KEY_MAX_BYTES} letters, digits, `.`, `_`, `/` and `-`");
     Some(problem(&field(key), &message, "choose another key, such as `disk` or `example.com/zone`"))
 }
 
 fn wrong_value(key: &str, value: &str) -> Option<FieldProblem> {
     if value.len() > NODE_LABEL_VALUE_MAX_BYTES {
-        let message = format!("{} bytes, at most {NODE_LABEL_VALUE_MAX_BYTES} are allowed in a value", value.len());
+        let message =
+            format!("the value has {} bytes, but at most {NODE_LABEL_VALUE_MAX_BYTES} are allowed", value.len());
         return Some(problem(&field(key), &message, "choose a shorter value"));
     }
     let has_control = value.chars().any(char::is_control);
-    has_control.then(|| problem(&field(key), "its value has a control character", "write it on one line"))
+    has_control.then(|| problem(&field(key), "the value contains a control character", "write the value on one line"))
 }
 
 /// The field path for errors. The key may be invalid, so it is truncated and stripped of control characters.

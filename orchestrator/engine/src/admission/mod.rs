@@ -30,11 +30,14 @@ use super::state::{SHIPPING, State};
 pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     let mut problems = Vec::new();
     if spec.services.is_empty() {
-        problems.push(problem("services", "a project needs at least one service", "add one under `services:`"));
+        problems.push(problem("services", "a project needs at least one service", "add a service under `services:`"));
     }
     if spec.services.len() > SERVICES_PER_PROJECT_MAX {
-        let message = format!("{} services, at most {SERVICES_PER_PROJECT_MAX} are allowed", spec.services.len());
-        problems.push(problem("services", &message, "split the project"));
+        let message = format!(
+            "the project has {} services, but at most {SERVICES_PER_PROJECT_MAX} are allowed",
+            spec.services.len()
+        );
+        problems.push(problem("services", &message, "split the project into smaller projects"));
     }
     for (name, service) in &spec.services {
         admit_service(state, spec, name, service, &mut problems);
@@ -70,22 +73,22 @@ fn admit_service(
     let at = |field: &str| format!("services.{name}.{field}");
     problems.extend(failover::admit(spec, name, service));
     if service.container.image.is_empty() {
-        problems.push(problem(&at("image"), "no image", "write `image:`"));
+        problems.push(problem(&at("image"), "the service has no image", "add `image:`"));
     }
     if service.replicas > REPLICAS_MAX {
-        let message = format!("{} replicas are asked for, at most {REPLICAS_MAX} are allowed", service.replicas);
-        problems.push(problem(&at("deploy.replicas"), &message, "ask for fewer"));
+        let message = format!("{} replicas are requested, but at most {REPLICAS_MAX} are allowed", service.replicas);
+        problems.push(problem(&at("deploy.replicas"), &message, "reduce the number of replicas"));
     }
     for mount in &service.container.mounts {
         if !mount.target.starts_with('/') {
             let message = format!("mount target `{}` is not an absolute path", mount.target);
-            problems.push(problem(&at("volumes"), &message, "begin it with `/`"));
+            problems.push(problem(&at("volumes"), &message, "start the path with `/`"));
         }
         if let MountSource::Volume { name: volume, .. } = &mount.source
             && !spec.volumes.contains_key(volume)
         {
             let message = format!("volume `{volume}` is not defined");
-            problems.push(problem(&at("volumes"), &message, "add it under the top level `volumes:`"));
+            problems.push(problem(&at("volumes"), &message, "add the volume under the top-level `volumes:` key"));
         }
     }
     let missing = service.blobs().filter(|(_, _, digest)| state.blob(digest).is_none());
@@ -95,7 +98,11 @@ fn admit_service(
     for (dependency, how) in &service.depends_on {
         if how.required && !spec.services.contains_key(dependency) {
             let message = format!("depends on `{dependency}`, which is not a service of this project");
-            problems.push(problem(&at("depends_on"), &message, "name a service, or write `required: false`"));
+            problems.push(problem(
+                &at("depends_on"),
+                &message,
+                "use the name of an existing service, or set `required: false`",
+            ));
         }
     }
 }
@@ -113,16 +120,16 @@ fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, 
     let at = format!("services.{name}.network_mode");
     if u8::from(isolation.no_network) + u8::from(isolation.host_network) + u8::from(isolation.network_of.is_some()) > 1
     {
-        problems.push(problem(&at, "several network modes are set", "keep one of them"));
+        problems.push(problem(&at, "several network modes are set", "keep only one network mode"));
     }
     let Some(named) = &isolation.network_of else { return };
     let (fault, hint) = match spec.services.get(named) {
-        None => ("is not a service of this project", "name one that is"),
+        None => ("is not a service of this project", "use the name of a service in this project"),
         Some(owner) if !owner.container.isolation.is_on_bridge() => {
-            ("has a `network_mode` itself", "write the same `network_mode` for both")
+            ("has a `network_mode` itself", "set the same `network_mode` for both services")
         }
         Some(owner) if owner.mode == ServiceMode::Replicated && owner.replicas > 1 => {
-            ("must have one replica", "scale it to 1, or use `mode: global` for both")
+            ("must have one replica", "scale that service to 1, or use `mode: global` for both services")
         }
         Some(_) => return,
     };
@@ -132,15 +139,15 @@ fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, 
 fn admit_placement(state: &State, at: &str, service: &ServiceSpec, problems: &mut Vec<FieldProblem>) {
     let placement = &service.placement;
     if service.mode == ServiceMode::Global && placement.max_per_node > 0 {
-        let message = "a global service has one task on each node anyway";
-        problems.push(problem(&format!("{at}.max_replicas_per_node"), message, "remove it"));
+        let message = "a global service always runs one task per node";
+        problems.push(problem(&format!("{at}.max_replicas_per_node"), message, "remove this setting"));
     }
     let constraints = placement.constraints.iter().map(|c| ("constraints", &c.attribute));
     let spread = placement.spread.iter().map(|attribute| ("preferences", attribute));
     for (field, attribute) in constraints.chain(spread) {
         if !(is_attribute(attribute) || attribute == ROLE && state.version() >= SHIPPING) {
-            let message = format!("nodes have no `{attribute}`");
-            let hint = format!("one of {}, or {LABEL_PREFIX}KEY", ATTRIBUTES.join(", "));
+            let message = format!("nodes have no attribute `{attribute}`");
+            let hint = format!("use one of {}, or {LABEL_PREFIX}KEY", ATTRIBUTES.join(", "));
             problems.push(problem(&format!("{at}.{field}"), &message, &hint));
         }
     }
@@ -178,7 +185,11 @@ fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
                 }
                 if let Some(owner) = owners.insert(alias, name).filter(|owner| *owner != name) {
                     let message = format!("alias `{alias}` is an alias of `{owner}`, too");
-                    problems.push(problem(&field, &message, "an alias can belong to only one service; choose another"));
+                    problems.push(problem(
+                        &field,
+                        &message,
+                        "an alias can belong to only one service; choose another alias",
+                    ));
                 }
             }
         }
@@ -227,7 +238,7 @@ fn ports(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
         for (index, port) in service.ports.iter().enumerate() {
             if port.target == 0 {
                 let field = format!("services.{name}.ports[{index}]");
-                problems.push(problem(&field, "port 0 cannot be a target", "name the port inside the container"));
+                problems.push(problem(&field, "the target port cannot be 0", "specify the port inside the container"));
             }
             if port.published == 0 {
                 continue;

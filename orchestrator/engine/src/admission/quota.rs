@@ -74,12 +74,15 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
         if has.clone().map(|claim| claim.2).sum::<u64>() > had.map(|claim| claim.2).sum() {
             let (service, ..) = has.min_by_key(|claim| before.contains(claim))?;
             let message = format!("the project has a quota of {}, so `{service}` needs a limit", in_words(allowed));
-            let hint = format!("write `deploy.resources.limits.{name}`; for a job, `cpus` and `mem_limit`");
+            let hint = format!("set `deploy.resources.limits.{name}`; for a job, set `cpus` and `mem_limit`");
             return Some(problem(&format!("services.{service}"), &message, &hint));
         }
         let total = Some(sum(resource, &after)).filter(|total| *total > allowed.max(sum(resource, &before)))?;
-        let message = format!("the project could use {}, and its quota is {}", in_words(total), in_words(allowed));
-        let hint = format!("ask for less, or have an admin raise it: `ctl quota set {project} --{name} LIMIT`");
+        let message = format!("the project could use {}, but its quota is {}", in_words(total), in_words(allowed));
+        let hint = format!(
+            "request fewer resources, or ask an admin to raise the quota with `ctl quota set {project} --{name} \
+             LIMIT`"
+        );
         Some(problem("services", &message, &hint))
     })
 }

@@ -27,7 +27,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
             let nodes = Vec::from_iter(copies.iter().map(|copy| state.node_name(copy.key.node))).join(" and ");
             let message =
                 format!("there are copies on {nodes}, and the restored cluster does not know which is current");
-            let hint = format!("remove the others: `ctl volume remove {}/{name} --node NODE`", spec.name);
+            let hint = format!("remove the outdated copies with `ctl volume remove {}/{name} --node NODE`", spec.name);
             problems.push(problem(&format!("volumes.{name}"), &message, &hint));
         }
     }
@@ -42,6 +42,11 @@ pub(crate) fn notices(state: &State, spec: &ProjectSpec) -> Vec<String> {
     single_volumes(spec)
         .filter(|name| state.volumes_named(&spec.name, name).next().is_none())
         .filter(|name| state.found_on(&spec.volumes[*name].name_in_docker(&spec.name, name)).next().is_none())
-        .map(|name| format!("volume `{name}` starts empty; its data may be on {missing}, missing since the restore"))
+        .map(|name| {
+            format!(
+                "volume `{name}` starts empty; its data may be on {missing}, which the cluster has not seen since the \
+             restore"
+            )
+        })
         .collect()
 }

@@ -31,7 +31,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
             };
             if let Some((number, user)) = clash {
                 let message = format!("port {number}/{} is used by {user}", port.protocol.as_str());
-                let hint = "choose a published port, or a range, without it";
+                let hint = "choose a published port or range that does not include this port";
                 problems.push(problem(&format!("services.{name}.ports[{index}]"), &message, hint));
             }
         }

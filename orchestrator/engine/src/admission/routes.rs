@@ -46,7 +46,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
                 let message = format!("a service can have at most {ROUTES_PER_SERVICE_MAX} routes");
                 return problems.push(problem(&field(service, route), &message, "list several hosts in one route"));
             }
-            _ if !names.insert((service, &route.name)) => "its name is used twice".to_owned(),
+            _ if !names.insert((service, &route.name)) => "the route name is used twice".to_owned(),
             (_, Some(other)) if !route.from_labels => format!("`{other}` has a route for the same requests"),
             _ => continue,
         };
@@ -65,7 +65,7 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
     for (service, route) in routes_of(spec) {
         for (claim, owner) in claims(route).iter().filter_map(|claim| owners.remove_entry(claim)) {
             let message = match claim.as_str() {
-                ANY_HOST => format!("`{owner}` has a route without a host already"),
+                ANY_HOST => format!("`{owner}` already has a route without a host"),
                 host => format!("host {host} belongs to `{owner}`"),
             };
             let hint = match route.from_labels {
@@ -107,8 +107,12 @@ fn taken_labels(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
     let (user, _) = public_routes(state, spec).find(|(_, route)| gives_way && route.from_labels)?;
     Some(problem(
         &format!("services.{proxy}.image"),
-        &format!("the gateway serves `{user}` by its labels, and would leave them to this proxy"),
-        "`ctl gateway settings labels=on` keeps them with the gateway, `labels=off` gives them up",
+        &format!(
+            "the gateway routes requests to `{user}` based on its labels, and would stop doing so if this proxy \
+             were deployed"
+        ),
+        "run `ctl gateway settings labels=on` to keep these routes in the gateway, or set `labels=off` to let \
+         your proxy serve them",
     ))
 }
 
@@ -124,7 +128,7 @@ fn taken_port(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
     Some(problem(
         &format!("services.{service}.ports"),
         &message,
-        "write `x-wherry: {http: {host: NAME}}` instead, or publish another port",
+        "add a route with `x-wherry: {http: {host: NAME}}` instead, or publish another port",
     ))
 }
 
@@ -140,8 +144,8 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
             Some(format!("the gateway does not serve {key}: {why}"))
         }
         (None, true) if lacks_acme && !route.certificate_names().iter().all(|name| is_local_name(name)) => Some(
-            "certificates come from the cluster's local authority, which browsers do not trust; for public ones, run \
-             `ctl gateway settings acme=letsencrypt` once"
+            "certificates are issued by the cluster's local CA, which browsers do not trust; to get trusted \
+             certificates, run `ctl gateway settings acme=letsencrypt` once"
                 .to_owned(),
         ),
         _ => None,
@@ -155,7 +159,7 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
     let lacking = lacking.filter_map(|(service, route)| {
         let why = after.gateway().resolve(route).refused.clone()?;
         let remedy = after.gateway().remedy(route);
-        Some(format!("route `{}` of `{service}` answers 503: {why}; an admin can run {remedy}", route.name))
+        Some(format!("route `{}` of `{service}` returns 503: {why}; an admin can run {remedy}", route.name))
     });
     routes(after).filter_map(notice).chain(outdated).chain(lacking).chain(opened_early(before, after, spec)).collect()
 }
@@ -165,11 +169,17 @@ fn opened_early(before: &State, after: &State, spec: &ProjectSpec) -> Option<Str
     let is_protected = Route::may_restrict_access;
     after.services_of(&spec.name).filter(|_| after.version() >= ISOLATION).find_map(|now| {
         let was = before.service(&now.key).filter(|was| was.spec_hash != now.spec_hash)?;
-        let had_protection = |route: &&Route| was.spec.routes.iter().any(|old| old.rule == route.rule && is_protected(old));
-        let route = now.spec.routes.iter().filter(|route| route.refused.is_none() && !is_protected(route)).find(had_protection)?;
+        let had_protection =
+            |route: &&Route| was.spec.routes.iter().any(|old| old.rule == route.rule && is_protected(old));
+        let route = now
+            .spec
+            .routes
+            .iter()
+            .filter(|route| route.refused.is_none() && !is_protected(route))
+            .find(had_protection)?;
         Some(format!(
-            "route `{}` of `{}` loses its login or allowlist at once, also for the containers of the earlier release; if \
-             they need it, remove it in a later apply",
+            "route `{}` of `{}` loses its login or allowlist immediately, even for containers of the previous \
+             release; if they need that protection, remove it in a later apply",
             route.name, now.key.service
         ))
     })

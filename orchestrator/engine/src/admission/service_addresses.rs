@@ -55,7 +55,9 @@ pub(crate) fn choose(state: &State, spec: &ProjectSpec) -> Result<Vec<(ServiceKe
     for wish in &wishes {
         let address = candidates(wish).find(|address| !taken.contains_key(address)).ok_or_else(|| {
             let (message, hint) = match taken.get(&wish.pool.address()).filter(|_| wish.pool.prefix() == 32) {
-                Some(holder) => (format!("{} is the address of {holder}", wish.pool.address()), "choose another one"),
+                Some(holder) => {
+                    (format!("{} is the address of {holder}", wish.pool.address()), "choose another address")
+                }
                 None => {
                     (format!("no service address is free in {}", wish.pool), "use a larger subnet, or fewer services")
                 }
@@ -93,9 +95,11 @@ fn pool(
                 return Err(FieldProblem { field, message, hint: "choose an address in that subnet".to_owned() });
             }
             if net.prefix() == 32 && narrowest.0.prefix() == 32 && net != narrowest.0 {
-                let message =
-                    format!("`{name}` has one address on all its networks, and that is {}", narrowest.0.address());
-                return Err(FieldProblem { field, message, hint: "keep one `ipv4_address`".to_owned() });
+                let message = format!(
+                    "`{name}` can have only one address across all its networks, and already has {}",
+                    narrowest.0.address()
+                );
+                return Err(FieldProblem { field, message, hint: "keep only one `ipv4_address`".to_owned() });
             }
             if net.prefix() > narrowest.0.prefix() {
                 narrowest = (net, field);

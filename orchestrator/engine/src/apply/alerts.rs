@@ -48,11 +48,11 @@ fn put_channel(state: &mut State, name: &str, channel: &AlertChannel, replace: b
     let alerts = &mut state.alerts;
     let earlier = alerts.channels.get(name).cloned();
     if earlier.is_some() && !replace {
-        return Err(format!("channel `{name}` exists; use --replace"));
+        return Err(format!("channel `{name}` already exists; use --replace to change it"));
     } else if earlier.is_none() && alerts.channels.len() >= ALERT_CHANNELS_MAX {
-        return Err(format!("at most {ALERT_CHANNELS_MAX} channels are allowed; remove some"));
+        return Err(format!("at most {ALERT_CHANNELS_MAX} channels are allowed; remove a channel first"));
     } else if !state.blobs.contains_key(&channel.url) {
-        return Err("its URL was not stored; try again".to_owned());
+        return Err("the channel's URL was not stored; try again".to_owned());
     }
     // A corrected URL gets what the wrong one has missed.
     let is_same = |earlier: &Arc<AlertChannel>| {
@@ -71,7 +71,7 @@ fn put_channel(state: &mut State, name: &str, channel: &AlertChannel, replace: b
 }
 
 fn remove_channel(alerts: &mut Alerts, name: &str) -> Result<(), String> {
-    let none = || format!("there is no channel `{name}`; `ctl alert list` shows them");
+    let none = || format!("there is no channel `{name}`; see `ctl alert list`");
     alerts.channels.remove(name).ok_or_else(none)?;
     if alerts.channels.is_empty() {
         alerts.tracked.clear();

@@ -10,10 +10,12 @@ const TARGETS_MAX: usize = 32;
 pub(super) fn put(state: &mut State, name: &str, target: &BackupTarget, replace: bool) -> Result<(), String> {
     let mut target = BackupTarget { created_at: state.wall, ..target.clone() };
     match state.backup_target(name) {
-        Some(_) if !replace => return Err(format!("the backup target `{name}` exists; pass --replace to change it")),
+        Some(_) if !replace => {
+            return Err(format!("the backup target `{name}` already exists; pass --replace to change it"));
+        }
         Some(known) if known.location == target.location => target.state_backups = known.state_backups.clone(),
         None if state.backup_targets.len() >= TARGETS_MAX => {
-            return Err(format!("a cluster can have {TARGETS_MAX} backup targets; remove one"));
+            return Err(format!("a cluster can have at most {TARGETS_MAX} backup targets; remove a target first"));
         }
         Some(_) => forget_backups(state, name),
         None => {}
@@ -23,7 +25,7 @@ pub(super) fn put(state: &mut State, name: &str, target: &BackupTarget, replace:
 }
 
 pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
-    let unknown = || format!("there is no backup target `{name}`; `ctl backup target list` shows them");
+    let unknown = || format!("there is no backup target `{name}`; see `ctl backup target list`");
     let allowed = &state.backup_target(name).ok_or_else(unknown)?.projects;
     for project in state.projects().filter(|project| allowed.is_empty() || allowed.contains(&project.name)) {
         if project.spec().copies.values().flat_map(|policy| &policy.backup).any(|backup| backup.target == name) {

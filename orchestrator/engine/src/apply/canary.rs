@@ -46,10 +46,10 @@ pub(super) fn step(state: &mut State, service: &Service, round: Revision, step: 
 pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outcome {
     let key = &service.key;
     let Some(mut canary) = service.open_canary().cloned() else {
-        return rollout::refused(key, "no canary or blue-green update is under way");
+        return rollout::refused(key, "no canary or blue-green update is in progress");
     };
     if !service.rollout.as_ref().is_some_and(Rollout::is_running) {
-        return rollout::refused(key, format!("its update is paused; run `ctl rollout resume {key}` first"));
+        return rollout::refused(key, format!("the update is paused; run `ctl rollout resume {key}` first"));
     } else if canary.phase == CanaryPhase::Starting && !full {
         return rollout::refused(key, format!("{} has not begun, because its new tasks are not ready", canary.title()));
     } else if canary.phase != CanaryPhase::AwaitsPromotion {
@@ -62,7 +62,7 @@ pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outco
 pub(super) fn abort(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     let Some(canary) = service.open_canary().cloned() else {
-        let problem = format!("no canary step is under way; see `ctl rollout status {key}`");
+        let problem = format!("no canary step is in progress; see `ctl rollout status {key}`");
         return rollout::refused(key, problem);
     };
     let before = state.project(&key.project).map_or(0, |project| project.release);
@@ -75,7 +75,7 @@ pub(super) fn abort(state: &mut State, service: &Service) -> Outcome {
 fn advance(state: &mut State, key: &ServiceKey, canary: Canary, full: bool) {
     let step = canary.step + 1;
     if full || step as usize >= canary.spec.steps.len() {
-        state.record(key.to_string(), "canary-promoted", "the new version replaces the old one".to_owned());
+        state.record(key.to_string(), "canary-promoted", "the new version replaces the old version".to_owned());
         put(state, key, Canary { phase: CanaryPhase::Promoted, ..canary });
     } else {
         put(state, key, Canary { phase: CanaryPhase::Starting, step, ..canary });

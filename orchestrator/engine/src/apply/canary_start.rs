@@ -26,7 +26,7 @@ pub(super) fn begin(state: &mut State, before: &State, project: &ProjectName, or
         }
         let shares = Vec::from_iter(spec.steps.iter().map(|step| format!("{step}%"))).join(", then ");
         let each = proto_model::duration::age(spec.each_ms);
-        notices.push(format!("the new version of `{name}` first gets {shares} of the requests, for {each} each"));
+        notices.push(format!("the new version of `{name}` first gets {shares} of the requests, for {each} per step"));
         let (phase, round, baseline, results) = (CanaryPhase::Starting, state.revision, Answers::default(), Vec::new());
         rollout.canary =
             Some(Arc::new(Canary { spec, step: 0, phase, percent: 0, round, unproven, baseline, results }));

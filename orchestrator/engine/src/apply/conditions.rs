@@ -18,13 +18,17 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     let subject = known.info.hostname.clone();
     if known.conditions.engine_problem != conditions.engine_problem {
         match conditions.engine_problem.as_str() {
-            "" => state.record(subject.clone(), "engine-usable", "its Docker Engine answers again".to_owned()),
+            "" => state.record(
+                subject.clone(),
+                "engine-usable",
+                "the node's Docker Engine is responding again".to_owned(),
+            ),
             problem => state.record(subject.clone(), "engine-problem", problem.to_owned()),
         }
     }
     if known.conditions.disk_problem != conditions.disk_problem {
         match conditions.disk_problem.as_str() {
-            "" => state.record(subject.clone(), "disk-usable", "its disk has free space again".to_owned()),
+            "" => state.record(subject.clone(), "disk-usable", "the node's disk has free space again".to_owned()),
             problem => state.record(subject.clone(), "disk-problem", problem.to_owned()),
         }
     }
@@ -33,7 +37,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     if known.conditions.certificate_problem != conditions.certificate_problem {
         match conditions.certificate_problem.as_str() {
-            "" => state.record(subject.clone(), "certificate-renewed", "its certificate is renewed".to_owned()),
+            "" => state.record(subject.clone(), "certificate-renewed", "the node's certificate was renewed".to_owned()),
             problem => state.record(subject.clone(), "certificate-problem", problem.to_owned()),
         }
     }

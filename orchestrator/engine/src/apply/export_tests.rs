@@ -115,5 +115,5 @@ fn alerts_end_with_time_and_do_not_pass_to_a_new_export_of_the_name() {
     world.done(change(ExportChange::Remove));
     world.at(2_500, put(settings(), false));
     world.register(2, "beta", &[]);
-    assert_eq!(causes(&world, 3_000), ["beta: the agent is too old to export; upgrade it"]);
+    assert_eq!(causes(&world, 3_000), ["beta: the agent is too old to export data; upgrade the agent"]);
 }

@@ -9,7 +9,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
 pub(super) fn change(state: &mut State, name: &str, change: &ExportChange) -> Outcome {
-    let unknown = || format!("there is no export `{name}`; `ctl export list` shows them");
+    let unknown = || format!("there is no export `{name}`; see `ctl export list`");
     let made = match change {
         ExportChange::Put { settings, origin, replace } => put(state, name, settings, origin, *replace),
         ExportChange::Remove => state.exports.remove(name).map(drop).ok_or_else(unknown),
@@ -27,17 +27,21 @@ pub(super) fn change(state: &mut State, name: &str, change: &ExportChange) -> Ou
 fn put(state: &mut State, name: &str, settings: &Export, origin: &str, replace: bool) -> Result<(), String> {
     let earlier = state.export(name);
     match earlier {
-        Some(_) if !replace => return Err(format!("export `{name}` exists; use --replace")),
+        Some(_) if !replace => return Err(format!("export `{name}` already exists; use --replace to change it")),
         // A forgotten option would send all projects' logs to one project's receiver.
         Some(earlier) if earlier.settings.project != settings.project => {
             let scope = earlier.settings.project.as_ref();
             let option = scope.map_or("without --project".to_owned(), |project| format!("with --project {project}"));
-            return Err(format!("export `{name}` was added {option}; replace it the same way, or use another name"));
+            return Err(format!(
+                "export `{name}` was added {option}; you can only replace it {option}; otherwise, use another name"
+            ));
         }
         None if state.exports.len() >= EXPORTS_MAX => {
-            return Err(format!("at most {EXPORTS_MAX} exports are allowed; remove one"));
+            return Err(format!("at most {EXPORTS_MAX} exports are allowed; remove an export first"));
         }
-        _ if state.blob(&settings.receiver).is_none() => return Err("its URL was not stored; try again".to_owned()),
+        _ if state.blob(&settings.receiver).is_none() => {
+            return Err("the export's URL was not stored; try again".to_owned());
+        }
         _ => {}
     }
     let since = earlier.map_or(state.wall, |earlier| earlier.settings.since);

@@ -30,9 +30,9 @@ pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
     }
     (node.draining, node.refill_at, node.modified) = (draining, refill_at, state.revision);
     let (kind, message) = if draining {
-        ("node-draining", "its tasks move to other nodes")
+        ("node-draining", "the node's tasks move to other nodes")
     } else {
-        ("node-activated", "it takes tasks again")
+        ("node-activated", "the node accepts tasks again")
     };
     state.record(state.node_name(id), kind, message.to_owned());
     done(state, true)
@@ -53,13 +53,13 @@ pub(super) fn confirm_lost(state: &mut State, id: NodeId) -> Outcome {
     let name = state.node_name(id);
     let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
     if node.is_up() {
-        let why = format!("node {name} is not lost; `ctl node drain {name}` moves its tasks");
+        let why = format!("node {name} is not lost; to move its tasks to other nodes, run `ctl node drain {name}`");
         return Outcome::Rejected(Rejection::WrongState(why));
     }
     let changed = std::mem::replace(&mut node.brake, Brake::Overridden) != Brake::Overridden;
     if changed {
         node.modified = state.revision;
-        state.record(name, "brake-off", "an operator confirmed that it is lost".to_owned());
+        state.record(name, "brake-off", "an operator confirmed that the node is lost".to_owned());
     }
     done(state, changed)
 }
@@ -85,7 +85,7 @@ pub(super) fn renew_leases(state: &mut State, id: NodeId) -> Outcome {
 pub(super) fn note_leader(state: &mut State, id: ServerId) -> Outcome {
     let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
     let name = state.server_name(server).to_owned();
-    state.record(name, "leader-elected", "its server leads the cluster now".to_owned());
+    state.record(name, "leader-elected", "the server on this node is now the cluster's leader".to_owned());
     done(state, true)
 }
 
@@ -94,7 +94,7 @@ fn no_node(id: NodeId) -> Outcome {
 }
 
 pub(super) fn set_brake(state: &mut State, id: NodeId, on: bool, reason: &Reason) -> Result<(), Refused> {
-    let node = state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?;
+    let node = state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
     (node.brake, node.modified) = (if on { Brake::On } else { Brake::Off }, state.revision);
     state.record(state.node_name(id), if on { "brake-on" } else { "brake-off" }, reason.to_string());
     Ok(())
@@ -104,7 +104,7 @@ pub(super) fn set_brake(state: &mut State, id: NodeId, on: bool, reason: &Reason
 pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
     let end = state.task(id).and_then(|task| lease_end(state, task));
     end.filter(|end| *end <= state.clock).ok_or("its lease has not expired")?;
-    let task = state.tasks.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?;
+    let task = state.tasks.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
     (task.fenced_off, task.desired, task.drain_ms, task.modified) = (true, Desired::Stop, 0, state.revision);
     let subject = format!("{}.{}", task.service, task.slot);
     state.record(subject, "task-fenced", reason.to_string());
@@ -112,13 +112,13 @@ pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<()
 }
 
 pub(super) fn refill(state: &mut State, id: NodeId, tasks: &[TaskId]) -> Result<(), Refused> {
-    state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it is gone already")?.refill_at = None;
+    state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?.refill_at = None;
     tasks.iter().for_each(|task| set_target(state, *task, Some(id)));
     Ok(())
 }
 
 pub(super) fn cancel_move(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
-    let task = state.task(id).ok_or("it is gone already")?;
+    let task = state.task(id).ok_or("it no longer exists")?;
     state.record(format!("{}.{}", task.service, task.slot), "move-cancelled", reason.to_string());
     set_target(state, id, None);
     Ok(())

@@ -70,7 +70,9 @@ fn nodes_understand(state: &State, changes: &BTreeMap<String, String>) -> Result
     let is_set = |name: &&str| changes.get(*name).is_some_and(|value| defaults.get(*name) != Some(value));
     let outdated = state.nodes().find(|node| !node.info.features.contains(FEATURE_GATEWAY_BUDGET));
     match NODE_SETTINGS_SINCE_STATE_11.into_iter().find(is_set).zip(outdated) {
-        Some((name, node)) => Err(format!("node {} does not know `{name}`; upgrade it first", node.info.hostname)),
+        Some((name, node)) => {
+            Err(format!("node {} does not support `{name}`; upgrade the node first", node.info.hostname))
+        }
         None => Ok(()),
     }
 }

@@ -148,13 +148,13 @@ fn token_unusable(token: &Token, why: TokenState) -> Rejection {
 fn taken(subject: Subject) -> Rejection {
     let remedy = match &subject {
         Subject::Operator(name) => {
-            format!("revoke it first (`ctl operator revoke {name}`), or make a token with another --name")
+            format!("revoke it first (`ctl operator revoke {name}`), or create a token with another --name")
         }
         Subject::Agent(node) => format!(
-            "bring back the key in its data directory, or allow another one with `ctl node revoke {node}`; a copied \
-             data directory must be removed whole to join as a new node"
+            "restore the original key to the node's data directory, or allow a new key with `ctl node revoke \
+             {node}`; if the data directory was copied, remove it completely to join as a new node"
         ),
-        Subject::Server(_) => "start it with an empty data directory: it then gets a new id".to_owned(),
+        Subject::Server(_) => "start the server with an empty data directory, so that it gets a new id".to_owned(),
     };
     Rejection::Taken { subject, remedy }
 }

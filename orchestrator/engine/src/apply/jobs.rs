@@ -113,7 +113,7 @@ fn fire(state: &mut State, job: &Service, (after, due): (Wall, Wall), missed: u3
             MISSED_COUNTED_MAX.. => format!("{MISSED_COUNTED_MAX} or more scheduled times"),
             _ => format!("{omitted} scheduled times"),
         };
-        let rest = if start.is_some() { "the latest time runs now" } else { "none is made up for" };
+        let rest = if start.is_some() { "the latest time runs now" } else { "missed runs are skipped" };
         omit(
             state,
             job,
@@ -125,7 +125,9 @@ fn fire(state: &mut State, job: &Service, (after, due): (Wall, Wall), missed: u3
     for only_on in start.map(|_| nodes_of_runs(state, job)).unwrap_or_default() {
         let order = RunOrder { only_on, ..order.clone() };
         match blocking_run(state, job, &order) {
-            Some(name) => omit(state, job, order, RunState::Skipped, format!("{name} had not ended at its time")),
+            Some(name) => {
+                omit(state, job, order, RunState::Skipped, format!("{name} was still active at the scheduled time"))
+            }
             None => request(state, job, None, order),
         }
     }
@@ -162,19 +164,24 @@ pub(super) fn run(state: &mut State, key: &ServiceKey, name: &ServiceName, optio
     if let Some(refusal) = refusal::unless_started(&job) {
         return refusal;
     } else if spec.forbids_manual {
-        return refused(key, "it cannot be run by hand", "remove `manual: false` from its `triggers`".to_owned());
+        return refused(
+            key,
+            "the job cannot be run manually",
+            "remove `manual: false` from the job's `triggers`".to_owned(),
+        );
     } else if name.as_str().contains('.') {
         // It would be a host name on shared networks, and a run that starts later is not checked for that.
-        return refused(&sibling(key, name), "the name of a run cannot have dots", "choose another".to_owned());
+        return refused(&sibling(key, name), "the name of a run cannot contain dots", "choose another name".to_owned());
     } else if one_off::is_name_taken(state, &sibling(key, name)) {
-        return refused(&sibling(key, name), "the name is taken", "choose another".to_owned());
+        return refused(&sibling(key, name), "the name is already in use", "choose another name".to_owned());
     }
     advance(state, &job);
     let concurrency = spec.schedules.first().map(|schedule| schedule.concurrency).unwrap_or_default();
     let order = RunOrder { concurrency, options: Some(Box::new(options.clone())), ..RunOrder::default() };
     if let Some(other) = blocking_run(state, &job, &order) {
-        let hint = format!("wait for it, or cancel it with `ctl delete service {}`", sibling(key, &other));
-        return refused(key, &format!("its run {other} has not ended"), hint);
+        let hint =
+            format!("wait for that run to finish, or cancel it with `ctl delete service {}`", sibling(key, &other));
+        return refused(key, &format!("the job's run {other} has not finished"), hint);
     }
     request(state, &job, Some(name.clone()), order);
     advance(state, &job);
@@ -188,7 +195,7 @@ pub(super) fn cancel(state: &mut State, key: &ServiceKey) -> Option<Outcome> {
     advance(state, &job);
     let active = record(state, &job).runs.iter().position(|run| run.name == key.service && run.state.is_active());
     if let Some(at) = active {
-        end(state, &job, at, RunState::Cancelled, "an operator cancelled it");
+        end(state, &job, at, RunState::Cancelled, "an operator cancelled the run");
         advance(state, &job);
     }
     Some(done(state, active.is_some()))
@@ -215,7 +222,7 @@ pub(super) fn resume_after_restore(state: &mut State) {
         arm(state, &job);
         for (at, run) in record(state, &job).runs.clone().iter().enumerate() {
             if run.state.is_active() && runs::task(state, &job.key, run).is_none() {
-                end(state, &job, at, RunState::Lost, "the cluster was restored, so its outcome is unknown");
+                end(state, &job, at, RunState::Lost, "the cluster was restored, so the run's outcome is unknown");
                 remove_container(state, &job.key, run);
             }
         }

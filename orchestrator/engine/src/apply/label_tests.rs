@@ -178,7 +178,7 @@ fn the_audit_has_the_keys_and_no_value() {
     let want = [
         "LabelNode node/0000000000000007 done: set disk, owner; remove rack".to_owned(),
         "LabelNode node/0000000000000007 unchanged: set owner".to_owned(),
-        "LabelNode node/0000000000000007 refused: set owner: labels.owner: its value has a control character"
+        "LabelNode node/0000000000000007 refused: set owner: labels.owner: the value contains a control character"
             .to_owned(),
         format!(
             "LabelNode node/0000000000000007 refused: set owner: the labels of node alpha are at revision {at}, \

@@ -28,7 +28,11 @@ pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>,
     }
     if problems.is_empty() {
         problems.extend(broken_chain(&gateway).map(|(name, why)| {
-            problem(name, format!("in the chain `{name}`, {why}"), "import its members with it or before it")
+            problem(
+                name,
+                format!("in the chain `{name}`, {why}"),
+                "import the chain's middlewares first, or together with the chain",
+            )
         }));
     }
     let all = || routes(state).map(|(_, route)| route);
@@ -37,12 +41,16 @@ pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>,
         problems.push(FieldProblem { field: "middlewares".to_owned(), message, hint: hint.to_owned() });
     };
     if gateway.middlewares.len() > NAMED_MAX {
-        refuse(format!("a cluster can have at most {NAMED_MAX} named middlewares"), "remove those that are not used");
+        refuse(format!("a cluster can have at most {NAMED_MAX} named middlewares"), "remove unused middlewares");
     } else if weight(&gateway, all(), limit) > limit {
         let of = |name: &&ProjectName| weight(&gateway, state.services_of(name).flat_map(|s| &s.spec.routes), limit);
         let largest = state.projects().map(|project| &project.name).max_by_key(of);
-        let hint = largest.map(|name| format!("make them shorter, or have fewer routes of project `{name}` use them"));
-        refuse("with them, the cluster's routes would be larger than 1 MiB".to_owned(), &hint.unwrap_or_default());
+        let hint =
+            largest.map(|name| format!("shorten the middlewares, or use them in fewer routes of project `{name}`"));
+        refuse(
+            "with these middlewares, the cluster's routes would be larger than 1 MiB".to_owned(),
+            &hint.unwrap_or_default(),
+        );
     }
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
@@ -67,7 +75,7 @@ fn define(
     let present = state.gateway.middlewares.get(name);
     if present.is_some_and(|present| present.steps != steps) && !replace {
         let message = format!("the cluster has another middleware named `{name}`");
-        return Err(problem(name, message, "add `--replace` to change it for all routes that use it"));
+        return Err(problem(name, message, "add `--replace` to change the middleware for all routes that use it"));
     }
     let mut auth_services = BTreeMap::new();
     for step in steps {
@@ -95,24 +103,32 @@ fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) ->
     };
     match *named {
         [] => {
-            let message = format!("forward auth names `{host}`, which is no service of the cluster");
+            let message = format!("the forward-auth host `{host}` is not a service in this cluster");
             Err(problem(
                 name,
                 message,
-                "name the service, not its public host, and apply its project first; or leave this one out with `--only`",
+                "use the service name instead of its public host name, and apply its project first; or use \
+                 `--only` to skip this middleware",
             ))
         }
         [first, .., last] if first.project != last.project => {
-            let message = format!("forward auth names `{host}`, which is both `{first}` and `{last}`");
+            let message =
+                format!("the forward-auth host `{host}` is ambiguous: it matches both `{first}` and `{last}`");
             Err(problem(
                 name,
                 message,
-                &format!("name the project, too, as in {} or {}", qualified(first), qualified(last)),
+                &format!("add the project name, as in {} or {}", qualified(first), qualified(last)),
             ))
         }
         [only, ..] if is_doubtful(only) => {
-            let message = format!("forward auth names `{host}`, which is `{only}`, a service of a restricted deployer");
-            let hint = format!("if that is your login, write {}; otherwise apply your login first", qualified(only));
+            let message = format!(
+                "the forward-auth host `{host}` resolves to `{only}`, whose project has been deployed by a user \
+                 with restricted permissions"
+            );
+            let hint = format!(
+                "if that is your login service, write {}; otherwise apply your login service first",
+                qualified(only)
+            );
             Err(problem(name, message, &hint))
         }
         [only, ..] => Ok(only.clone()),
@@ -124,16 +140,21 @@ pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
     for name in names {
         let fault = match (gateway.middlewares.remove(name), users.get(name.as_str()).and_then(BTreeSet::first)) {
             (None, _) => problem(name, "there is no such middleware".to_owned(), "see `ctl gateway middleware list`"),
-            (_, Some(user)) => {
-                problem(name, format!("a route of `{user}` uses it"), "take it out of that route, and apply, first")
-            }
+            (_, Some(user)) => problem(
+                name,
+                format!("a route of `{user}` uses this middleware"),
+                "first remove the middleware from that route and apply",
+            ),
             _ => continue,
         };
         return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
     }
     if let Some((chain, _)) = broken_chain(&gateway) {
-        let fault =
-            problem(chain, format!("the chain `{chain}` would lose a member"), "remove it, too, or replace it first");
+        let fault = problem(
+            chain,
+            format!("the chain `{chain}` includes this middleware"),
+            "remove the chain too, or replace the chain first",
+        );
         return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
     }
     state.gateway = Arc::new(gateway);

@@ -96,7 +96,10 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     }
     let leases = moves::active_on(state, id).filter_map(|(_, task)| failover::lease_end(state, task));
     if let Some(end) = leases.max().filter(|end| *end > state.clock) {
-        let why = format!("a fenced task may still run on {name}; try again in {}", span(end.since_ms(state.clock)));
+        let why = format!(
+            "a task with `on_lost: fence` may still be running on {name}; try again in {}",
+            span(end.since_ms(state.clock))
+        );
         return Outcome::Rejected(Rejection::WrongState(why));
     }
     if let Some(why) = standby::needs_node(state, id).or_else(|| restore::needs_node(state, id)) {

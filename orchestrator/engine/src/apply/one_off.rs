@@ -25,11 +25,13 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
         return refusal::one_off(of);
     }
     if is_name_taken(state, &key) {
-        return refused(&key, "the name is taken", "choose another".to_owned());
+        return refused(&key, "the name is already in use", "choose another name".to_owned());
     }
     if has_too_many_one_offs(state, &of.project) {
-        let hint = "remove some with `ctl delete service`, and use `ctl run --rm`".to_owned();
-        return refused(of, &format!("the project has {ONE_OFFS_MAX} one-off containers already"), hint);
+        let hint =
+            "remove one-off containers with `ctl delete service`; use `ctl run --rm` to remove them automatically"
+                .to_owned();
+        return refused(of, &format!("the project has reached its limit of {ONE_OFFS_MAX} one-off containers"), hint);
     }
     if let Some(problem) = crate::admission::quota::admit_one_off(state, &original) {
         return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
@@ -70,7 +72,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         names_since: is_dated.then(BTreeMap::new),
         scaling: None,
     };
-    state.record(key.to_string(), "service-created", format!("runs once, like {}", original.key.service));
+    state.record(key.to_string(), "service-created", format!("one-off container based on {}", original.key.service));
     state.services.insert(key, Arc::new(service));
 }
 

@@ -69,7 +69,7 @@ fn make(state: &mut State, planned: &Planned) -> Result<(), Refused> {
         Change::ForgetProject { project } => forget_project(state, project, reason),
         Change::RemoveVolume { volume } => remove_volume(state, volume),
         Change::ForgetVolume { volume } => forget_volume(state, volume, reason),
-        Change::ForgetBlob { digest } => state.blobs.remove(digest).map(drop).ok_or("it is gone already"),
+        Change::ForgetBlob { digest } => state.blobs.remove(digest).map(drop).ok_or("it no longer exists"),
         Change::DecideOrphan { node, container, verdict } => decide_orphan(state, *node, container, *verdict, reason),
     }
 }
@@ -89,24 +89,24 @@ fn create_task(
         return Err("its service is being removed");
     }
     if !service.is_active() {
-        return Err("its service is stopped, or has had its one task");
+        return Err("the service is stopped, or its one-off task was already created");
     }
     if service.is_global() && slot_of(&host) != slot {
-        return Err("the slot is another node's");
+        return Err("the replica belongs to another node");
     }
     if state.volume_node(&service, slot).is_some_and(|required_node| required_node != node) {
-        return Err("its data are on another node");
+        return Err("its data is on another node");
     }
     let filled = state.tasks_in(key, slot).any(|t| t.node == node && t.is_wanted() && t.spec_hash == service.spec_hash);
     if filled {
-        return Err("the slot has a task already");
+        return Err("the replica already has a task");
     }
     let before = succeeds.and_then(|id| state.tasks.get(&id));
     if succeeds.is_some() && before.is_none() {
-        return Err("the task it replaces is gone already");
+        return Err("the task it replaces no longer exists");
     }
     if placement::fits_now(state, &service, &host, before.map(|t| &**t)).is_err() {
-        return Err("the node cannot hold it any more");
+        return Err("the node can no longer run the task");
     }
     let (address, last_host) = free_address(state, &host).ok_or("the node's subnet has no free address")?;
     state.address_cooldowns.remove(&address);
@@ -174,7 +174,7 @@ fn free_address(state: &State, node: &Node) -> Option<(IpAddr, u32)> {
 }
 
 fn run_task(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
-    let task = state.tasks.get(&id).ok_or("it is gone already")?;
+    let task = state.tasks.get(&id).ok_or("it no longer exists")?;
     if !task.is_prepared_only() {
         return Err("it is not being prepared");
     }
@@ -188,7 +188,7 @@ fn run_task(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refuse
 }
 
 fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> Result<(), Refused> {
-    let task = state.tasks.get(&id).ok_or("it is gone already")?;
+    let task = state.tasks.get(&id).ok_or("it no longer exists")?;
     if !task.is_wanted() {
         return Err("it is stopping already");
     }
@@ -204,7 +204,7 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
 fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, reason: &Reason) -> Result<(), Refused> {
     let service = state.services.get(key).ok_or("its service is gone")?;
     if service.gates.contains_key(dependency) {
-        return Err("the gate is open already");
+        return Err("the dependency is already satisfied");
     }
     let mut service = (**service).clone();
     service.gates.insert(dependency.clone(), state.revision);
@@ -214,7 +214,7 @@ fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, rea
 }
 
 fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), Refused> {
-    let node = state.nodes.get(&id).ok_or("it is gone already")?;
+    let node = state.nodes.get(&id).ok_or("it no longer exists")?;
     if node.is_up() == up {
         return Err("the node is in that state already");
     }
@@ -237,7 +237,7 @@ fn forget_service(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resul
     if state.tasks_of(key).next().is_some() {
         return Err("it has tasks");
     }
-    if state.services.remove(key).ok_or("it is gone already")?.is_one_off() {
+    if state.services.remove(key).ok_or("it no longer exists")?.is_one_off() {
         super::one_off::remove_volumes(state, key);
     }
     super::alerts::forget_failures(state, key);
@@ -249,7 +249,7 @@ fn forget_project(state: &mut State, name: &ProjectName, reason: &Reason) -> Res
     if state.services_of(name).next().is_some() {
         return Err("it has services");
     }
-    let project = state.projects.remove(name).ok_or("it is gone already")?;
+    let project = state.projects.remove(name).ok_or("it no longer exists")?;
     if project.deletion.is_some_and(|deletion| deletion.volumes) {
         volume::forget_paths(state, name);
     }
@@ -258,12 +258,12 @@ fn forget_project(state: &mut State, name: &ProjectName, reason: &Reason) -> Res
 }
 
 fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
-    let volume = state.volumes.get(key).ok_or("it is gone already")?;
+    let volume = state.volumes.get(key).ok_or("it no longer exists")?;
     if state.is_volume_used(volume) {
         return Err("a task uses it");
     }
     if state.has_inventories() && !state.goes_with_project(volume) {
-        return Err("it is to be kept");
+        return Err("it must be kept");
     }
     let mut volume = (**volume).clone();
     volume.removing = true;
@@ -273,7 +273,7 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
 }
 
 fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
-    volume::forget(state, key).ok_or("it is gone already")?;
+    volume::forget(state, key).ok_or("it no longer exists")?;
     state.record(key.title(), "volume-removed", reason.to_string());
     Ok(())
 }

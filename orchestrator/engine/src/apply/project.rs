@@ -126,8 +126,8 @@ pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
     if let Some(dependant) = dependant {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}", key.service),
-            message: format!("`{}` depends on it", dependant.key.service),
-            hint: format!("delete {} first, or apply a file without both", dependant.key),
+            message: format!("`{}` depends on this service", dependant.key.service),
+            hint: format!("delete {} first, or apply a file that contains neither service", dependant.key),
         }]));
     }
     mark_removing(state, &service);
@@ -149,20 +149,25 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
         return refusal;
     }
     if service.spec.job.is_some() {
-        return refusal::refused(key, "it is a job, which has no replicas", format!("`ctl run {key}` starts a run"));
+        return refusal::refused(
+            key,
+            "a job has no replicas, so it cannot be scaled",
+            format!("use `ctl run {key}` to run the job"),
+        );
     }
     if replicas > REPLICAS_MAX {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}.deploy.replicas", key.service),
-            message: format!("{replicas} replicas are asked for, at most {REPLICAS_MAX} are allowed"),
-            hint: "ask for fewer".to_owned(),
+            message: format!("{replicas} replicas are requested, but at most {REPLICAS_MAX} are allowed"),
+            hint: "reduce the number of replicas".to_owned(),
         }]));
     }
     if service.is_global() {
         return Outcome::Rejected(Rejection::Inadmissible(vec![FieldProblem {
             field: format!("services.{}.deploy.mode", key.service),
             message: format!("`{}` is global: it has one task on each eligible node", key.service),
-            hint: "narrow `deploy.placement.constraints`, or write `mode: replicated`, and apply".to_owned(),
+            hint: "restrict the nodes with `deploy.placement.constraints`, or set `mode: replicated`; then apply again"
+                .to_owned(),
         }]));
     }
     if let Some(scale) = &service.spec.scale {

@@ -31,14 +31,19 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
         SettingsChange::RemoveLogin { registry } => {
             let none = || {
                 format!(
-                    "there is no such login for {registry}; `ctl registry list` shows them, and one of a project needs -p"
+                    "there is no such login for {registry}; see `ctl registry list`, and use -p for a \
+                     login that belongs to a project"
                 )
             };
             settings.logins.remove(registry).ok_or_else(none)?;
         }
         SettingsChange::PutSecret { name, digest, replace } => match settings.secrets.get(name) {
             Some(known) if known.digest == *digest => {}
-            Some(_) if !replace => return Err(format!("secret `{name}` exists, with other content; use --replace")),
+            Some(_) if !replace => {
+                return Err(format!(
+                    "secret `{name}` already exists with different content; use --replace to change it"
+                ));
+            }
             _ => {
                 _ = settings
                     .secrets
@@ -46,7 +51,7 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
             }
         },
         SettingsChange::RemoveSecret { name } => {
-            let none = || format!("there is no such secret `{name}`; `ctl secret list` shows them");
+            let none = || format!("there is no such secret `{name}`; see `ctl secret list`");
             settings.secrets.remove(name).ok_or_else(none)?;
         }
         SettingsChange::Pulled { image, digest } => {
@@ -57,10 +62,12 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
         }
     }
     if settings.logins.len().max(settings.secrets.len()) > PROJECT_SETTINGS_MAX {
-        return Err(format!("at most {PROJECT_SETTINGS_MAX} secrets and as many logins are allowed; remove some"));
+        return Err(format!(
+            "at most {PROJECT_SETTINGS_MAX} secrets and the same number of registry logins are allowed; remove some"
+        ));
     }
     if settings.blobs().any(|digest| state.blob(digest).is_none()) {
-        return Err("its content was not stored; try again".to_owned());
+        return Err("the content was not stored; try again".to_owned());
     }
     Ok(settings)
 }

@@ -10,7 +10,7 @@ pub(super) fn unless_started(service: &Service) -> Option<Outcome> {
     match service.lifecycle {
         Lifecycle::Started => None,
         Lifecycle::Stopped => {
-            Some(refused(&service.key, "it is stopped", format!("run `ctl start {}` first", service.key)))
+            Some(refused(&service.key, "the service is stopped", format!("run `ctl start {}` first", service.key)))
         }
         Lifecycle::OneOff { .. } => Some(one_off(&service.key)),
     }
@@ -22,5 +22,9 @@ pub(super) fn refused(key: &ServiceKey, message: &str, hint: String) -> Outcome 
 }
 
 pub(super) fn one_off(key: &ServiceKey) -> Outcome {
-    refused(key, "it is a one-off container of `ctl run`", format!("`ctl delete service {key}` ends and removes it"))
+    refused(
+        key,
+        "this is a one-off container created by `ctl run`",
+        format!("run `ctl delete service {key}` to stop and remove it"),
+    )
 }

@@ -139,7 +139,7 @@ pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Re
         wanted().next().is_none() || wanted().any(|t| t.spec_hash == service.spec_hash && t.is_satisfied())
     };
     if !SlotSet::of(state, &service).iter().all(is_done) {
-        return Err("a slot is not done any more");
+        return Err("an updated replica no longer counts as done");
     }
     let wall = state.wall;
     let service = edit(state, key, |rollout| {
@@ -166,13 +166,13 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let failed = state.services.get(key).cloned().ok_or("its service is gone")?;
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
     let rollout = failed.rollout.as_ref().filter(|r| r.back.is_none()).ok_or("it is rolling back already")?;
-    let to = rollout.from.as_ref().map(|f| f.release).ok_or("there is nothing to go back to")?;
+    let to = rollout.from.as_ref().map(|f| f.release).ok_or("there is no release to roll back to")?;
     let (cause, log, task) = describe_failure(state, key).ok_or("nothing is being rolled out")?;
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
     let (spec, changed) = restored(state, &project, rollout.release);
     let inadmissible = crate::admission::admit(state, &spec).first().map(ToString::to_string);
     let pause = |state: &mut State, problem: String| {
-        let cause = format!("{cause}; it cannot go back to release {to}: {problem}");
+        let cause = format!("{cause}; cannot roll back to release {to}: {problem}");
         state.record(key.to_string(), "rollout-paused", cause.clone());
         edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop)
     };
@@ -181,7 +181,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     }
     // Otherwise a release that fails on purpose would bring back a host or name that is another project's by now.
     let before = (project.restricted_release > to).then(|| state.clone());
-    let message = format!("release {} goes back to {to} because {cause} ({reason})", back.of);
+    let message = format!("release {} is being rolled back to {to} because {cause} ({reason})", back.of);
     state.record(key.to_string(), "rolling-back", message);
     let release = project.release + 1;
     for service in changed {
@@ -235,7 +235,7 @@ fn volume_conflict(state: &State, spec: &proto_model::spec::ProjectSpec, changed
         let volumes = from.map_or(&service.volumes, |from| &from.volumes);
         let (key, _) = volumes.iter().find(|(key, volume)| spec.volumes.get(*key) != Some(volume))?;
         Some(format!(
-            "volume `{key}` was defined differently then, and `{}` needs another definition",
+            "volume `{key}` was defined differently in that release, and `{}` needs another definition",
             service.key.service
         ))
     })
@@ -278,7 +278,7 @@ pub(super) fn pause_by_operator(state: &mut State, service: &Service) -> Outcome
     match service.rollout.as_ref().map(|r| &r.state) {
         Some(RolloutState::Running) => {}
         Some(RolloutState::Paused { .. }) => return done(state, false),
-        _ => return refused(key, "no rollout is under way that could be paused"),
+        _ => return refused(key, "there is no rollout in progress to pause"),
     }
     let cause = "an operator paused it".to_owned();
     state.record(key.to_string(), "rollout-paused", cause.clone());

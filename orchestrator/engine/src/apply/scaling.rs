@@ -24,16 +24,16 @@ pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleS
         let hint = format!("change `x-wherry.scale` and apply; `ctl stop {key}` stops all replicas");
         return refusal::refused(
             key,
-            &format!("it is autoscaled between {} and {} replicas", scale.min, scale.max),
+            &format!("the service is autoscaled between {} and {} replicas", scale.min, scale.max),
             hint,
         );
     } else if to == 0 && service.is_updating() {
         let hint = format!("see `ctl rollout status {key}`; `ctl stop {key}` stops all replicas");
-        return refusal::refused(key, "it cannot sleep during an update", hint);
+        return refusal::refused(key, "the service cannot be scaled to zero during an update", hint);
     }
     let changed = service.replicas() != to;
     if changed {
-        set_count(state, service, to, "an operator asked for it");
+        set_count(state, service, to, "an operator requested it");
     }
     done(state, changed)
 }

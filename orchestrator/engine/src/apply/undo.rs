@@ -18,8 +18,11 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
             && (!skips || has_served(project, release, name))
     };
     let none = match skips {
-        true => "no kept release with a different spec for it has served; `ctl rollout history` lists them",
-        false => "no kept release has a different spec for it; `ctl rollout history` lists them",
+        true => {
+            "the history has no successful release with a different configuration of this service; see `ctl rollout \
+             history`"
+        }
+        false => "the history has no release with a different configuration of this service; see `ctl rollout history`",
     };
     let found = choose(project, to, is_earlier, none).and_then(|release| match release.spec.services.get(name) {
         Some(before) => Ok((release, before)),
@@ -51,7 +54,7 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
         let names = changes(release);
         !names.is_empty() && names.iter().all(|name| has_served(&project, release, name))
     };
-    let none = "no kept release with different services has served; `ctl rollout history SERVICE` lists them";
+    let none = "the history has no successful release with different services; see `ctl rollout history SERVICE`";
     let release = match choose(&project, to, is_earlier, none) {
         Ok(release) => release,
         Err(problem) => return Outcome::Rejected(Rejection::WrongState(format!("project `{name}`: {problem}"))),
@@ -81,7 +84,7 @@ fn choose<'a>(
     };
     project.releases.iter().find(|release| release.number == number).ok_or_else(|| {
         let kept = Vec::from_iter(project.releases.iter().map(|release| release.number.to_string()));
-        format!("release {number} is not kept; there are {}", kept.join(", "))
+        format!("release {number} is not in the history; available releases: {}", kept.join(", "))
     })
 }
 
@@ -114,5 +117,5 @@ fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String
         Origin::RolledBack { to, .. } => format!(" (the rollback to release {to})"),
         _ => String::new(),
     };
-    format!("`{name}` goes back to release {}{rollback}, with image {}", release.number, spec.container.image)
+    format!("`{name}` is rolled back to release {}{rollback}, with image {}", release.number, spec.container.image)
 }

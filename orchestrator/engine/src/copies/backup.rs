@@ -104,7 +104,7 @@ pub fn target<'a>(state: &'a State, project: &ProjectName, name: &str) -> Result
     match state.backup_target(name) {
         None => Err(format!("there is no backup target `{name}`; an admin can define it with `ctl backup target add`")),
         Some(target) if target.projects.is_empty() || target.projects.contains(project) => Ok(target),
-        Some(_) => Err(format!("the backup target `{name}` is for other projects; ask an admin")),
+        Some(_) => Err(format!("the backup target `{name}` is restricted to other projects; ask an admin")),
     }
 }
 
@@ -116,10 +116,13 @@ pub fn check_node(node: &Node, location: &str) -> Result<(), String> {
     let (host, has) = (&node.info.hostname, |feature: &str| node.info.features.contains(feature));
     let uses_host = !NETWORK_SCHEMES.iter().any(|scheme| location.starts_with(scheme));
     if !has(FEATURE_RESTIC) {
-        Err(format!("{host} does not have restic 0.14 or later; install it there, as with `apt-get install restic`"))
+        Err(format!(
+            "{host} does not have restic 0.14 or later; install it there, for example with `apt-get install restic`"
+        ))
     } else if uses_host && !has(Permission::HostPaths.feature()) && !has(Permission::Cluster.feature()) {
         Err(format!(
-            "this target uses the files or programs of {host}, whose agent needs `--allow host-paths` for that"
+            "this backup target uses files or programs on {host}, so the agent on that node needs `--allow \
+                 host-paths`"
         ))
     } else {
         Ok(())

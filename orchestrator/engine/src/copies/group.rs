@@ -152,12 +152,12 @@ impl Group {
         let node = state.node(self.node()).filter(|node| node.is_up()).ok_or(format!("{host} cannot be reached"))?;
         usable(node).map_err(|why| format!("{host}: {why}"))?;
         if !node.info.features.contains(FEATURE_COPIES) {
-            return Err(format!("the agent of {host} is too old to copy volumes; upgrade it"));
+            return Err(format!("the agent of {host} is too old to copy volumes; upgrade the agent"));
         }
         self.0.iter().try_for_each(|volume| {
             let why = match () {
                 () if volume.is_path() || volume.external => {
-                    "is a host path or is external, and Wherry does not copy those"
+                    "is a host path or an external volume, which Wherry does not copy"
                 }
                 () if state.is_missing(volume) => "is missing",
                 () if volume.is_new => "has not been created yet",
@@ -172,7 +172,8 @@ impl Group {
         if state.is_engine_down(self.node()) && !self.0.iter().all(|volume| state.is_volume_at_rest(volume)) {
             let (title, host) = (self.title(), state.node_name(self.node()));
             return Err(format!(
-                "a container still runs with {title}, and Docker on {host} does not answer; restart Docker, or power that host off"
+                "a container is still using {title}, and Docker on {host} does not respond; restart Docker, or \
+                 power that host off"
             ));
         }
         Ok(())
@@ -198,12 +199,16 @@ impl Group {
             } else if volume.abandoned && state.copies(self.project(), name).iter().any(|copy| copy.is_live()) {
                 return Err(format!("volume {title} is an abandoned copy"));
             } else if let Some(user) = users.find(|user| user.running) {
-                return Err(format!("the container `{}` runs with volume `{name}`; stop that first", user.name));
+                return Err(format!(
+                    "the container `{}` is using volume `{name}`; stop that container first",
+                    user.name
+                ));
             }
         }
         self.can_follow(state, to)?;
         self.check_readable(state)?;
-        self.left_behind(state).map_or(Ok(()), |what| Err(format!("{what}; name both in one `ctl volume move`")))
+        self.left_behind(state)
+            .map_or(Ok(()), |what| Err(format!("{what}; list both volumes in one `ctl volume move` command")))
     }
 
     /// A service of these volumes, with other data that keeps it on their node.

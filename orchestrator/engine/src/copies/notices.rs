@@ -31,14 +31,17 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
     for (key, policy) in &spec.copies {
         let name = spec.volumes.get(key).map(|volume| volume.name_in_docker(&spec.name, key)).unwrap_or_default();
         if let Some(owner) = state.recorded_owner(&name).filter(|owner| **owner != spec.name) {
-            notices
-                .push(format!("volume `{key}` is not copied: only the file of its project, {owner}, can ask for that"));
+            notices.push(format!(
+                "volume `{key}` is not copied: copies can only be configured in the Compose file of project \
+                     {owner}, which owns it"
+            ));
         } else if let Some(policy) = &policy.backup {
             let problems = backup_problems(state, spec, key, &policy.target);
             notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
             if starts_empty(state, spec, key, &name) && backup::target(state, &spec.name, &policy.target).is_ok() {
                 notices.push(format!(
-                    "volume `{key}` starts empty; if {} has backups of it, `ctl backup restore {}/{key}` brings its data back",
+                    "volume `{key}` starts empty; if {} has backups of it, `ctl backup restore {}/{key}` \
+                         restores its data",
                     policy.target, spec.name
                 ));
             }
@@ -79,7 +82,10 @@ pub fn uncopied_databases(state: &State, spec: &ProjectSpec) -> Vec<String> {
         of_databases.filter_map(|mount| mount.volume()).filter(is_new).filter(is_plain).filter(has_none),
     );
     let notice = |key| {
-        format!("volume `{key}` holds a database and has no copy; give it a `standby` or a `backup` under `x-wherry`")
+        format!(
+            "volume `{key}` holds a database and has no copy; set `standby` or `backup` under the volume's \
+             `x-wherry` key"
+        )
     };
     keys.into_iter().map(notice).collect()
 }
@@ -108,14 +114,18 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
         keys.partition(|key| spec.copies.get(*key).is_some_and(|p| p.standby.is_some()));
     let Some(key) = copied.first() else { return Vec::new() };
     let fence = service.failover.lease_ms().map(|lease_ms| {
-        format!("`on_lost: fence` lets the standby copy of `{key}` take over by itself, but also stops `{name}` whenever its agent or the servers are away for {}", span(lease_ms))
+        format!(
+            "with `on_lost: fence`, the standby copy of `{key}` takes over automatically, but `{name}` is also \
+             stopped whenever its agent or the servers are unreachable for {}",
+            span(lease_ms)
+        )
     });
     let partial = others.first().map(|other| {
-        format!("`{name}` also needs volume `{other}`, which has no standby copy, so it cannot fail over by itself")
+        format!("`{name}` also needs volume `{other}`, which has no standby copy, so it cannot fail over automatically")
     });
     let nodes = state.nodes().filter(|node| takes_copies(node) && check_eligible(service, node).is_ok());
     let alone = (nodes.count() < 2).then(|| {
-        format!("the standby copy of `{key}` needs a second node that can run `{name}`, and there is none now")
+        format!("the standby copy of `{key}` needs a second node that can run `{name}`, but no such node is available")
     });
     [fence, partial, alone].into_iter().flatten().collect()
 }

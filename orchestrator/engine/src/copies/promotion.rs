@@ -26,11 +26,13 @@ pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
     let mirror = volume.standby.mirror().filter(|mirror| state.node(mirror.node).is_some());
     let mirror = mirror.ok_or_else(|| format!("volume {title} has no standby copy"))?;
     let members = state.volumes_in(&volume.key.project).filter(|v| v.is_live() && v.standby.mirror() == Some(mirror));
-    let group = Group::of(members.map(|v| &**v)).ok_or_else(|| format!("volume {title} has been given up"))?;
+    let group = Group::of(members.map(|v| &**v)).ok_or_else(|| format!("volume {title} has been abandoned"))?;
     let host = state.node_name(mirror.node);
     group.check_stoppable(state)?;
     if !group.volumes().iter().any(|volume| state.is_volume_lost(volume)) {
-        return Err(format!("volume {title} is not lost; `ctl volume move {title} --to {host}` loses no data"));
+        return Err(format!(
+            "volume {title} is not lost; use `ctl volume move {title} --to {host}` to move it without losing data"
+        ));
     } else if !state.is_node_up(mirror.node) {
         return Err(format!("the standby copy of {title} is on {host}, which cannot be reached"));
     }
@@ -53,24 +55,26 @@ pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Resul
     if let Some(task) = tasks.iter().find(|task| task.lease_ms.is_none()) {
         return Err(format!("{} does not have `on_lost: fence`", task.service));
     } else if tasks.is_empty() || !writers.iter().any(|service| service.is_active()) {
-        return Err("no fenced service was running on it".to_owned());
+        return Err("no service with `on_lost: fence` was using the volume".to_owned());
     } else if state.is_node_expected(group.node()) {
-        return Err(format!("{} was shut down in order, and is expected back", node.info.hostname));
+        return Err(format!("{} was shut down cleanly, and is expected to return", node.info.hostname));
     } else if node.brake == Brake::On {
-        return Err("most nodes fell silent at once".to_owned());
+        return Err("most nodes stopped responding at the same time".to_owned());
     } else if state.recovery().is_some_and(|recovery| recovery.holds(group.node())) {
         return Err("the cluster was restored".to_owned());
     } else if let Some(what) = group.left_behind(state) {
         return Err(format!("{what}, which has no standby copy"));
     }
     for volume in group.volumes() {
-        let policy =
-            state.copy_policy(volume).and_then(|policy| policy.standby).ok_or("the file has no `standby` any more")?;
+        let policy = state
+            .copy_policy(volume)
+            .and_then(|policy| policy.standby)
+            .ok_or("the Compose file no longer sets `standby`")?;
         // The fence has stopped the writes soon after the loss, so waiting does not make the copy worse.
         let age_ms = volume.standby.last_good.as_ref().map_or(u64::MAX, |copy| copy.age_ms(since, since_wall));
         if age_ms > policy.max_age_ms() {
             return Err(format!(
-                "the copy was {} old at the loss, and `max_age` is {}",
+                "the copy was {} old when the node was lost, and `max_age` is {}",
                 span(age_ms),
                 span(policy.max_age_ms())
             ));

@@ -53,7 +53,9 @@ pub fn destination(
         check_node(ready.ok_or_else(|| format!("{} cannot be reached", state.node_name(node)))?, location)?;
         let Some(group) = replaced.as_ref().filter(|group| group.node() != node) else { return Ok(()) };
         match group.left_behind(state).filter(|_| works(group.node())) {
-            Some(what) => Err(format!("{what}; move both with `ctl volume move`, and then restore without --to")),
+            Some(what) => {
+                Err(format!("{what}; move both volumes with `ctl volume move`, and then restore without --to"))
+            }
             None => group.can_follow(state, node),
         }
     };
@@ -99,7 +101,8 @@ pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
     };
     let give_up = if state.is_node_up(node) { "remove --force" } else { "abandon" };
     Some(format!(
-        "volume {title} is backed up, and would start empty without {host}; first run `ctl {keep} --to NODE`, or give its data up with `ctl volume {give_up} {title} --node {host}`"
+        "volume {title} is backed up, and would start empty without {host}; first run `ctl {keep} --to NODE`, \
+         or discard its data with `ctl volume {give_up} {title} --node {host}`"
     ))
 }
 
@@ -114,5 +117,8 @@ pub fn way_back(state: &State, replaced: &Group, to: NodeId) -> Option<String> {
     let each = |verb: &str| Vec::from_iter(services().map(|service| format!("ctl {verb} {}", service.key)));
     let uses = replaced.volumes().iter().map(|volume| format!("ctl volume use {} --node {host}", volume.key.title()));
     let commands = [each("stop"), uses.collect(), each("start")].concat().join(" && ");
-    Some(format!("the data from before the restore stays on {host}, as an abandoned copy; to return to it: {commands}"))
+    Some(format!(
+        "the data from before the restore stays on {host}, as an abandoned copy; to switch back to that data, \
+         run: {commands}"
+    ))
 }

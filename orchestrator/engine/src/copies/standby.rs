@@ -52,7 +52,7 @@ pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
     let turn = failures.checked_rem(others.len()).unwrap_or(0);
     others.rotate_left(turn);
     let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
-    best.copied().ok_or_else(|| "no other node is ready to take a copy".to_owned())
+    best.copied().ok_or_else(|| "no other node is ready to store a copy".to_owned())
 }
 
 pub fn is_wanted(state: &State, volume: &Volume) -> bool {
@@ -72,14 +72,15 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
     let mirror =
         volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
     let (title, host) = (volume.key.title(), state.node_name(mirror.node));
-    let when = if state.is_node_up(mirror.node) { "" } else { " once that is back" };
+    let when = if state.is_node_up(mirror.node) { "" } else { " once that node is back" };
     let command =
         if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
     let are_both_lost = !state.is_node_up(mirror.node) && !state.is_node_up(volume.key.node);
     let restore =
         if are_both_lost && volume.backups.last_good.is_some() { ", or `ctl backup restore` now" } else { "" };
     Some(format!(
-        "has a standby copy on {host}; run `ctl volume {command}`{when}{restore}, or apply the file without `standby` to give that copy up too"
+        "has a standby copy on {host}; run `ctl volume {command}`{when}{restore}, or apply the file without \
+         `standby` to discard that copy too"
     ))
 }
 

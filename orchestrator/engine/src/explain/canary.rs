@@ -21,10 +21,10 @@ pub fn summary(canary: &Canary) -> String {
 pub(super) fn next(key: &ServiceKey, canary: &Canary) -> String {
     let commands = format!("`ctl rollout promote {key}` or `ctl rollout abort {key}`");
     match canary.phase {
-        CanaryPhase::Starting => "the step begins once its new tasks are ready".to_owned(),
-        CanaryPhase::AwaitsPromotion => format!("you decide: {commands}"),
+        CanaryPhase::Starting => "the canary step begins once the new tasks are ready".to_owned(),
+        CanaryPhase::AwaitsPromotion => format!("to accept or reject the new version, run {commands}"),
         _ => format!(
-            "the step passes after {} unless the new version is worse; to end it now: {commands}",
+            "the step passes after {} unless the new version performs worse; to end the step now, run {commands}",
             age(canary.spec.each_ms)
         ),
     }

@@ -62,17 +62,18 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
         _ if volume.locked_until.is_some() || volume.is_new => None,
         _ if let Err(why) = group.check_readable(state) => Some(why),
         Some(node) if !node.is_up() => Some(format!("{}, which has the copy, cannot be reached", node.info.hostname)),
-        Some(node) => {
-            group.can_follow(state, node.info.id).err().map(|why| format!("a promotion would not help: {why}"))
-        }
+        Some(node) => group
+            .can_follow(state, node.info.id)
+            .err()
+            .map(|why| format!("promoting the standby copy would not help: {why}")),
         None => standby::choose_node(state, &group).err(),
     };
     let late = match &last_good {
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
             .then(|| format!("the copy is older than {}", span(max_age_ms))),
-        None if is_used_up => Some("an interrupted promotion or move has used the copy up".to_owned()),
+        None if is_used_up => Some("an interrupted promotion or move has left the standby copy unusable".to_owned()),
         None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
-            .then(|| "the first copy is not finished".to_owned()),
+            .then(|| "the first standby copy has not finished".to_owned()),
     };
     let is_recent = last_good.is_some() && unusable.is_none() && late.is_none();
     let problem = unusable.or(log.failure.as_ref().map(|failure| failure.cause.clone())).or(late);
@@ -89,7 +90,7 @@ pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopySta
 fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {
     let late = due.filter(|due| wall.0.saturating_sub(due.0) > PATIENCE_MS);
     let failure = log.failure.as_ref().map(|failure| failure.cause.clone());
-    failure.or(late.map(|due| format!("the backup of {} is not finished", utc(due.0))))
+    failure.or(late.map(|due| format!("the backup scheduled for {} has not finished", utc(due.0))))
 }
 
 /// The commands that bring the volumes of a lost node back elsewhere.
@@ -108,10 +109,10 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let title = Some(volume.key.title()).filter(|_| volume.is_live() && state.is_volume_lost(volume))?;
     let taken = |log: &CopyLog| log.last_good.as_ref().map(|copy| ago(copy.taken_at, wall));
     // A restored State does not know the backups that were made after it.
-    let newer = if state.recovery().is_some() { ", or from a newer one" } else { "" };
+    let newer = if state.recovery().is_some() { ", or a newer backup" } else { "" };
     let restore = taken(&volume.backups).map(|when| {
         format!(
-            "`ctl backup restore {}` continues from the backup that was taken {when}{newer}",
+            "`ctl backup restore {}` restores the backup that was taken {when}{newer}",
             restore::subject(state, volume)
         )
     });
@@ -121,19 +122,22 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),
     };
     let is_doubtful = volume.standby.is_used_up && volume.locked_until.is_none();
-    let doubt = if is_doubtful { ", unless an interrupted attempt has used it up" } else { "" };
+    let doubt = if is_doubtful { ", unless an interrupted attempt has left it unusable" } else { "" };
     let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
     let promote = match (promotion::automatic_at(state, &found), &volume.standby.failure) {
         (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
             format!("{}; the cluster keeps trying", failure.cause)
         }
-        (Ok(_), _) => format!("once its lease has expired, it continues on {copy}"),
+        (Ok(_), _) => format!("once the lease of `on_lost: fence` has expired, the service switches to {copy}"),
         (Err(why), _) => {
-            format!("`ctl volume promote {title}` continues on {copy}; that is not automatic, because {why}")
+            format!(
+                "run `ctl volume promote {title}` to switch to {copy}; this does not happen automatically, because \
+                 {why}"
+            )
         }
     };
     Some(match restore.filter(|_| is_doubtful) {
-        Some(restore) => format!("{promote}; if the copy is used up, {restore}"),
+        Some(restore) => format!("{promote}; if the copy is unusable, {restore}"),
         None => promote,
     })
 }
@@ -143,8 +147,11 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
     let own = state.volumes_in(&service.key.project).filter(|volume| service.mounts(&volume.docker_name));
     for volume in own.filter(|_| service.is_active() && !state.is_paused()) {
         if let Some(way_out) = way_out(state, volume, wall) {
-            told.next =
-                format!("it waits for volume `{}` on {}; {way_out}", volume.key.name, state.node_name(volume.key.node));
+            told.next = format!(
+                "the service waits for volume `{}` on {}; {way_out}",
+                volume.key.name,
+                state.node_name(volume.key.node)
+            );
             if state.is_engine_down(volume.key.node) {
                 told.next = format!(
                     "{}; if Docker does not come back, {way_out}",

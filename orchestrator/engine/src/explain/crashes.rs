@@ -41,8 +41,12 @@ impl CrashLoop<'_> {
     pub(super) fn remedy(&self) -> String {
         match (self.is_for_memory, self.task.container.limits.memory_bytes) {
             (false, _) => format!("see `ctl logs {}`", self.task.service),
-            (true, Some(limit)) => format!("raise its memory limit of {}, or make it use less", Bytes(limit)),
-            (true, None) => "it has no memory limit, so its host ran out: see `ctl top`".to_owned(),
+            (true, Some(limit)) => {
+                format!("raise the container's memory limit of {}, or make it use less memory", Bytes(limit))
+            }
+            (true, None) => {
+                "the container has no memory limit, so its host ran out of memory; see `ctl top`".to_owned()
+            }
         }
     }
 }

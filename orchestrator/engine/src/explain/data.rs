@@ -14,7 +14,7 @@ pub(super) fn warning(state: &State, task: &Task) -> Option<String> {
     let mut needs = state.needs_of_task(task).into_iter().filter(|need| need.is_exclusive());
     let writer = needs.find_map(|need| {
         let container = state.foreign_writer(task.node, &need.name)?;
-        Some(format!("the container `{container}`, which is not a task, can write to {need} too"))
+        Some(format!("the container `{container}`, which Wherry does not manage, can write to {need} too"))
     });
     let missing = || state.tying_volumes(task).into_iter().find(|volume| state.is_missing(volume));
     writer.or_else(|| missing().map(|volume| format!("{} has been deleted", describe(&volume.docker_name))))
@@ -24,29 +24,29 @@ pub(super) fn warning(state: &State, task: &Task) -> Option<String> {
 pub(super) fn next(state: &State, task: &Task) -> Option<String> {
     if task.is_stopped_from_outside() {
         return Some(format!(
-            "nothing, as `restart: unless-stopped` says; whoever stopped it must run `docker start` on {}, or run `ctl \
-             start {}`",
+            "the container stays stopped because of `restart: unless-stopped`; to start it, run `docker start` \
+             on {}, or `ctl start {}`",
             state.node_name(task.node),
             task.service
         ));
     }
-    (task.status.cause() == Cause::DataBlocked).then(|| "it starts as soon as the cause is gone".to_owned())
+    (task.status.cause() == Cause::DataBlocked).then(|| "the task starts as soon as the cause is resolved".to_owned())
 }
 
 /// The `next` line for a task that waits for the lost node that has its data.
 pub(super) fn waits_for_node(state: &State, task: &Task) -> String {
     let volumes = state.tying_volumes(task);
     let Some(volume) = volumes.iter().find(|volume| !volume.abandoned) else {
-        return "it waits for its node, because its data is there".to_owned();
+        return "the task waits for its node, because its data is there".to_owned();
     };
     let (title, host) = (volume.key.title(), state.node_name(task.node));
     let restore = match volume.is_path() || volume.external || volume.key.slot().is_some() {
         true => String::new(),
-        false => format!("`ctl volume restore {title} FILE --to NODE` continues from a backup; "),
+        false => format!("`ctl volume restore {title} FILE --to NODE` restores a backup; "),
     };
     format!(
-        "it waits for {host}, because {} is there; {restore}`ctl volume abandon {title}` starts it elsewhere without \
-         that data",
+        "the task waits for {host}, because {} is there; {restore}`ctl volume abandon {title}` starts it \
+         elsewhere without that data",
         describe(&volume.key.name)
     )
 }

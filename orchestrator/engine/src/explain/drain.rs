@@ -26,9 +26,11 @@ pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
         let fate = match service.is_global() {
             _ if !state.is_node_up(node) => Err(super::task(state, task).reason),
             _ if !task.is_wanted() || service.removing || service.is_stopped() => Ok((None, "is stopping".to_owned())),
-            _ if service.is_one_off() => Ok((None, "runs once: the drain waits for its end".to_owned())),
-            true if all.iter().any(|other| other.stays) => Err("global: it stays while other tasks do".to_owned()),
-            true => Ok((None, "global: stops last".to_owned())),
+            _ if service.is_one_off() => Ok((None, "is a one-off task: the drain waits for it to finish".to_owned())),
+            true if all.iter().any(|other| other.stays) => {
+                Err("a global service's task stays as long as other tasks remain on the node".to_owned())
+            }
+            true => Ok((None, "global service: stops last".to_owned())),
             false => destination(state, &mut placer, service, task),
         };
         let stays = fate.is_err();
@@ -54,10 +56,10 @@ fn destination(
         return Err(why);
     }
     if task.spec_hash != service.spec_hash && service.rollout.as_ref().is_some_and(|r| !r.is_running()) {
-        return Err("its update has stopped halfway; see `ctl rollout`".to_owned());
+        return Err("the service's update stopped before it finished; see `ctl rollout`".to_owned());
     }
     if let Some(owner) = &task.container.isolation.network_of {
-        return Ok((None, format!("follows `{owner}`, whose network it uses")));
+        return Ok((None, format!("moves with `{owner}`, whose network it uses")));
     }
     let to = placer.choose(service, Some(task.node)).map_err(|why| why.to_string())?;
     placer.take(to, service);

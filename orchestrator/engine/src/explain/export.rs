@@ -24,7 +24,7 @@ pub fn health(state: &State, name: &str, export: &StoredExport) -> ExportHealth 
     let (mut health, mut causes) = (ExportHealth::default(), BTreeMap::<&str, Vec<&str>>::new());
     let nodes = || state.nodes().filter(|_| export.settings.signals.iter().any(|signal| *signal != Signal::Events));
     for node in nodes().filter(|node| node.is_up() && !node.info.features.contains(FEATURE_EXPORT)) {
-        causes.entry("the agent is too old to export; upgrade it").or_default().push(&node.info.hostname);
+        causes.entry("the agent is too old to export data; upgrade the agent").or_default().push(&node.info.hostname);
     }
     let reports =
         state.nodes().filter_map(|n| Some((n.info.hostname.as_str(), n.is_up(), n.conditions.exports.get(name)?)));

@@ -31,7 +31,7 @@ pub(super) fn node_by_node(state: &State, service: &Service) -> Vec<String> {
         told.iter().take(NODES_LISTED_MAX).map(|(node, words)| format!("{:width$}  {words}", node.info.hostname)),
     );
     if told.len() > NODES_LISTED_MAX {
-        lines.push(format!("and {} nodes more", told.len() - NODES_LISTED_MAX));
+        lines.push(format!("and {} more nodes", told.len() - NODES_LISTED_MAX));
     }
     lines
 }
@@ -53,18 +53,18 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
         let summary = summarize_task(state, task);
         return match (summary.state, summary.reason.as_str()) {
             (TaskState::Ready | TaskState::Complete, _) => None,
-            (word, "") => Some(format!("slot {slot} is {word}")),
-            (word, reason) => Some(format!("slot {slot} is {word}: {reason}")),
+            (word, "") => Some(format!("replica {slot} is {word}")),
+            (word, reason) => Some(format!("replica {slot} is {word}: {reason}")),
         };
     }
     if let Err(refusal) = filter::check_eligible(&service.spec, node) {
-        return Some(format!("no task wanted: {refusal}"));
+        return Some(format!("no task should run here: {refusal}"));
     }
     if node.draining {
-        return Some("no task wanted: the node is drained".to_owned());
+        return Some("no task should run here: the node is drained".to_owned());
     }
     if !node.is_up() {
-        return Some("no task wanted: the node is lost".to_owned());
+        return Some("no task should run here: the node is lost".to_owned());
     }
     Some(
         match filter::check_node(
@@ -73,11 +73,11 @@ fn on(state: &State, service: &Service, node: &Node) -> Option<String> {
             &filter::TaskRequirements::on(state, service, node.info.id),
             node,
         ) {
-            Err(refusal) => format!("slot {slot} has no room: {refusal}"),
+            Err(refusal) => format!("replica {slot} does not fit on the node: {refusal}"),
             Ok(()) if service.unmet_dependencies().next().is_some() => {
-                format!("slot {slot} waits for its dependencies")
+                format!("replica {slot} waits for its dependencies")
             }
-            Ok(()) => format!("slot {slot} is placed now"),
+            Ok(()) => format!("replica {slot} is being scheduled"),
         },
     )
 }
@@ -90,19 +90,28 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
     let name = format!("{}.{slot}", service.key);
     let Some(node) = state.nodes().find(|n| slot_of(n) == slot) else {
         return Some(Explanation {
-            now: format!("{name} is not wanted"),
-            cause: format!("`{}` is global, and no node has slot {slot}", service.key.service),
-            next: "nothing; a node that joins gets a slot of its own".to_owned(),
+            now: format!("{name} is not supposed to run"),
+            cause: format!("`{}` is global, and no node has replica {slot}", service.key.service),
+            next: "nothing; each node that joins gets its own replica".to_owned(),
             detail: Vec::new(),
         });
     };
     let host = &node.info.hostname;
     let (cause, next) = match filter::check_eligible(&service.spec, node) {
-        Err(refusal) => (format!("{host} is not eligible: {refusal}"), "it gets a task as soon as that changes"),
-        Ok(()) if node.draining => (format!("{host} is drained"), "it gets a task after `ctl node activate`"),
-        Ok(()) => (format!("{host} is lost"), "it gets a task as soon as its node is back"),
+        Err(refusal) => {
+            (format!("{host} is not eligible: {refusal}"), "the node gets a task as soon as it is eligible")
+        }
+        Ok(()) if node.draining => {
+            (format!("{host} is drained"), "the node gets a task after you run `ctl node activate`")
+        }
+        Ok(()) => (format!("{host} is lost"), "the node gets a task as soon as it is back online"),
     };
-    Some(Explanation { now: format!("{name} is not asked for"), cause, next: next.to_owned(), detail: Vec::new() })
+    Some(Explanation {
+        now: format!("{name} is not supposed to run"),
+        cause,
+        next: next.to_owned(),
+        detail: Vec::new(),
+    })
 }
 
 /// The answer of `ctl why` for slots whose node cannot hold them; `None` when it could now.
@@ -119,13 +128,18 @@ pub(super) fn without_capacity(state: &State, service: &Service, slots: &[Slot])
     let (first, why) = refused.first()?;
     let host = &first.info.hostname;
     let now = match refused.len() {
-        1 => format!("{}.{} has no place on {host}", service.key, slot_of(first)),
-        n => format!("{n} of {} nodes of {} have no place for it", SlotSet::of(state, service).count(), service.key),
+        1 => format!("{}.{} cannot be scheduled on {host}", service.key, slot_of(first)),
+        n => {
+            format!("{n} of {} nodes cannot run their replica of {}", SlotSet::of(state, service).count(), service.key)
+        }
     };
     let cause = match refused.len() {
         1 => why.to_string(),
         _ => format!("{host}: {why}"),
     };
-    let next = "it is placed as soon as its node can hold it: free some capacity there, or reserve less".to_owned();
+    let next =
+        "the task is scheduled as soon as its node can run it: free some capacity there, or reduce the service's \
+         reservations"
+            .to_owned();
     Some(Explanation { now, cause, next, detail: node_by_node(state, service) })
 }

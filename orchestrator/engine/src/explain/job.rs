@@ -42,8 +42,8 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
         let job = state.service(job)?;
         let cause = match (reason(state, job, run), run.order.scheduled) {
             (reason, _) if !reason.is_empty() => reason,
-            (_, Some(time)) => format!("it was scheduled for {}", utc(time.0)),
-            (_, None) => "it was started by hand, or for a job that depends on it".to_owned(),
+            (_, Some(time)) => format!("the run was scheduled for {}", utc(time.0)),
+            (_, None) => "the run was started manually, or for a job that depends on it".to_owned(),
         };
         let now = format!("{key} {}", status(state, run, wall));
         return Some(Explanation { now, cause, next: advice(state, job, run), detail: Vec::new() });
@@ -54,8 +54,8 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
         reason => format!("{} {}: {reason}", run.name, status(state, run, wall)),
     };
     let coming = match timetable::next(job, record) {
-        Some(time) => format!("its next time is {}", utc(time.0)),
-        None => format!("`ctl run {key}` starts a run"),
+        Some(time) => format!("the next run is scheduled for {}", utc(time.0)),
+        None => format!("use `ctl run {key}` to run the job"),
     };
     let notable = trouble(state, job).map(|(_, run)| run).or(record.active().next());
     Some(Explanation {
@@ -63,7 +63,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
             "{key} is a job, and {}",
             if record.active().next().is_some() { "has an active run" } else { "is idle" }
         ),
-        cause: notable.or(record.runs.last()).map_or_else(|| "it has not run yet".to_owned(), line),
+        cause: notable.or(record.runs.last()).map_or_else(|| "the job has not run yet".to_owned(), line),
         next: notable.map_or_else(|| coming.clone(), |run| format!("{}; {coming}", advice(state, job, run))),
         detail: record.runs.iter().rev().take(RUNS_LISTED).filter(|_| record.runs.len() > 1).map(line).collect(),
     })
@@ -86,18 +86,21 @@ fn advice(state: &State, job: &Service, run: &JobRun) -> String {
     match run.state {
         active if active.is_active() && is_away => {
             format!(
-                "it counts as lost after {} without its node; `ctl delete service {key}` gives it up now",
+                "the run counts as lost once its node has been unreachable for {}; to abandon it now, run `ctl \
+                 delete service {key}`",
                 span(NODE_AWAITED_MS)
             )
         }
-        RunState::Waiting => format!("it starts as soon as it can; `ctl delete service {key}` cancels it"),
-        RunState::Starting => format!("it fails unless it starts within {}", span(START_WITHIN_MS)),
-        RunState::Running => format!("`ctl logs {key}` shows its output, and `ctl delete service {key}` cancels it"),
-        RunState::Skipped => {
-            "if runs hang, set `x-wherry.timeout`; to let one wait, write `concurrency: queue`".to_owned()
+        RunState::Waiting => format!("the run starts as soon as possible; `ctl delete service {key}` cancels it"),
+        RunState::Starting => format!("the run fails unless it starts within {}", span(START_WITHIN_MS)),
+        RunState::Running => {
+            format!("`ctl logs {key}` shows the run's output, and `ctl delete service {key}` cancels it")
         }
-        RunState::Lost => "it is not repeated; check what it has done before you run it again".to_owned(),
-        _ if run.started_at.is_some() => format!("`ctl logs {key}` shows its output"),
-        _ => "it never ran, and has no output".to_owned(),
+        RunState::Skipped => "if runs hang, set `x-wherry.timeout`; to make a new run wait for the previous run, set \
+             `concurrency: queue`"
+            .to_owned(),
+        RunState::Lost => "the run is not retried; check what it did before you run the job again".to_owned(),
+        _ if run.started_at.is_some() => format!("`ctl logs {key}` shows the run's output"),
+        _ => "the run never started, so it has no output".to_owned(),
     }
 }

@@ -22,11 +22,11 @@ pub(super) fn start_docker(host: &str) -> String {
 pub(super) fn without_engine(state: &State, service: &Service, task: &Task) -> Option<String> {
     let node = state.node(task.node).filter(|node| node.is_up() && node.engine_down_since.is_some())?;
     let what = match held(state, service, task) {
-        _ if !task.is_wanted() => "its container is removed when Docker is back".to_owned(),
-        _ if state.is_bound(service, task) => "it waits for Docker, because its data is on that node".to_owned(),
-        _ if !state.is_stranded(task) => "it waits for Docker".to_owned(),
+        _ if !task.is_wanted() => "the container is removed when Docker is available again".to_owned(),
+        _ if state.is_bound(service, task) => "the task waits for Docker, because its data is on that node".to_owned(),
+        _ if !state.is_stranded(task) => "the task waits for Docker".to_owned(),
         Some(held) => held,
-        None => "it is replaced on another node as soon as one can hold it".to_owned(),
+        None => "the task is replaced as soon as another node can run it".to_owned(),
     };
     Some(format!("{what}; {}", start_docker(&node.info.hostname)))
 }
@@ -36,20 +36,22 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
     let host = state.node_name(task.node);
     match state.recovery().filter(|recovery| recovery.holds(task.node) && !task.fenced_off) {
         Some(recovery) if recovery.reported.contains(&task.node) => {
-            return format!("{host} has reported what it runs, and waits for `ctl cluster adopt`");
+            return format!(
+                "{host} has reported its running containers, and is waiting for you to run `ctl cluster adopt`"
+            );
         }
         Some(_) => return format!("{host} has not reported since the restore; see `ctl cluster adopt`"),
         None => {}
     }
     let is_engine_down = state.node(task.node).is_some_and(|node| node.is_up() && node.engine_down_since.is_some());
     if is_engine_down || state.is_node_up(task.node) && !task.fenced_off {
-        return format!("its container does not run, and the Docker Engine of {host} does not answer");
+        return format!("the container is not running, and the Docker Engine of {host} does not respond");
     }
     let rest = match state.service(&task.service) {
-        _ if task.fenced_off => "; it was killed when its lease expired".to_owned(),
-        _ if super::data::keeps_slot_empty(state, task) => "; its data is there".to_owned(),
-        _ if !task.is_wanted() => format!("; stops when it returns; {}", removal_hint(&host)),
-        Some(service) if state.is_bound(service, task) => "; its data is there".to_owned(),
+        _ if task.fenced_off => "; the task was killed when its `on_lost: fence` lease expired".to_owned(),
+        _ if super::data::keeps_slot_empty(state, task) => "; the task's data is on that node".to_owned(),
+        _ if !task.is_wanted() => format!("; the task stops when the node returns; {}", removal_hint(&host)),
+        Some(service) if state.is_bound(service, task) => "; the task's data is on that node".to_owned(),
         Some(service) => held(state, service, task).map(|why| format!("; {why}")).unwrap_or_default(),
         None => String::new(),
     };
@@ -59,27 +61,35 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
 /// The `next` line for a node that counts as down only because of a restore, and for its tasks.
 pub(super) fn until_adopted(state: &State, node: NodeId) -> Option<String> {
     let is_held = state.recovery().is_some_and(|recovery| recovery.holds(node));
-    is_held.then(|| format!("nothing is started or stopped on {} until `ctl cluster adopt`", state.node_name(node)))
+    is_held.then(|| {
+        format!("nothing is started or stopped on {} until you run `ctl cluster adopt`", state.node_name(node))
+    })
 }
 
 /// What the replacement of a lost task waits for, if anything.
 pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<String> {
     Some(match failover::hold(state, service, task, state.clock()).filter(|_| !service.is_global())? {
-        Hold::Return if state.is_node_up(task.node) => "it waits for Docker (`on_lost: wait`)".to_owned(),
+        Hold::Return if state.is_node_up(task.node) => "the task waits for Docker (`on_lost: wait`)".to_owned(),
         Hold::Return => {
-            format!("it waits for its node (`on_lost: wait`); {}", removal_hint(&state.node_name(task.node)))
+            format!("the task waits for its node (`on_lost: wait`); {}", removal_hint(&state.node_name(task.node)))
         }
         Hold::Brake => brake(),
-        Hold::Fence => format!("it is replaced when its lease of {} has expired", span(task.lease_ms?)),
+        Hold::Fence => {
+            format!("the task is replaced when its `on_lost: fence` lease of {} has expired", span(task.lease_ms?))
+        }
         Hold::Until(_) => {
-            format!("it is replaced after {} of silence (`lost_after`)", span(failover::lost_after_ms(state, service)))
+            format!(
+                "the task is replaced once its node has been unreachable for {} (`lost_after`)",
+                span(failover::lost_after_ms(state, service))
+            )
         }
     })
 }
 
 pub(super) fn brake() -> String {
     format!(
-        "most nodes fell silent at once: nothing is replaced for {}, or until `ctl node confirm-lost`",
+        "most nodes stopped responding at the same time: no tasks are replaced for {}, or until you run `ctl \
+         node confirm-lost`",
         span(BRAKE_MS)
     )
 }

@@ -73,7 +73,7 @@ impl<S> Summary<S> {
 
 /// The hint for giving up on a lost node.
 fn removal_hint(host: &str) -> String {
-    format!("if it does not come back: `ctl node remove {host}`")
+    format!("if the node does not come back, run `ctl node remove {host}`")
 }
 
 /// A task's status and reason.
@@ -89,19 +89,21 @@ pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
         return Summary::new(TaskState::Stopping, status.message.clone());
     }
     if task.desired == Desired::Stop {
-        return Summary::new(TaskState::Stopping, format!("{} is stopping it", state.node_name(task.node)));
+        return Summary::new(TaskState::Stopping, format!("{} is stopping the task", state.node_name(task.node)));
     }
     match status.phase {
         Phase::Pending => Summary::new(TaskState::Pending, pending_reason(state, task)),
         Phase::Preparing => Summary::new(TaskState::Preparing, preparing_reason(status)),
-        Phase::Prepared => {
-            Summary::new(TaskState::Prepared, "its image is pulled; it starts once the old task has stopped")
-        }
+        Phase::Prepared => Summary::new(
+            TaskState::Prepared,
+            "the image has been pulled; the new task starts once the old task has stopped",
+        ),
         Phase::Starting if task.lease_ms.is_some() => Summary::new(
             TaskState::Starting,
-            "it starts once it has its lease: no earlier task of its slot may still run",
+            "the task starts once it has its `on_lost: fence` lease, which guarantees that no earlier task \
+                 of this replica is still running",
         ),
-        Phase::Starting => Summary::new(TaskState::Starting, "its process is being started"),
+        Phase::Starting => Summary::new(TaskState::Starting, "the container's process is starting"),
         Phase::Running if status.is_ready() => Summary::new(TaskState::Ready, warning(state, task).unwrap_or_default()),
         Phase::Running => running(status),
         Phase::Exited if task.is_complete() => Summary::new(TaskState::Complete, ""),
@@ -126,7 +128,7 @@ fn misplaced(state: &State, node: &Node, task: &Task) -> Option<String> {
     let refusal = placement::filter::check_eligible(&service.spec, node)
         .err()
         .or_else(|| affinity::broken(state, service, task.node).map(placement::Refusal::Affinity))?;
-    Some(format!("it would not be placed on {} now: {refusal}", node.info.hostname))
+    Some(format!("the task would not be scheduled on {} now: {refusal}", node.info.hostname))
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
@@ -135,12 +137,13 @@ fn pending_reason(state: &State, task: &Task) -> String {
     {
         let (name, node) = (&other.name, state.node_name(task.node));
         return format!(
-            "container {name}, which is no task, may write to its data; to replace it: `docker stop {name}` on {node}"
+            "container {name} belongs to no task and might write to this task's data; to let the task \
+                 replace that container, run `docker stop {name}` on {node}"
         );
     }
     match state.node(task.node).map(|n| n.conditions.engine_problem.as_str()) {
-        Some("") | None => "its node has not started it yet".to_owned(),
-        Some(problem) => format!("its node's Docker Engine cannot be used: {problem}"),
+        Some("") | None => "the node has not started the task yet".to_owned(),
+        Some(problem) => format!("the node's Docker Engine cannot be used: {problem}"),
     }
 }
 
@@ -239,7 +242,7 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
         return summary;
     }
     if has_outdated(state, service) {
-        let text = if text.is_empty() { "its old tasks are handing over".to_owned() } else { text };
+        let text = if text.is_empty() { "the old tasks are being replaced".to_owned() } else { text };
         return Summary::new(ServiceState::Updating, text);
     }
     if counts.current == 0 && service.unmet_dependencies().next().is_some() {
@@ -273,7 +276,7 @@ fn removing_reason(state: &State, service: &Service) -> String {
                     removal_hint(&node.info.hostname)
                 )
             }
-            None => "its tasks are stopping".to_owned(),
+            None => "the service's tasks are stopping".to_owned(),
         },
     }
 }
@@ -319,11 +322,11 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     }
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
     if others.iter().any(|t| t.is_wanted()) {
-        "the old task serves until this slot is updated".to_owned()
+        "the old task keeps serving until this replica is updated".to_owned()
     } else if others.is_empty() {
-        brief_wait(state, service).unwrap_or_else(|| "it was just requested".to_owned())
+        brief_wait(state, service).unwrap_or_else(|| "the task was just requested".to_owned())
     } else {
-        "its predecessor is stopping".to_owned()
+        "the previous task is stopping".to_owned()
     }
 }
 
@@ -331,11 +334,14 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
 fn brief_wait(state: &State, service: &Service) -> Option<String> {
     let free = FreeCapacity::of(state);
     let beside = || {
-        Some(format!("it is placed once `{}` has a node", AffinityRules::own(state, service).awaited(state, &free)?))
+        Some(format!(
+            "the task is scheduled once `{}` has been assigned to a node",
+            AffinityRules::own(state, service).awaited(state, &free)?
+        ))
     };
     let victims = || {
         let found = preemption::find(state, &free, service, None, &BTreeSet::new())?;
-        Some(format!("it waits for other tasks to stop on {}", state.node_name(found.node)))
+        Some(format!("the task waits for other tasks to stop on {}", state.node_name(found.node)))
     };
     DataRules::of(state, service).brief_wait(state).or_else(beside).or_else(victims)
 }

@@ -23,11 +23,14 @@ const LINES_MAX: usize = 20;
 pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
     let (id, conditions) = (node.info.id, &node.conditions);
     if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
-        return Summary::new(NodeState::Down, "its containers run on; it waits for `ctl cluster adopt`");
+        return Summary::new(
+            NodeState::Down,
+            "the node's containers keep running; the node is waiting for you to run `ctl cluster adopt`",
+        );
     }
     if let Reachability::Down { since_wall, .. } = node.reachability {
         let more = match node.brake {
-            _ if state.is_node_revoked(id) => "; it is revoked: join it again with a fresh token".to_owned(),
+            _ if state.is_node_revoked(id) => "; the node was revoked: join it again with a new token".to_owned(),
             Brake::On => format!("; {}", super::lost::brake()),
             _ if node.is_shutting_down() => "; its host was shut down".to_owned(),
             _ if node.draining => "; it is drained".to_owned(),
@@ -37,7 +40,7 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
         return Summary::new(NodeState::Down, format!("no heartbeat for {silence}{more}"));
     }
     if node.is_shutting_down() {
-        return Summary::new(NodeState::Draining, "its host is shutting down");
+        return Summary::new(NodeState::Draining, "the host is shutting down");
     }
     if let Some(problem) = [&conditions.engine_problem, &conditions.disk_problem].into_iter().find(|p| !p.is_empty()) {
         return Summary::new(NodeState::Degraded, problem);
@@ -68,7 +71,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         (Reachability::Down { .. }, _) => {
             let hint = match tasks.iter().any(|task| task.is_wanted() && is_bound(state, task)) {
                 true => format!(
-                    "if it does not come back: first {}, then `ctl node remove {host}`",
+                    "if the node does not come back, first run {}, then `ctl node remove {host}`",
                     super::copies::ways_off(state, id)
                 ),
                 false => super::removal_hint(host),
@@ -76,28 +79,32 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
             let of_lost = || format!("{}; {hint}", next_of_lost(state, host, &tasks));
             (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
         }
-        (Reachability::Up, _) if node.is_shutting_down() => {
-            (summary.reason, "tasks without data move to other nodes; the others wait until it is back".to_owned())
-        }
+        (Reachability::Up, _) if node.is_shutting_down() => (
+            summary.reason,
+            "tasks without data move to other nodes; the others wait until the node is back".to_owned(),
+        ),
         (Reachability::Up, "") if summary.state == NodeState::Degraded => (
             summary.reason,
-            "it gets no new tasks until it has free space; those that do not serve move elsewhere".to_owned(),
+            "the node gets no new tasks until it has free disk space; tasks that are not serving move to other nodes"
+                .to_owned(),
         ),
         (Reachability::Up, "") if node.draining => (
-            "an operator asked for that with `ctl node drain`".to_owned(),
-            format!("it gets no tasks until `ctl node activate {host}`"),
+            "an operator drained the node with `ctl node drain`".to_owned(),
+            format!("the node gets no tasks until you run `ctl node activate {host}`"),
         ),
         (Reachability::Up, "") => (
-            format!("its agent is connected and its Docker Engine answers; {}", load(state, node)),
+            format!("the node's agent is connected and its Docker Engine is responding; {}", load(state, node)),
             NOTHING_TO_DO.to_owned(),
         ),
-        (Reachability::Up, problem) if node.conditions.dataplane_failed => {
-            (problem.to_owned(), "it gets no new tasks until that is repaired; `ctl doctor` checks the host".to_owned())
-        }
+        (Reachability::Up, problem) if node.conditions.dataplane_failed => (
+            problem.to_owned(),
+            "the node gets no new tasks until the problem is fixed; run `ctl doctor` to check the host".to_owned(),
+        ),
         (Reachability::Up, problem) => (
-            format!("its Docker Engine cannot be used: {problem}"),
+            format!("the node's Docker Engine cannot be used: {problem}"),
             format!(
-                "containers that run stay; the others are replaced on other nodes, unless their data is here; {}",
+                "running containers stay on this node; the others are replaced on other nodes, unless their \
+                 data is on this node; {}",
                 super::lost::start_docker(host)
             ),
         ),
@@ -111,7 +118,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(state, node) {
         Some(problem) if node.is_up() && next == NOTHING_TO_DO => {
-            format!("its agent tries port {} again and publishes it as soon as it is free", problem.port.published)
+            format!("the agent keeps trying port {}, and publishes it as soon as it is free", problem.port.published)
         }
         _ => next,
     };
@@ -139,7 +146,7 @@ fn since(state: &State, node: &Node, wall: Wall) -> String {
     let of_node = state.events().rev().take_while(|e| e.at >= node.registered_at);
     let back = of_node.filter(|e| e.subject == node.info.hostname).find(|e| e.kind == "node-up");
     match back {
-        Some(event) => format!(", heard again {}", ago(event.at, wall)),
+        Some(event) => format!(", reconnected {}", ago(event.at, wall)),
         None => format!(", joined {}", ago(node.registered_at, wall)),
     }
 }
@@ -175,14 +182,15 @@ fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     };
     let moves = tasks.iter().filter(|t| t.is_wanted()).count() - waits;
     match (moves, waits) {
-        (0, 0) => format!("nothing waits for it; {host} is used again once its agent reconnects"),
+        (0, 0) => format!("no tasks are waiting for this node; {host} is used again once its agent reconnects"),
         (_, 0) if tasks.iter().any(|t| is_held(t)) => {
-            "its tasks are replaced on other nodes, but not all at once".to_owned()
+            "the node's tasks are replaced on other nodes, but some replacements are delayed".to_owned()
         }
-        (_, 0) => "its tasks are replaced on other nodes as soon as one can hold them".to_owned(),
-        (0, _) => format!("its tasks wait until {host} is back, because {because}"),
-        (_, 1) => "its tasks are replaced on other nodes, except for one that can run only there".to_owned(),
-        _ => format!("its tasks are replaced on other nodes, except for {waits}, because {because}"),
+        (_, 0) => "the node's tasks are replaced as soon as another node can run them".to_owned(),
+        (0, _) => format!("the node's tasks wait until {host} is back, because {because}"),
+        (_, 1) => "the node's tasks are replaced on other nodes, except for one task that can run only on this node"
+            .to_owned(),
+        _ => format!("the node's tasks are replaced on other nodes, except for {waits}, because {because}"),
     }
 }
 
@@ -237,7 +245,7 @@ fn conditions(state: &State, node: &Node) -> Vec<String> {
         ));
     }
     for orphan in &node.conditions.strangers {
-        let runs = if orphan.running { "runs" } else { "is here" };
+        let runs = if orphan.running { "runs" } else { "exists" };
         lines.push(format!("container {} of {} {runs} but belongs to no task", orphan.name, orphan.service));
     }
     capped(lines, "see `ctl describe node`")
@@ -252,7 +260,8 @@ fn cannot_hold(state: &State, node: &Node) -> Vec<String> {
     };
     let without = state.services().filter(|service| super::unplaced(state, service) > 0);
     let without = without.filter(|s| !s.is_global() || global::lacks_its_task(state, s, node));
-    let lines = without.filter_map(|s| Some(format!("{} cannot be placed here: {}", s.key, refusal(s)?))).collect();
+    let lines =
+        without.filter_map(|s| Some(format!("{} cannot be scheduled on this node: {}", s.key, refusal(s)?))).collect();
     capped(lines, "see `ctl get services`")
 }
 

@@ -6,8 +6,8 @@ use proto_model::node::ClosedPort;
 use crate::model::{Node, Task};
 use crate::state::State;
 
-pub(super) const REMEDY: &str =
-    "requests get 502 until it listens there, on 0.0.0.0; or correct the route's `port` and apply";
+pub(super) const REMEDY: &str = "requests get 502 until the service listens on that port on 0.0.0.0; if the port is wrong, correct the \
+     route's `port` and apply";
 
 /// What to say beside the task.
 pub(super) fn closed(node: &Node, task: &Task) -> Option<String> {
@@ -16,7 +16,7 @@ pub(super) fn closed(node: &Node, task: &Task) -> Option<String> {
 
 fn describe(ClosedPort { port, listening, .. }: &ClosedPort) -> String {
     let instead = if listening.is_empty() { "no TCP port".to_owned() } else { listening.join(", ") };
-    format!("nothing listens on port {port}, which its route leads to; it listens on {instead}")
+    format!("nothing listens on port {port}, which the route forwards to; the service listens on {instead}")
 }
 
 /// One line for each ready task of the service on which this port, or without one any, is closed.

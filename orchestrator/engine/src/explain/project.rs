@@ -14,7 +14,7 @@ use crate::words::ago;
 /// A project's status and reason, taken from its worst service.
 pub fn summarize(state: &State, project: &Project) -> Summary<ServiceState> {
     if project.deletion.is_some() {
-        return Summary::new(ServiceState::Deleting, "its services are being removed");
+        return Summary::new(ServiceState::Deleting, "the project's services are being removed");
     }
     let Some((summary, service)) = worst(state, project) else { return Summary::new(ServiceState::Running, "") };
     let reason =
@@ -66,7 +66,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let all = own_services(state, name).count();
     let services = if all == 1 { "service" } else { "services" };
     let now = format!(
-        "{name} is {}: {} of {all} {services} as asked; release {}, {} {}",
+        "{name} is {}: {} of {all} {services} in the desired state; release {}, {} {}",
         summarize(state, project).state,
         all - troubled.len(),
         project.release,
@@ -77,13 +77,14 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let listed_below = if troubled.len() > 1 { troubled.as_slice() } else { &[] };
     let detail = listed_below.iter().flat_map(|(summary, service)| of_service(state, summary, service, wall)).collect();
     let (cause, next) = match troubled.first() {
-        _ if project.deletion.is_some() => {
-            ("it is being deleted".to_owned(), "it disappears once everything in it is removed".to_owned())
-        }
+        _ if project.deletion.is_some() => (
+            "the project is being deleted".to_owned(),
+            "the project disappears once everything in it is removed".to_owned(),
+        ),
         None if let Some(job) = own_services(state, name).find(|job| super::job::trouble(state, job).is_some()) => {
             cause_and_next(state, job, wall)
         }
-        None => ("all its services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
+        None => ("all of the project's services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
         Some((_, service)) => cause_and_next(state, service, wall),
     };
     Some(Explanation { now, cause, next, detail })

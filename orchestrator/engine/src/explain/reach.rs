@@ -52,14 +52,17 @@ pub fn names(state: &State, service: &Service) -> Vec<String> {
 /// What connects the two according to their manifests.
 fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obstacle> {
     if let Some(alone) = [caller, callee].into_iter().find(|s| s.spec.container.isolation.no_network) {
-        return Err((format!("{} has `network_mode: none`", alone.key), "remove that, and apply".to_owned()));
+        return Err((
+            format!("{} has `network_mode: none`", alone.key),
+            "remove that setting and apply again".to_owned(),
+        ));
     }
     if caller.spec.container.isolation.host_network {
         return Ok(format!("{} is on the host's network, which reaches every container", caller.key));
     }
     if callee.spec.container.isolation.host_network && networks::is_internal(state, caller, &networks::internal(state))
     {
-        let cause = format!("all networks of {} are internal, and {} is on the host's", caller.key, callee.key);
+        let cause = format!("all networks of {} are internal, and {} is on the host's network", caller.key, callee.key);
         return Err((cause, format!("add a network that is not internal to {}", networks::owner(state, caller).key)));
     }
     let theirs = networks::of(state, callee);
@@ -67,15 +70,17 @@ fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obs
         Some(_) if callee.spec.container.isolation.host_network => {
             Ok(format!("{} is on the host's network", callee.key))
         }
-        Some(open) if open == OPEN_NETWORK => Ok("both were applied before networks were separated".to_owned()),
+        Some(open) if open == OPEN_NETWORK => {
+            Ok("both services were deployed before network isolation was introduced".to_owned())
+        }
         Some(network) => Ok(format!("both are on network {network}")),
         None => Err((
-            "they share no network".to_owned(),
+            "the services share no network".to_owned(),
             match caller.key.project == callee.key.project {
-                true => "list the same network under `networks` of both, and apply".to_owned(),
-                false => {
-                    "declare the same network with `external: true` in both files, put both on it, and apply".to_owned()
-                }
+                true => "list the same network under `networks` of both services, and apply".to_owned(),
+                false => "declare the same network with `external: true` in both files, attach both services to it, \
+                     and apply"
+                    .to_owned(),
             },
         )),
     }
@@ -98,7 +103,7 @@ fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacl
     };
     if let Some(why) = overlay.iter().filter(|n| here.contains(&n.id) && !there.contains(&n.id)).find_map(reaches_none)
     {
-        return Err(("they run on nodes that are not connected".to_owned(), why));
+        return Err(("the services run on nodes that are not connected".to_owned(), why));
     }
     Ok(())
 }

@@ -52,7 +52,7 @@ fn is_superseded(state: &State, service: &Service, rollout: &Rollout) -> bool {
 pub fn done_words(state: &State, service: &Service) -> String {
     let slots = slots(state, service);
     let done = slots.iter().filter(|(_, p)| *p == SlotProgress::Done).count();
-    format!("{done} of {} slots done", slots.len())
+    format!("{done} of {} replicas done", slots.len())
 }
 
 /// The rollout progress of each slot.
@@ -81,7 +81,10 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
         (RolloutState::Paused { cause }, _) => format!("the rollout of release {} is paused: {cause}", rollout.release),
         (RolloutState::Failed { cause }, _) => format!("the rollout of release {} failed: {cause}", rollout.release),
         (_, Some(back)) => format!("release {} was rolled back to {}, {began}: {}", back.of, back.to, back.cause),
-        (_, None) => format!("release {} began to replace its containers {began}; {}", rollout.release, summary.reason),
+        (_, None) => format!(
+            "release {} started replacing the service's containers {began}; {}",
+            rollout.release, summary.reason
+        ),
     };
     let next = next(state, service, rollout);
     let results = rollout.canary.iter().flat_map(|canary| &canary.results).filter(|line| !cause.ends_with(*line));
@@ -92,16 +95,16 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
 fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
     let name = &service.key;
     match &rollout.state {
-        RolloutState::Done => "nothing; fix the cause and apply again".to_owned(),
+        RolloutState::Done => "nothing happens automatically; fix the cause and apply again".to_owned(),
         RolloutState::Paused { .. } => {
-            format!("nothing by itself: `ctl rollout resume {name}` or `ctl rollout undo {name}`")
+            format!("nothing happens automatically; run `ctl rollout resume {name}` or `ctl rollout undo {name}`")
         }
         RolloutState::Failed { .. } => {
-            format!("its agents keep trying; fix the cause and apply again, or `ctl rollout undo {name}`")
+            format!("the agents keep retrying; fix the cause and apply again, or run `ctl rollout undo {name}`")
         }
         RolloutState::Running => match rollout.unplaced.keys().next() {
             Some(slot) => format!(
-                "{}.{slot} waits {} for a node, else the slot counts as failed",
+                "{}.{slot} waits up to {} for a node; after that, its update counts as failed",
                 name.service,
                 span(service.policy().deadline_ms)
             ),
@@ -122,14 +125,14 @@ fn running_next(state: &State, service: &Service) -> String {
             span(policy.monitor_ms)
         ),
         Some((slot, _)) => format!(
-            "{}.{slot} has {} to get ready once it is started, else the slot counts as failed",
+            "{}.{slot} must become ready within {} of starting, or its update counts as failed",
             service.key.service,
             span(service.ready_within_ms())
         ),
         None if policy.delay_ms > 0 => {
-            format!("the next slot begins {} after the last one was done", span(policy.delay_ms))
+            format!("the next replica is updated {} after the previous replica is done", span(policy.delay_ms))
         }
-        None => "the next slot begins as soon as it can".to_owned(),
+        None => "the next replica is updated as soon as possible".to_owned(),
     }
 }
 

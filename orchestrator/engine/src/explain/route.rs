@@ -44,11 +44,11 @@ impl<'a> AllRoutes<'a> {
     fn conflict(&self, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
         route.claims().iter().find_map(|host| {
             let other = self.by_host.get(host)?.iter().find(|other| other.project != key.project)?;
-            let cause = format!("{other} has a route for {host} too, and a host serves only one project");
+            let cause = format!("{other} has a route for {host} too, and a host name can belong to only one project");
             Some(verdict(
                 "degraded",
                 &cause,
-                "nothing, until both services are in one project, or one has another host",
+                "nothing changes until both services are in the same project, or one of them uses another host name",
             ))
         })
     }
@@ -74,7 +74,11 @@ pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertif
 /// The gravest thing that is wrong with it.
 pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
     if let Some(why) = all.obstacles.to(route) {
-        return verdict("inactive", why, "nothing, until that changes; see `ctl gateway settings`");
+        return verdict(
+            "inactive",
+            why,
+            "the route is not served until the cause is resolved; see `ctl gateway settings`",
+        );
     } else if let Some(why) = &route.refused {
         return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
     }
@@ -92,8 +96,9 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     let of_auth = |auth: &ForwardAuth| {
         let unready = |service| unready(service).or_else(|| of_auth_port(state, service, auth.port()?));
         if let Some(service) = state.gateway().auth_service(&auth.url) {
-            let cause = format!("its named middleware asks {service}, which does not exist any more");
-            let next = "requests get 503 until that is applied again, or the middleware is imported with `--replace`";
+            let cause = format!("the route's named middleware calls {service}, which no longer exists");
+            let next =
+                "requests get 503 until that service is applied again, or the middleware is imported with `--replace`";
             return if state.service(service).is_some() {
                 unready(service)
             } else {
@@ -102,12 +107,13 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         }
         let (cause, next) = match crate::gateway::auth_candidates(state, key, auth)[..] {
             [] => (
-                "forward auth names no service of this project or of a network that it shares".to_owned(),
+                "the forward-auth URL does not point to a service in this project or on a shared network".to_owned(),
                 "requests get 503 until that service exists",
             ),
             [first, .., last] if first.project != last.project => (
-                format!("forward auth names both {first} and {last}"),
-                "requests get 503 until its URL names the project, too, as in http://SERVICE.PROJECT:PORT/",
+                format!("the forward-auth URL matches both {first} and {last}"),
+                "requests get 503 until the forward-auth URL includes the project name, as in \
+                 http://SERVICE.PROJECT:PORT/",
             ),
             [service, ..] => return unready(service),
         };
@@ -123,7 +129,15 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| of_port(state, key, route))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
-        .or_else(|| is_asleep(state, key).then(|| verdict("ready", "its service sleeps", "the next request wakes it")))
+        .or_else(|| {
+            is_asleep(state, key).then(|| {
+                verdict(
+                    "ready",
+                    "the route's service is sleeping (scaled to zero)",
+                    "the next request wakes the service",
+                )
+            })
+        })
         .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
 }
 
@@ -139,16 +153,25 @@ fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdic
 
 fn of_auth_port(state: &State, service: &ServiceKey, port: u16) -> Option<RouteVerdict> {
     let is_closed = super::ports::closed_in(state, service, Some(port)).len() >= ready_tasks(state, service).max(1);
-    let cause = format!("forward auth asks port {port} of {service}, on which nothing listens");
-    is_closed
-        .then(|| verdict("unavailable", &cause, "requests get 502 until it listens there, or the address is corrected"))
+    let cause = format!("forward auth connects to port {port} of {service}, but nothing listens on that port");
+    is_closed.then(|| {
+        verdict(
+            "unavailable",
+            &cause,
+            "requests get 502 until the forward-auth service listens on that port, or the address is corrected",
+        )
+    })
 }
 
 fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
     let Some(known) = state.gateway().image_ports.get(key) else {
-        return Some(verdict("pending", "the image's port is not known yet", "the leader asks a node for it"));
+        return Some(verdict(
+            "pending",
+            "the image's port is not known yet",
+            "the leader will query a node for the image's port",
+        ));
     };
-    let cause = "the image exposes no TCP port; write the port in the route, or under `expose:`";
+    let cause = "the image exposes no TCP port; set the port in the route, or under `expose:`";
     (known.port == 0).then(|| verdict("unavailable", cause, "requests get 503"))
 }
 
@@ -166,26 +189,34 @@ fn of_nodes(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdi
     state.nodes().filter(|node| node.is_up()).find_map(|node| {
         let cause =
             format!("on node {}, {}", node.info.hostname, node.conditions.gateway_problem.lines().find(concerns)?);
-        Some(verdict("degraded", &cause, "the node serves the route as soon as that is corrected"))
+        Some(verdict("degraded", &cause, "the node serves the route as soon as the problem is fixed"))
     })
 }
 
 fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> {
     let Some(current) = certificate(state, name) else {
-        return Some(verdict("pending", &format!("{name} has no certificate yet"), "the leader issues one"));
+        return Some(verdict(
+            "pending",
+            &format!("{name} has no certificate yet"),
+            "the leader will issue a certificate",
+        ));
     };
     let wanted = directory(&state.gateway().settings.acme, name)?;
     if is_kept_from_staging(wanted, current) {
         let cause = format!("the certificate for {name} is kept, but not renewed, while `acme` is letsencrypt-staging");
-        return Some(verdict("degraded", &cause, "nothing, until `ctl gateway settings acme=letsencrypt`"));
+        return Some(verdict(
+            "degraded",
+            &cause,
+            "nothing changes until you run `ctl gateway settings acme=letsencrypt`",
+        ));
     }
     let is_renewal = current.directory.as_ref() == Some(wanted);
     let Some(failure) = &current.failure else {
         let cause = format!("the certificate for {name} is being ordered from {wanted}");
-        return (!is_renewal).then(|| verdict("pending", &cause, "it is served as soon as it is issued"));
+        return (!is_renewal).then(|| verdict("pending", &cause, "the certificate is served as soon as it is issued"));
     };
     let cause = format!("ordering the certificate for {name} failed: {}", failure.message);
     let wait = span(failure.retry_at.0.saturating_sub(now.0));
-    let next = format!("another order in {wait}, or at once after `ctl gateway retry`");
+    let next = format!("the order will be retried in {wait}; to retry now, run `ctl gateway retry`");
     Some(verdict(if is_renewal { "degraded" } else { "pending" }, &cause, &next))
 }

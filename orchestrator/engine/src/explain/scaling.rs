@@ -23,32 +23,36 @@ pub fn limit(service: &Service) -> Option<String> {
 }
 
 pub(super) fn sleeping() -> Summary<ServiceState> {
-    Summary::new(ServiceState::Sleeping, "the next request wakes it")
+    Summary::new(ServiceState::Sleeping, "the next request wakes the service")
 }
 
 pub(super) fn why_asleep(service: &Service, wall: Wall) -> Explanation {
     let key = &service.key;
     Explanation {
         now: format!("{key} is sleeping"),
-        cause: describe_change(service, wall).unwrap_or_else(|| "it is scaled to zero".to_owned()),
-        next: format!("a request to its route, published port or name wakes it; so does `ctl start {key}`"),
+        cause: describe_change(service, wall).unwrap_or_else(|| "the service is scaled to zero".to_owned()),
+        next: format!(
+            "the service wakes on a request to its route, published port or name, or when you run `ctl start {key}`"
+        ),
         detail: Vec::new(),
     }
 }
 
 pub(super) fn add_to(told: &mut Explanation, service: &Service, wall: Wall) {
     let Some((scale, scaling)) = service.spec.scale.as_ref().zip(scaling(service)) else { return };
-    told.detail.push(format!("it is autoscaled between {} and {} replicas", scale.min, scale.max));
+    told.detail.push(format!("the service is autoscaled between {} and {} replicas", scale.min, scale.max));
     let lines = describe_change(service, wall).into_iter().chain(limit(service));
     told.detail.extend(lines.filter(|line| *line != told.cause));
     let next = match scaling.limit.as_ref().filter(|_| told.next == NOTHING_TO_DO) {
         Some(ScaleLimit::Max) => "raise `x-wherry.scale.max` and apply",
-        Some(ScaleLimit::Capacity(_)) => "it grows as soon as a node can hold it: add a node, or reserve less",
+        Some(ScaleLimit::Capacity(_)) => {
+            "the service scales up as soon as a node can run another replica: add a node, or reduce the reservations"
+        }
         Some(ScaleLimit::Canary) | None => return,
     };
     next.clone_into(&mut told.next);
 }
 
 fn describe_change(service: &Service, wall: Wall) -> Option<String> {
-    last_change(service).map(|(at, change)| format!("{} it {change}", ago(*at, wall)))
+    last_change(service).map(|(at, change)| format!("{} the service {change}", ago(*at, wall)))
 }

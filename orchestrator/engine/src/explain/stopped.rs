@@ -9,16 +9,16 @@ use crate::state::State;
 pub(super) fn summarize(state: &State, service: &Service) -> Summary<ServiceState> {
     let tasks = state.tasks_of(&service.key).map(|task| super::task(state, task));
     match tasks.max_by_key(|summary| summary.state == TaskState::Lost) {
-        None => Summary::new(ServiceState::Stopped, "an operator stopped it"),
+        None => Summary::new(ServiceState::Stopped, "an operator stopped the service"),
         Some(task) if matches!(task.state, TaskState::Lost | TaskState::Stopping) => {
             Summary::new(ServiceState::Stopping, task.reason)
         }
-        Some(_) => Summary::new(ServiceState::Stopping, "services that depend on it stop first"),
+        Some(_) => Summary::new(ServiceState::Stopping, "services that depend on this service are stopped first"),
     }
 }
 
 pub(super) fn why(state: &State, service: &Service) -> Explanation {
     let (summary, key) = (summarize(state, service), &service.key);
-    let next = format!("it stays stopped until `ctl start {key}` or the next `ctl apply`");
+    let next = format!("the service stays stopped until you run `ctl start {key}` or `ctl apply`");
     Explanation { now: format!("{key} is {}", summary.state), cause: summary.reason, next, detail: Vec::new() }
 }

@@ -80,13 +80,13 @@ impl NoNode {
     pub fn one_line(&self) -> String {
         match (self.nodes, self.filters.as_slice()) {
             (0, _) => "there is no node".to_owned(),
-            (1, [only]) => format!("0 of 1 node can hold it: {}", only.refusal),
+            (1, [only]) => format!("0 of 1 node can run it: {}", only.refusal),
             (nodes, [only]) if only.filter.starts_with("volume-") => {
-                format!("{} of {nodes} nodes can hold it: {}", self.fit, only.refusal)
+                format!("{} of {nodes} nodes can run it: {}", self.fit, only.refusal)
             }
             (nodes, filters) => {
                 let counts: Vec<String> = filters.iter().map(|f| format!("{} {}", f.filter, f.nodes)).collect();
-                format!("{} of {nodes} nodes can hold it: {}", self.fit, counts.join(", "))
+                format!("{} of {nodes} nodes can run it: {}", self.fit, counts.join(", "))
             }
         }
     }
@@ -115,7 +115,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
     let now = match slots {
         [one] => format!("{}.{one} has no node", service.key),
         several => format!(
-            "{} of {} slots of {} have no node: {}",
+            "{} of {} replicas of {} have no node: {}",
             several.len(),
             service.replicas(),
             service.key,
@@ -123,14 +123,18 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
         ),
     };
     let next = match none.nodes {
-        0 => "it is placed as soon as a node joins",
+        0 => "the task is scheduled as soon as a node joins",
         _ if none.filters.iter().any(|f| f.filter.starts_with("volume-")) => {
-            "it is placed as soon as a node can give it its data; `ctl volume list` shows where that is"
+            "the task is scheduled as soon as a node can provide its data; `ctl volume list` shows where the data is"
         }
         _ if state.nodes().all(|node| is_constrained(service, node)) => {
-            "it is placed as soon as a node meets its constraints: label one (`ctl node label`), or change them"
+            "the task is scheduled as soon as a node meets its constraints: label a node (`ctl node label`), or \
+             change the constraints"
         }
-        _ => "it is placed as soon as a node can hold it: free some capacity, add a node, or reserve less",
+        _ => {
+            "the task is scheduled as soon as a node can run it: free some capacity, add a node, or reduce the \
+             service's reservations"
+        }
     };
     Some(Explanation { now, cause: none.one_line(), next: next.to_owned(), detail: none.by_filter() })
 }

@@ -38,7 +38,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
-            next: format!("its agent keeps retrying; nothing is started or stopped on {host} until it answers"),
+            next: format!("the agent keeps retrying; nothing is started or stopped on {host} until Docker responds"),
             ..explained
         },
         None => explained,
@@ -60,13 +60,13 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
     let name = format!("{}.{}", service.key.service, found.task.slot);
     let cause = child_kills.cloned().unwrap_or_else(|| match has_earlier_run(state, found.task) {
         true => describe_earlier_run(state, found.task, wall),
-        false => format!("it replaces a task that kept failing; see `ctl logs --previous {}`", service.key),
+        false => format!("this task replaces a task that kept failing; see `ctl logs --previous {}`", service.key),
     });
     Explanation {
         now: told.now,
         detail: told.detail.into_iter().filter(|line| !line.ends_with(&cause)).collect(),
         cause: format!("{name}: {cause}"),
-        next: format!("it {}; {}", found.what(), found.remedy()),
+        next: format!("the container {}; {}", found.what(), found.remedy()),
     }
 }
 
@@ -116,13 +116,16 @@ fn of_removed(state: &State, service: &Service) -> Explanation {
     let left: Vec<_> = state.tasks_of(&service.key).collect();
     let grace_max = left.iter().map(|t| t.container.stop_grace_ms).max();
     Explanation {
-        now: format!("{} is being removed, {} of its tasks left", service.key, left.len()),
-        cause: format!("it was deleted or pruned; {}", super::removing_reason(state, service)),
+        now: format!("{} is being removed; tasks remaining: {}", service.key, left.len()),
+        cause: format!("the service was deleted or pruned; {}", super::removing_reason(state, service)),
         next: match grace_max {
             Some(grace) => {
-                format!("what has not ended {} after the signal is killed; then it is forgotten", span(grace))
+                format!(
+                    "containers that have not exited {} after the stop signal are killed; then the service is removed",
+                    span(grace)
+                )
             }
-            None => "it is forgotten".to_owned(),
+            None => "the service's record will be removed".to_owned(),
         },
         detail: Vec::new(),
     }
@@ -159,12 +162,14 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
         format!("{} is {}: {} of {} ready", service.key, summary.state, counts(state, service).ready, set.count());
     if !set.has_any() {
         let next =
-            "it is placed as soon as a node is eligible: label one (`ctl node label`), or ask for less".to_owned();
+            "the task is scheduled as soon as a node is eligible: label a node (`ctl node label`), or relax the \
+             service's requirements"
+                .to_owned();
         return Explanation { now, cause: summary.reason, next, detail: global::node_by_node(state, service) };
     }
     if let Some(problem) = port_problem(state, &service.key) {
         let port = problem.port.published;
-        let next = format!("its agent tries port {port} again and publishes it as soon as it is free");
+        let next = format!("the agent keeps trying port {port}, and publishes it as soon as it is free");
         return Explanation { now, cause: problem.problem.clone(), next, detail: Vec::new() };
     }
     if let Some(cause) = super::ports::closed_in(state, &service.key, None).into_iter().next() {
@@ -179,7 +184,7 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
             Some(task) => {
                 format!("{}.{} was replaced: {}", service.key.service, task.slot, super::lost::reason(state, task))
             }
-            None => "all its tasks started and none has exited".to_owned(),
+            None => "all of the service's tasks started and none has exited".to_owned(),
         };
         let cause = if summary.reason.is_empty() { started } else { summary.reason };
         let warned = state.tasks_of(&service.key).flat_map(|t| warnings(t)).take(1);
@@ -237,7 +242,7 @@ fn cause(state: &State, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> 
         ("", _) => describe_earlier_run(state, of, wall),
         (reason, Some(at)) if status.phase == Phase::Exited => format!("{reason} ({})", ago(at, wall)),
         (reason, _) if !ended && has_earlier_run(state, of) => {
-            format!("{reason}; before: {}", describe_earlier_run(state, of, wall))
+            format!("{reason}; previously: {}", describe_earlier_run(state, of, wall))
         }
         (reason, _) => reason.to_owned(),
     }
@@ -253,14 +258,16 @@ fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
     let status = &of.status;
     let Some(end) = last_exit(state, of) else {
         return match status.restarts_told() {
-            0 => "it started and has not ended since".to_owned(),
-            restarts => format!("it was started {} times; the earlier exits are no longer on record", restarts + 1),
+            0 => "the container started and has not exited since".to_owned(),
+            restarts => {
+                format!("the container was started {} times; the earlier exits are no longer on record", restarts + 1)
+            }
         };
     };
-    let how = if end.message.is_empty() { "it ended" } else { &end.message };
+    let how = if end.message.is_empty() { "the container exited" } else { &end.message };
     let again = match status.started_at.map(|at| at.0.saturating_sub(end.at.0)) {
         None => String::new(),
-        Some(0) => "; started again at once".to_owned(),
+        Some(0) => "; started again immediately".to_owned(),
         Some(ms) => format!("; started again {} later", span(ms)),
     };
     format!("{how}, {}{again}", ago(end.at, wall))
@@ -285,8 +292,8 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         }
         (TaskState::Ready, _) => of_misplaced(state, of).unwrap_or_else(|| NOTHING_TO_DO.to_owned()),
         (TaskState::Lost, _) if let Some(next) = super::lost::without_engine(state, service, of) => next,
-        (TaskState::Stopping, _) if of.status.has_lost_process() => "its agent is asking Docker".to_owned(),
-        (TaskState::Complete, _) => "nothing; it has completed".to_owned(),
+        (TaskState::Stopping, _) if of.status.has_lost_process() => "the agent is querying Docker".to_owned(),
+        (TaskState::Complete, _) => "nothing; the task has completed".to_owned(),
         (TaskState::BackingOff | TaskState::Failed, _) if let Some(next) = super::data::next(state, of) => next,
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
@@ -294,31 +301,39 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
                 // Capped, because the node's clock may differ from this server's.
                 ms => format!("in {}", span(ms.min(RESTART_BACKOFF_MAX_MS))),
             };
-            format!("its agent tries again {when} (failure {failures_in_a_row} in a row, the pause doubles up to 60s)")
+            format!(
+                "the agent tries again {when} (consecutive failures: {failures_in_a_row}; the delay doubles up to 60s)"
+            )
         }
         (TaskState::Failed, _) if *phase == Phase::Exited && starts_again(service.spec.restart, &of.status) => {
-            "its agent starts it again at once".to_owned()
+            "the agent restarts the container immediately".to_owned()
         }
         (TaskState::Failed, _) if *phase == Phase::Exited => {
-            format!("nothing, as `restart: {}` says; fix the cause and apply again", policy(service.spec.restart))
+            format!(
+                "the container is not restarted because of `restart: {}`; fix the cause and apply again",
+                policy(service.spec.restart)
+            )
         }
-        (TaskState::Failed, _) => "nothing by itself: fix the cause and apply again".to_owned(),
+        (TaskState::Failed, _) => "nothing happens automatically; fix the cause and apply again".to_owned(),
         (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => {
-            "it keeps running; fix the command and apply again".to_owned()
+            "the container keeps running; fix the command and apply again".to_owned()
         }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
         (TaskState::Lost, _) if super::data::keeps_slot_empty(state, of) => super::data::waits_for_node(state, of),
-        (TaskState::Lost, _) if !of.is_wanted() => "its container is removed when its node returns".to_owned(),
+        (TaskState::Lost, _) if !of.is_wanted() => "the container is removed when its node returns".to_owned(),
         (TaskState::Lost, _) if service.is_global() => {
-            "it waits for its node: a global service's tasks do not move".to_owned()
+            "the task waits for its node: a global service's tasks do not move".to_owned()
         }
         (TaskState::Lost, _) if state.is_bound(service, of) => super::data::waits_for_node(state, of),
         (TaskState::Lost, _) => super::lost::held(state, service, of)
-            .unwrap_or_else(|| "it is replaced on another node as soon as one can hold it".to_owned()),
+            .unwrap_or_else(|| "the task is replaced as soon as another node can run it".to_owned()),
         (TaskState::Stopping, _) => {
-            format!("it is killed if it has not ended {} after the signal", span(of.container.stop_grace_ms))
+            format!(
+                "the container is killed if it has not exited {} after the stop signal",
+                span(of.container.stop_grace_ms)
+            )
         }
-        _ => "its agent is working on it".to_owned(),
+        _ => "the node's agent is working on the task".to_owned(),
     }
 }
 
@@ -329,28 +344,35 @@ fn of_misplaced(state: &State, of: &Task) -> Option<String> {
     let service = state.service(&of.service)?;
     let required_node = state.volume_node(service, of.slot);
     Some(match placement::place_slot(state, &FreeCapacity::of(state), service, required_node) {
-        Ok(_) => format!("it stays there until its next update, or until `ctl restart {}`", of.service),
+        Ok(_) => {
+            format!("the task stays on its node until its next update, or until you run `ctl restart {}`", of.service)
+        }
         Err(_) if placement::affinity::broken(state, service, of.node).is_some() => {
-            "it moves once another node meets `x-wherry.placement`; one with local data stays".to_owned()
+            "the task moves once another node satisfies `x-wherry.placement`, unless it has local data".to_owned()
         }
-        Err(_) => {
-            "it stays there, as it cannot move; correct the labels (`ctl node label`) or its constraints".to_owned()
-        }
+        Err(_) => "the task cannot move, so it stays on its node; correct the node's labels (`ctl node label`) or the \
+             service's constraints"
+            .to_owned(),
     })
 }
 
 /// The `next` line for an unhealthy task. One that was never ready may just be slow to start.
 fn of_unhealthy(service: &Service, of: &Task) -> String {
     match of.written() {
-        _ if service.spec.restart == RestartPolicy::No => "nothing, as `restart: \"no\"` says".to_owned(),
-        _ if of.was_ready => "its agent restarts it".to_owned(),
+        _ if service.spec.restart == RestartPolicy::No => {
+            "the container is not restarted because of `restart: \"no\"`".to_owned()
+        }
+        _ if of.was_ready => "the agent restarts the container".to_owned(),
         Some(what) => format!(
-            "it is left running, as it was never healthy and writes to {what}: its first start may take long; \
-             see `ctl logs {}`, and `ctl scale` or `ctl delete` stop it",
+            "the container has never been healthy and writes to {what}, so it is left running in case its first \
+             start is slow; see `ctl logs {}`, or stop it with `ctl scale` or `ctl delete`",
             service.key
         ),
         None => {
-            format!("its agent restarts it if it is not healthy {} after its start", span(service.ready_within_ms()))
+            format!(
+                "the agent restarts the container if it is not healthy {} after starting",
+                span(service.ready_within_ms())
+            )
         }
     }
 }
@@ -368,7 +390,7 @@ fn policy(restart: RestartPolicy) -> String {
         RestartPolicy::OnFailure { max: 0 } => "on-failure".to_owned(),
         RestartPolicy::OnFailure { max } => format!("on-failure:{max}"),
         RestartPolicy::No => "\"no\"".to_owned(),
-        RestartPolicy::UnlessComplete {} => "always, until it ends by itself with 0".to_owned(),
+        RestartPolicy::UnlessComplete {} => "always, until it exits with code 0 on its own".to_owned(),
     }
 }
 
@@ -381,9 +403,9 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     }
     if !set.contains(slot) {
         return Explanation {
-            now: format!("{name} is not wanted"),
-            cause: format!("{} replicas are asked for", service.replicas()),
-            next: format!("nothing; `ctl scale {}={}` would fill it", service.key, slot.0),
+            now: format!("{name} is not supposed to run"),
+            cause: format!("the service's replica count is {}", service.replicas()),
+            next: format!("nothing; to create this replica, run `ctl scale {}={}`", service.key, slot.0),
             detail: Vec::new(),
         };
     }
@@ -391,7 +413,7 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         return Explanation {
             now: format!("{name} is waiting"),
             cause: describe_unmet_dependencies(state, service),
-            next: "it starts as soon as that condition is met".to_owned(),
+            next: "the task starts as soon as that condition is met".to_owned(),
             detail: held_by(state, service),
         };
     }
@@ -404,8 +426,8 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
     };
     no_room.unwrap_or_else(|| Explanation {
         now: format!("{name} has no task yet"),
-        cause: "it was just requested".to_owned(),
-        next: "it is placed now".to_owned(),
+        cause: "the task was just requested".to_owned(),
+        next: "the task is being scheduled".to_owned(),
         detail: Vec::new(),
     })
 }
@@ -417,7 +439,7 @@ fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Ex
     Some(Explanation {
         now: format!("{}.{slot} has no node", service.key),
         cause: why.to_string(),
-        next: "it is placed as soon as that node can hold it: anywhere else it would find no data".to_owned(),
+        next: "the task is scheduled as soon as that node can run it, because no other node has its data".to_owned(),
         detail: Vec::new(),
     })
 }
@@ -432,7 +454,7 @@ fn held_by(state: &State, service: &Service) -> Vec<String> {
         if !summary.reason.is_empty() {
             lines.push(format!("{name} is {}: {}", summary.state, summary.reason));
         } else if dependency.condition == DependencyCondition::Completed && summary.state == ServiceState::Running {
-            lines.push(format!("{name} runs; it has to end with exit code 0"));
+            lines.push(format!("{name} is still running, and must exit with code 0"));
         }
     }
     lines

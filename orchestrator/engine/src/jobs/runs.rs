@@ -65,7 +65,7 @@ pub fn transition(state: &State, job: &Service, run: &JobRun, now: Time) -> Opti
     let own = service(state, &job.key, run).filter(|service| !service.removing);
     match run.state {
         RunState::Waiting if job.is_stopped() => {
-            Some(Transition::End(RunState::Cancelled, "its job was stopped".to_owned()))
+            Some(Transition::End(RunState::Cancelled, "the job was stopped".to_owned()))
         }
         RunState::Waiting => match obstacle(state, job, run, now) {
             None => Some(Transition::Start),
@@ -77,7 +77,10 @@ pub fn transition(state: &State, job: &Service, run: &JobRun, now: Time) -> Opti
         RunState::Starting | RunState::Running => match (own, task(state, &job.key, run)) {
             (Some(_), Some(task)) => of_task(state, job, run, task, now),
             (Some(service), None) if service.is_active() => if_late(state, job, run, now),
-            _ => Some(Transition::End(RunState::Lost, "its container is gone, so its outcome is unknown".to_owned())),
+            _ => Some(Transition::End(
+                RunState::Lost,
+                "the run's container no longer exists, so its outcome is unknown".to_owned(),
+            )),
         },
         _ => {
             let has_exited = task(state, &job.key, run).is_some_and(|task| task.status.phase == Phase::Exited);
@@ -97,38 +100,39 @@ fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -
             end(RunState::Lost, describe_exit(&task.status))
         }
         Phase::Exited if is_attached && task.status.exit_code == Some(INTERRUPTED) => {
-            end(RunState::Cancelled, "an operator interrupted it".to_owned())
+            end(RunState::Cancelled, "an operator interrupted the run".to_owned())
         }
         Phase::Exited if task.is_wanted() => end(RunState::Failed, describe_exit(&task.status)),
         _ if task.fenced_off
             || away_since.is_some_and(|since| !task.is_wanted() || now.since_ms(since) >= NODE_AWAITED_MS) =>
         {
-            end(RunState::Lost, format!("{} was lost, so its outcome is unknown", state.node_name(task.node)))
+            end(RunState::Lost, format!("{} was lost, so the run's outcome is unknown", state.node_name(task.node)))
         }
         _ if away_since.is_some() => None,
         _ if !task.is_wanted() => {
-            end(RunState::Failed, "it was stopped, because its volume was copied or replaced".to_owned())
+            end(RunState::Failed, "the run was stopped, because its volume was copied or replaced".to_owned())
         }
         // `ctl run` gives up at the first failure.
         Phase::Failed
             if is_attached || task.status.failures_in_a_row >= START_ATTEMPTS || task.status.retry_at.is_none() =>
         {
-            end(RunState::Failed, format!("it could not start: {}", task.status.message))
+            end(RunState::Failed, format!("the run could not start: {}", task.status.message))
         }
         Phase::Starting if is_attached && now.since_ms(task.phase_since) >= ATTACH_AWAITED_MS => {
-            end(RunState::Cancelled, "the `ctl run` that started it has not attached".to_owned())
+            end(RunState::Cancelled, "the `ctl run` command that started the run has not attached to it".to_owned())
         }
         Phase::Running if run.state == RunState::Starting => Some(Transition::Running),
         Phase::Running => {
             let limit_ms = run.timeout_ms.filter(|limit_ms| now.since_ms(run.since) >= *limit_ms)?;
-            end(RunState::TimedOut, format!("it was stopped after its timeout of {}", span(limit_ms)))
+            end(RunState::TimedOut, format!("the run was stopped after its timeout of {}", span(limit_ms)))
         }
         _ => if_late(state, job, run, now),
     }
 }
 
 fn if_late(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Transition> {
-    let why = |limit_ms| format!("it has not started within {}: {}", span(limit_ms), waits_for(state, job, run, now));
+    let why =
+        |limit_ms| format!("the run did not start within {}: {}", span(limit_ms), waits_for(state, job, run, now));
     match now.since_ms(run.since) {
         OVERDUE_MS.. if !run.is_overdue => Some(Transition::Overdue(why(OVERDUE_MS))),
         START_WITHIN_MS.. => Some(Transition::End(RunState::Failed, why(START_WITHIN_MS))),
@@ -141,15 +145,15 @@ pub fn waits_for(state: &State, job: &Service, run: &JobRun, now: Time) -> Strin
     match (service(state, &job.key, run), task(state, &job.key, run)) {
         (_, Some(task)) if !state.is_node_up(task.node) => format!("{} cannot be reached", state.node_name(task.node)),
         (_, Some(_)) if run.state == RunState::Running => String::new(),
-        (_, Some(task)) if task.status.message.is_empty() => "its container is being prepared".to_owned(),
+        (_, Some(task)) if task.status.message.is_empty() => "the run's container is being prepared".to_owned(),
         (_, Some(task)) => task.status.message.clone(),
         (Some(service), None) => placement::place_slot(state, &FreeCapacity::of(state), service, None)
-            .map_or_else(|why| why.to_string(), |_| "it is being placed".to_owned()),
+            .map_or_else(|why| why.to_string(), |_| "the run is being scheduled on a node".to_owned()),
         (None, None) => match obstacle(state, job, run, now) {
-            Some(Obstacle::EarlierRun(name)) => format!("it waits for the end of {name}"),
-            Some(Obstacle::Job(name)) => format!("it waits for the job `{name}`"),
+            Some(Obstacle::EarlierRun(name)) => format!("the run waits for {name} to finish"),
+            Some(Obstacle::Job(name)) => format!("the run waits for the job `{name}`"),
             Some(Obstacle::Passing(why) | Obstacle::Final(why)) => why,
-            None => "it is about to start".to_owned(),
+            None => "the run is about to start".to_owned(),
         },
     }
 }
@@ -174,20 +178,22 @@ fn obstacle(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Obs
         )));
     }
     if state.service(&sibling(&job.key, &run.name)).is_some() {
-        return Some(Obstacle::Final("a service has taken its name".to_owned()));
+        return Some(Obstacle::Final("a service already uses the run's name".to_owned()));
     }
     let is_crowded = || has_too_many_one_offs(state, &job.key.project);
     let unmet =
         job.spec.depends_on.iter().find_map(|(name, how)| of_dependency(state, run, sibling(&job.key, name), *how));
     unmet.or_else(|| {
-        is_crowded().then(|| Obstacle::Passing(format!("the project has {ONE_OFFS_MAX} one-off containers")))
+        is_crowded().then(|| {
+            Obstacle::Passing(format!("the project has reached its limit of {ONE_OFFS_MAX} one-off containers"))
+        })
     })
 }
 
 fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) -> Option<Obstacle> {
     let name = &key.service;
     let Some(target) = state.service(&key).filter(|target| target.is_active()) else {
-        return how.required.then(|| Obstacle::Passing(format!("it waits for `{name}`, which is stopped")));
+        return how.required.then(|| Obstacle::Passing(format!("the run waits for `{name}`, which is stopped")));
     };
     let Some(record) = state.job(&key) else {
         let condition = match how.condition {
@@ -197,7 +203,7 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
         };
         let is_there = state.tasks_of(&key).any(|task| task.is_complete() || !state.is_task_lost(task));
         let is_met = is_there && is_condition_met(state, target, how.condition);
-        return (!is_met).then(|| Obstacle::Passing(format!("it waits for `{name}` to be {condition}")));
+        return (!is_met).then(|| Obstacle::Passing(format!("the run waits for `{name}` to be {condition}")));
     };
     // Only what had been requested by then is waited for, because a busy job may never be idle.
     let counting = || record.runs.iter().filter(|other| !other.is_omitted() && !other.is_retried);
@@ -210,7 +216,7 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
     let has_succeeded =
         batches().any(|one| one >= awaited && batch(one).all(|other| other.state == RunState::Succeeded));
     (how.required && !has_succeeded)
-        .then(|| Obstacle::Final(format!("it depends on the job `{name}`, which has not succeeded")))
+        .then(|| Obstacle::Final(format!("the run depends on the job `{name}`, which has not succeeded")))
 }
 
 /// The `RunOrder::only_on` of each run that a scheduled time starts.

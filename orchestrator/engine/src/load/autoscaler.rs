@@ -70,7 +70,7 @@ impl Autoscaler {
             (self.low, self.last_used) = (None, now);
         }
         if scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms() {
-            return Some(self.scale_to(0, format!("nobody used it for {}", age(scale.idle_ms()))));
+            return Some(self.scale_to(0, format!("the service was idle for {}", age(scale.idle_ms()))));
         }
         match self.overload(scale) {
             Some(window) => self.grow(state, service, scale, window),
@@ -81,11 +81,11 @@ impl Autoscaler {
     /// Why the service neither shrinks nor sleeps now, whatever its load is.
     fn hold(&self, state: &State, service: &Service, scale: &ScaleSpec, now: Time) -> Option<String> {
         if service.is_updating() {
-            Some("an update is under way".to_owned())
+            Some("an update is in progress".to_owned())
         } else if state.nodes().any(|node| node.brake == Brake::On) {
-            Some("most nodes fell silent at once".to_owned())
+            Some("most nodes stopped responding at the same time".to_owned())
         } else if ready(state, service).next().is_none() {
-            Some("it has no ready task".to_owned())
+            Some("the service has no ready task".to_owned())
         } else {
             self.readings.gap(state, service, scale, now)
         }
@@ -165,22 +165,23 @@ impl Autoscaler {
     pub(super) fn describe(&self, state: &State, service: &Service, scale: &ScaleSpec, now: Time) -> Vec<String> {
         let left = |since: Time, period_ms: u64| age(period_ms.saturating_sub(now.since_ms(since)));
         let is_known = scale.has_target() && self.readings.gap(state, service, scale, now).is_none();
-        let mut lines = Vec::from_iter(is_known.then(|| format!("its load is {}", self.mean(FAST).describe(scale))));
+        let mut lines =
+            Vec::from_iter(is_known.then(|| format!("the service's load is {}", self.mean(FAST).describe(scale))));
         if let Some(why) = self.hold(state, service, scale, now) {
-            lines.push(format!("it keeps its replicas, because {why}"));
+            lines.push(format!("the replica count stays the same, because {why}"));
             return lines;
         }
         lines.extend(self.low.map(|(since, peak)| {
             format!(
-                "it shrinks to {} in {} if the load stays low",
+                "the service scales down to {} in {} if the load stays low",
                 replicas_for(peak, scale),
                 left(since, self.patience_ms(scale, peak))
             )
         }));
         lines.extend((scale.min == 0).then(|| match self.readings.wake_problem(state, now) {
-            Some(why) => format!("it stays awake, because {why}"),
+            Some(why) => format!("the service stays awake, because {why}"),
             None => format!(
-                "it sleeps in {} if it has no request or open connection",
+                "the service scales to zero in {} if it has no request or open connection",
                 left(self.last_used, scale.idle_ms())
             ),
         }));

@@ -75,7 +75,7 @@ impl CanaryWatch {
         let figures = describe_errors(&self.old, &self.new);
         match self.old.total.min(self.new.total) {
             _ if canary.percent == 0 => "passed: the new tasks stayed healthy".to_owned(),
-            ..ANSWERS_MIN => format!("passed by health alone, with too few requests to compare: {figures}"),
+            ..ANSWERS_MIN => format!("passed on health checks alone, with too few requests to compare: {figures}"),
             _ => format!("passed: {figures}"),
         }
     }

@@ -56,7 +56,10 @@ pub(super) fn describe_errors(old: &Answers, new: &Answers) -> String {
 }
 
 fn figures(what: &str, old: [u64; 2], new: [u64; 2]) -> String {
-    format!("{} of {} requests {what} on the new version, and {} of {} on the old one", new[0], new[1], old[0], old[1])
+    format!(
+        "{} of {} requests {what} on the new version, and {} of {} on the old version",
+        new[0], new[1], old[0], old[1]
+    )
 }
 
 /// Each side has its bad answers and all its answers.

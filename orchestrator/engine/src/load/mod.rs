@@ -55,7 +55,7 @@ impl Observer {
 
     pub fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, LoadStep)> {
         let Observer { mut autoscalers, mut canaries, to_wake } = std::mem::take(self);
-        let wake = || LoadStep::Scale { from: 0, to: 1, cause: "a client asked for it".to_owned() };
+        let wake = || LoadStep::Scale { from: 0, to: 1, cause: "a client tried to reach the service".to_owned() };
         let mut steps = Vec::from_iter(to_wake.into_iter().map(|key| (key, wake())));
         for service in
             state.services().filter(|service| !state.is_paused() && service.is_active() && !service.is_asleep())
@@ -113,7 +113,9 @@ pub(crate) fn policy(state: &State, service: &Service) -> Option<LoadPolicy> {
 pub fn describe_limit(service: &Service, limit: &ScaleLimit) -> String {
     match limit {
         ScaleLimit::Max => format!("its load needs more replicas than its `max` of {}", service.spec.replicas_max()),
-        ScaleLimit::Canary => "its load needs more replicas, which it gets after its canary steps".to_owned(),
+        ScaleLimit::Canary => {
+            "the service needs more replicas for its load, and gets them after the canary steps".to_owned()
+        }
         ScaleLimit::Capacity(why) => format!("its load needs another replica, and {why}"),
     }
 }

@@ -80,7 +80,7 @@ impl Readings {
     /// What `load` lacks, if anything.
     pub(super) fn gap(&self, state: &State, service: &Service, scale: &ScaleSpec, now: Time) -> Option<String> {
         if let Some(node) = state.nodes().find(|node| node.is_up() && self.of_node(node.info.id, now).is_none()) {
-            return Some(format!("{} reports no load", node.info.hostname));
+            return Some(format!("{} has not reported its load", node.info.hostname));
         }
         let lacks_cpu = |task: &&Task| self.of_task(task, now).is_none_or(|load| load.cpu_millis.is_none());
         if let Some(task) = scale.cpu_millis.and_then(|_| ready(state, service).find(lacks_cpu)) {
@@ -88,15 +88,19 @@ impl Readings {
         }
         let loads = || ready(state, service).filter_map(|task| self.of_task(task, now));
         let problem = loads().map(|load| load.metric_problem.as_str()).find(|problem| !problem.is_empty());
-        (scale.metric.is_some() && loads().all(|load| load.metric_millis.is_none()))
-            .then(|| format!("its metric cannot be read: {:.200}", problem.unwrap_or("no task has answered yet")))
+        (scale.metric.is_some() && loads().all(|load| load.metric_millis.is_none())).then(|| {
+            format!(
+                "the service's scaling metric cannot be read: {:.200}",
+                problem.unwrap_or("no task has responded yet")
+            )
+        })
     }
 
     /// Why some node could not wake the service.
     pub(super) fn wake_problem(&self, state: &State, now: Time) -> Option<String> {
         state.nodes().find_map(|node| {
             let problem = &self.of_node(node.info.id, now)?.wake_problem;
-            (!problem.is_empty()).then(|| format!("{} could not wake it: {problem:.200}", node.info.hostname))
+            (!problem.is_empty()).then(|| format!("{} could not wake the service: {problem:.200}", node.info.hostname))
         })
     }
 }

@@ -79,8 +79,12 @@ pub fn broken(state: &State, service: &Service, node: NodeId) -> Option<Affinity
 impl fmt::Display for AffinityRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            AffinityRefusal::Without(other) => write!(f, "it must be beside `{other}`, which does not run there"),
-            AffinityRefusal::With(other) => write!(f, "it must be away from `{other}`, which runs there"),
+            AffinityRefusal::Without(other) => {
+                write!(f, "the service must run on the same node as `{other}`, which does not run there")
+            }
+            AffinityRefusal::With(other) => {
+                write!(f, "the service must not run on the same node as `{other}`, which runs there")
+            }
         }
     }
 }

@@ -152,7 +152,9 @@ impl DataRules {
             rollout.is_some_and(|r| matches!(r.state, RolloutState::Paused { .. } | RolloutState::Failed { .. }))
         };
         match self.hold.as_ref()? {
-            DataRefusal::Unanswered(..) => Some("the nodes are being asked whether they have its data".to_owned()),
+            DataRefusal::Unanswered(..) => {
+                Some("waiting for the nodes to report whether they have the service's data".to_owned())
+            }
             hold @ DataRefusal::StillWritten(_, other) if !is_stuck(other) => Some(hold.to_string()),
             _ => None,
         }
@@ -289,15 +291,15 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     let (other, there) = located.find(|(_, nodes)| nodes.is_disjoint(here))?;
     let hint = match here.iter().chain(there).all(|node| state.is_node_up(*node)) {
         true => {
-            "see `ctl volume list`: `ctl volume use` chooses a copy that the other node has, and `ctl volume move` \
-             replaces it"
+            "see `ctl volume list`; if the other node has a copy, select it with `ctl volume use`, or replace \
+             it with `ctl volume move`"
         }
         false => {
             "for the data on the lost node, run `ctl backup restore --to`, `ctl volume restore --to` or `ctl volume abandon`"
         }
     };
     let (here, there) = (node_names(state, here), node_names(state, there));
-    Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} on {there}; {hint}")))
+    Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} is on {there}; {hint}")))
 }
 
 fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
@@ -329,18 +331,22 @@ impl fmt::Display for DataRefusal {
         match self {
             DataRefusal::Locked(what) => write!(f, "{what} is being copied"),
             DataRefusal::Removing(what) => write!(f, "{what} is being removed"),
-            DataRefusal::Closed(what, owner) => write!(f, "its copy of {what} belongs to project {owner}"),
+            DataRefusal::Closed(what, owner) => write!(f, "the node's copy of {what} belongs to project {owner}"),
             DataRefusal::Elsewhere(what, nodes) => write!(f, "{what} is on {nodes}"),
-            DataRefusal::Unanswered(what, node) => write!(f, "{node} has not said yet whether it has {what}"),
+            DataRefusal::Unanswered(what, node) => write!(f, "{node} has not reported yet whether it has {what}"),
             DataRefusal::Ambiguous(text) | DataRefusal::Apart(text) => f.write_str(text),
             DataRefusal::StillWritten(what, other) => write!(f, "an old task of {other} still writes to {what}"),
             DataRefusal::Absent(name) => write!(
                 f,
-                "external volume `{name}` does not exist; create it with `docker volume create {name}` on one node, or \
-                 drop `external: true`"
+                "external volume `{name}` does not exist; create it with `docker volume create {name}` on \
+                     one node, or remove `external: true`"
             ),
-            DataRefusal::Partner(other, Some(nodes)) => write!(f, "it shares data with `{other}`, which is on {nodes}"),
-            DataRefusal::Partner(other, None) => write!(f, "it shares data with `{other}`, which cannot run there"),
+            DataRefusal::Partner(other, Some(nodes)) => {
+                write!(f, "the service shares data with `{other}`, which is on {nodes}")
+            }
+            DataRefusal::Partner(other, None) => {
+                write!(f, "the service shares data with `{other}`, which cannot run there")
+            }
         }
     }
 }

@@ -302,42 +302,46 @@ impl Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Refusal::Down => write!(f, "it is lost"),
-            Refusal::Draining => write!(f, "it is drained; `ctl node activate` ends that"),
-            Refusal::ShuttingDown => write!(f, "its host is shutting down"),
+            Refusal::Down => write!(f, "the node is lost"),
+            Refusal::Draining => write!(f, "the node is drained; run `ctl node activate` to use it again"),
+            Refusal::ShuttingDown => write!(f, "the host is shutting down"),
             Refusal::DiskFull(problem) => write!(f, "{problem}"),
-            Refusal::NoDiscovery => write!(f, "its agent is too old for `x-wherry.discovery`; upgrade it"),
-            Refusal::NoFence => write!(f, "its agent is too old for `on_lost: fence`; upgrade it"),
-            Refusal::Engine(problem) => write!(f, "its Docker Engine cannot be used: {problem}"),
+            Refusal::NoDiscovery => {
+                write!(f, "the node's agent is too old for `x-wherry.discovery`; upgrade the agent")
+            }
+            Refusal::NoFence => write!(f, "the node's agent is too old for `on_lost: fence`; upgrade the agent"),
+            Refusal::Engine(problem) => write!(f, "the node's Docker Engine cannot be used: {problem}"),
             Refusal::Constraint { constraint, value } if value.is_empty() => {
-                write!(f, "`{}` is required, the node has no such label", Written(constraint))
+                write!(f, "`{}` is required, but the node has no such label", Written(constraint))
             }
             Refusal::Constraint { constraint, value } => {
-                write!(f, "`{}` is required, the node has `{value}`", Written(constraint))
+                write!(f, "`{}` is required, but the node has `{value}`", Written(constraint))
             }
-            Refusal::Platform { wanted, node } => write!(f, "`platform: {wanted}` is required, the node is {node}"),
+            Refusal::Platform { wanted, node } => write!(f, "`platform: {wanted}` is required, but the node is {node}"),
             Refusal::ImagePlatform { built, node } => {
-                write!(f, "the image is for {built}, the node is {node}; `ctl apply` builds it for every node")
+                write!(f, "the image is for {built}, but the node is {node}; `ctl apply` builds it for every node")
             }
-            Refusal::MaxPerNode(most) => write!(f, "it has as many tasks of the service as one node may have ({most})"),
+            Refusal::MaxPerNode(most) => {
+                write!(f, "the node already has the service's maximum number of replicas per node ({most})")
+            }
             Refusal::Cpu { wanted, free, total } => write!(
                 f,
-                "{} CPUs are reserved by the service, {} of {} are free",
+                "the service reserves {} CPUs, but only {} of {} are free",
                 Cpus(*wanted),
                 Cpus(*free),
                 Cpus(*total)
             ),
             Refusal::Memory { wanted, free, total } => write!(
                 f,
-                "{} of memory are reserved by the service, {} of {} are free",
+                "the service reserves {} of memory, but only {} of {} are free",
                 Bytes(*wanted),
                 Bytes(*free),
                 Bytes(*total)
             ),
-            Refusal::HostPort(port) => write!(f, "host port {port} is taken by another task"),
+            Refusal::HostPort(port) => write!(f, "host port {port} is in use by another task"),
             Refusal::Data(refusal) => refusal.fmt(f),
             Refusal::Affinity(refusal) => refusal.fmt(f),
-            Refusal::Addresses => write!(f, "its subnet has no free address"),
+            Refusal::Addresses => write!(f, "the node's subnet has no free address"),
             Refusal::NetworkOwnerElsewhere(owner) => {
                 write!(f, "`{owner}`, whose network the service uses, does not run there")
             }

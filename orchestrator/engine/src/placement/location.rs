@@ -186,15 +186,18 @@ pub fn node_names(state: &State, nodes: &Nodes) -> String {
 /// What is wrong with `Location::Ambiguous`, and what to do.
 pub fn ambiguity(state: &State, project: &ProjectName, need: &Need, nodes: &Nodes) -> (String, String) {
     let problem = match nodes.len() {
-        1 => format!("{need} has only a copy that was given up earlier, on {}", node_names(state, nodes)),
-        _ => format!("{need} exists on {}, and nothing says which copy is current", node_names(state, nodes)),
+        1 => format!("{need} has only a copy that was abandoned earlier, on {}", node_names(state, nodes)),
+        _ => format!(
+            "{need} exists on {}, and the cluster cannot determine which copy is current",
+            node_names(state, nodes)
+        ),
     };
     let title = title(project, &need.name);
     let choose =
         format!("compare the copies with `ctl volume list`, and choose one: `ctl volume use {title} --node NODE`");
     let or = match nodes.len() {
         1 => "; with --empty and another node, the service starts without data".to_owned(),
-        _ => format!("; if all hold the same data, write `x-wherry: {{shared_storage: [{}]}}`", need.key),
+        _ => format!("; if all copies hold the same data, write `x-wherry: {{shared_storage: [{}]}}`", need.key),
     };
     (problem, choose + &or)
 }

@@ -26,8 +26,8 @@ pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot
                 Err(refusal) => refusal.to_string(),
                 Ok(()) if node.draining => format!("{} is being drained", node.info.hostname),
                 Ok(()) => match set.node_of(*slot).and_then(|owner| draft.state.node(owner)) {
-                    Some(owner) => format!("slot {slot} is on {}", owner.info.hostname),
-                    None => format!("no node has slot {slot}"),
+                    Some(owner) => format!("replica {slot} is on {}", owner.info.hostname),
+                    None => format!("no node has replica {slot}"),
                 },
             };
             let mut requires = vec![

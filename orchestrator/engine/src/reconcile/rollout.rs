@@ -118,7 +118,7 @@ fn check_slot(
         }
         if overdue_at(service, task).is_some_and(|at| at <= now) {
             let cause = match task.status.message.as_str() {
-                "" => "it was started and is not ready",
+                "" => "the task started but is not ready",
                 message => message,
             };
             let ms = service.ready_within_ms();
@@ -129,7 +129,7 @@ fn check_slot(
     let ms = service.policy().deadline_ms;
     if rollout.unplaced.get(&slot).is_some_and(|since| since.after_ms(ms) <= now) {
         let why = placement::place_slot(draft.state, draft.placer.free_capacity(), service, required_node).err();
-        let cause = why.map_or_else(|| "no node could hold it".to_owned(), |why| why.to_string());
+        let cause = why.map_or_else(|| "no node could run the task".to_owned(), |why| why.to_string());
         draft.change(fail(None, cause), requires(service, &[]), Reason::NotPlacedInTime { ms });
     }
 }

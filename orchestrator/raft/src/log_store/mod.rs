@@ -264,7 +264,7 @@ impl Store {
         for (next, found) in (first..).zip(self.entries(first, u64::MAX)?) {
             let (entry, bytes) = found?;
             if entry.log_id.index != next {
-                let cause = format!("entry {} follows where {next} is missing", entry.log_id.index);
+                let cause = format!("found entry {} where entry {next} was expected", entry.log_id.index);
                 return Err(RaftError::Damaged { path: self.dir.clone(), what: format!("entry {next}"), cause });
             }
             last = Some(entry.log_id);

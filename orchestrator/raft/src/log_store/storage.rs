@@ -74,7 +74,7 @@ impl LogStore {
         tokio::select! {
             covered = reach.wait_for(|next| *next > index) => match covered {
                 Ok(_) => Ok(()),
-                Err(_) => Err(AnyError::error("the state machine is gone")),
+                Err(_) => Err(AnyError::error("the Raft state machine has stopped")),
             },
             cause = self.fault.wait() => Err(AnyError::error(cause)),
         }

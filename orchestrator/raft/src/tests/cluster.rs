@@ -137,7 +137,7 @@ async fn who_does_not_lead_begins_no_election_and_sends_no_snapshot() {
     until("it knows who leads", || server.metrics().leader.is_some()).await;
     let term = server.metrics().term;
     let refused = receiver.take_lead(ServerId(3)).await.unwrap_err();
-    assert!(refused.to_string().contains("does not lead"), "{refused}");
+    assert!(refused.to_string().contains("is not this server's leader"), "{refused}");
     let vote = Vote::new_committed(0, 3);
     let described = pack(server.id(), &Described { vote, meta: SnapshotMeta::default() }).unwrap();
     let part = v1::SnapshotPart { description: Some(described), content: Vec::new() };
@@ -184,7 +184,7 @@ async fn a_snapshot_that_arrives_damaged_is_refused_and_the_log_goes_on() {
         file.append(bytes).unwrap();
         *snapshot.snapshot = file;
         let refused = follower.receiver().install_snapshot(vote, snapshot.clone()).await.expect_err("is damaged");
-        assert!(refused.to_string().contains("did not arrive whole"), "{refused}");
+        assert!(refused.to_string().contains("is incomplete or damaged"), "{refused}");
     }
     leader.propose(None, sample::command(1)).await.unwrap();
     cluster.same_state().await;

@@ -80,7 +80,9 @@ impl Console for Api {
     async fn sign_out(&self, request: Request<v1::SignOutRequest>) -> Answer<v1::ChangeResponse> {
         let (call, _) = admit_change(request)?;
         let Caller::Console { token, .. } = call.caller() else {
-            return Err(Status::failed_precondition("only a session of the published console can sign out"));
+            return Err(Status::failed_precondition(
+                "signing out requires a session of the published console, and this request has no such session",
+            ));
         };
         let outcome = self.change(&call, None, ConsoleChange::SignOut { session: *token }.into()).await?;
         changes::changed(&outcome).map(Response::new)

@@ -49,7 +49,7 @@ impl Api {
     async fn admit_provider(&self, call: &CallContext, given: v1::OpenIdProvider) -> Result<OpenIdProvider, Status> {
         let nonempty = |text: String| (!text.is_empty()).then_some(text);
         if given.ca.contains("PRIVATE KEY") || !given.ca.is_empty() && !given.ca.contains("BEGIN CERTIFICATE") {
-            return Err(wrong_field("provider.ca", "must hold certificates in PEM, and no key", ""));
+            return Err(wrong_field("provider.ca", "must contain PEM certificates and no private key", ""));
         }
         let mut provider = OpenIdProvider {
             issuer: given.issuer,
@@ -60,7 +60,11 @@ impl Api {
             ca: nonempty(given.ca),
         };
         openid::discover(&provider).await.map_err(|why| {
-            let hint = if why.contains("UnknownIssuer") { "; name its CA with --issuer-ca-file" } else { "" };
+            let hint = if why.contains("UnknownIssuer") {
+                "; specify the provider's CA certificate with --issuer-ca-file"
+            } else {
+                ""
+            };
             wrong_field("provider.issuer", &format!("{why}{hint}"), "")
         })?;
         if !given.client_secret.is_empty() {
@@ -75,7 +79,7 @@ pub(super) fn rights(field: &str, role: &str, project: &str) -> Result<(Operator
     let project = (!project.is_empty()).then(|| parsed(field, project).map_err(invalid)).transpose()?;
     match parsed(field, role).map_err(invalid)? {
         OperatorRole::Admin if project.is_some() => {
-            Err(wrong_field(field, "an admin is not restricted to a project", "use the role deployer"))
+            Err(wrong_field(field, "the admin role cannot be restricted to a project", "use the deployer role instead"))
         }
         role => Ok((role, project)),
     }
@@ -92,7 +96,11 @@ fn groups(given: &[v1::GroupRole]) -> Result<Vec<GroupRole>, Status> {
     if names.is_empty() || names.contains("") {
         return Err(wrong_field(FIELD, "a group's name is missing", ""));
     } else if names.len() < given.len() {
-        return Err(wrong_field(FIELD, "a group is named twice", "a group has one role, in one project or in all"));
+        return Err(wrong_field(
+            FIELD,
+            "the same group is listed twice",
+            "give each group one role, either for one project or for all projects",
+        ));
     }
     let group = |one: &v1::GroupRole| {
         rights(FIELD, &one.role, &one.project).map(|(role, project)| GroupRole {

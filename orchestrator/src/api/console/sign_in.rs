@@ -35,7 +35,11 @@ impl Api {
         if !claims::is_user_name(&request.name) {
             return Err(wrong_field("name", "must be a user name or an email address of at most 100 bytes", ""));
         } else if request.valid_ms > LINK_MAX_DAYS * 86_400_000 {
-            return Err(wrong_field("valid_ms", &format!("a link can be valid for at most {LINK_MAX_DAYS} days"), ""));
+            return Err(wrong_field(
+                "valid_ms",
+                &format!("a sign-in link can be valid for at most {LINK_MAX_DAYS} days"),
+                "",
+            ));
         }
         let grant = Grant::ConsoleLink(ConsoleUser { name: request.name, role, project });
         let (mut link, secret) =
@@ -63,7 +67,8 @@ impl Api {
             true => self.user_of_provider(call, &request).await?,
             false => self.user_of_link(&request.code).ok_or_else(|| Status::failed_precondition(LINK_IS_OVER))?,
         };
-        let cluster = self.present().cluster().ok_or_else(|| Status::unavailable("there is no cluster yet"))?;
+        let cluster =
+            self.present().cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
         let by = Asker { who: format!("console/{}", user.name), ..call.asker() };
         let (session, secret) = self.new_token(Grant::ConsoleSession { user, from_provider }, SESSION_MS)?;
         let (pin, expires_at_unix_ms) = (self.authority.now()?.pin(), session.expires.0);

@@ -92,7 +92,7 @@ impl Terminals {
     }
 
     pub(super) async fn write(&self, caller: &Caller, request: v1::WriteTerminalRequest) -> Result<(), Status> {
-        let closed = || Status::not_found("the terminal is closed; open a new one");
+        let closed = || Status::not_found("the terminal is closed; open a new terminal");
         let own = self.open().get(&request.terminal).filter(|keyboard| keyboard.owner == *caller).cloned();
         let keyboard = own.ok_or_else(closed)?;
         if let Some(size) = request.size {
@@ -111,7 +111,7 @@ impl Terminal {
         let frames = self.frames.clone();
         let last = tokio::select! {
             biased;
-            () = stop.cancelled() => Err(Status::unavailable("the server is going down")),
+            () = stop.cancelled() => Err(Status::unavailable("the server is shutting down")),
             () = frames.closed() => return,
             last = self.emulate() => last,
         };
@@ -140,7 +140,7 @@ impl Terminal {
                 }
                 () = async {}, if !unread.is_empty() => worked += interpret(&mut screen, &mut unread),
                 message = self.node.output.message() => {
-                    let broken = || Status::aborted(format!("the connection to node {} broke", self.host));
+                    let broken = || Status::aborted(format!("the connection to node {} was lost", self.host));
                     match message.ok().flatten().ok_or_else(broken)?.output {
                         Some(Output::Data(data) | Output::Stderr(data)) => unread = data,
                         Some(Output::End(end)) => {
@@ -188,7 +188,8 @@ fn check_capacity(open: &BTreeMap<String, Keyboard>, caller: &Caller) -> Result<
         return Ok(());
     }
     Err(Status::resource_exhausted(format!(
-        "one person can have {PER_CALLER_MAX} terminals open, and the cluster {TERMINALS_MAX}; close one, or use `ctl exec`"
+        "too many terminals are open (the limit is {PER_CALLER_MAX} per user and {TERMINALS_MAX} per cluster); \
+         close a terminal, or use `ctl exec`"
     )))
 }
 

@@ -31,10 +31,10 @@ fn targets(state: &State, call: &CallContext, asked: &str) -> Result<Vec<String>
     match Vec::from_iter(names.filter(is_open).cloned()) {
         names if !names.is_empty() => Ok(names),
         _ if asked.is_empty() => {
-            Err(Status::failed_precondition("there is no backup target; `ctl backup target add` defines one"))
+            Err(Status::failed_precondition("there is no backup target; add a target with `ctl backup target add`"))
         }
         _ => Err(Status::not_found(format!(
-            "there is no backup target `{asked:.80}`; `ctl backup target list` shows them"
+            "there is no backup target `{asked:.80}`; list the targets with `ctl backup target list`"
         ))),
     }
 }
@@ -48,9 +48,11 @@ pub(super) async fn list(
     let answers = join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name)))).await;
     let mut response = v1::ListBackupsResponse::default();
     for (name, answer) in names.iter().zip(answers) {
-        match answer.unwrap_or_else(|_| Err(Status::aborted("its storage did not answer in time"))) {
+        match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
             Ok(backups) => response.backups.extend(backups),
-            Err(status) => response.problems.push(format!("the target {name} cannot be read: {}", status.message())),
+            Err(status) => {
+                response.problems.push(format!("the backup target {name} cannot be read: {}", status.message()))
+            }
         }
     }
     response.backups.retain(|backup| request.project.is_empty() || backup.project == request.project);
@@ -87,7 +89,8 @@ pub(super) async fn run(api: &Api, call: &CallContext, request: v1::RunBackupReq
     let targets = Vec::from_iter(targets.map(|(name, _)| name.clone()));
     if groups.is_empty() && targets.is_empty() {
         return Err(Status::failed_precondition(
-            "no such volume has a backup; write `x-wherry: {backup: {schedule: ..., to: TARGET}}` under it, and apply",
+            "no matching volume has backups configured; add `x-wherry: {backup: {schedule: ..., to: TARGET}}` to \
+             the volume in the Compose file, then run `ctl apply`",
         ));
     }
     api.audit_copy(call, &project, format!("volume/{}", if volume.is_empty() { "*" } else { &volume }), String::new())
@@ -149,9 +152,17 @@ fn target_volumes(
         snapshot.volumes.iter().filter(|(key, _)| request.volumes.is_empty() || request.volumes.contains(key)),
     );
     if chosen.is_empty() || request.volumes.iter().any(|key| !snapshot.volumes.contains_key(key)) {
-        return Err(wrong_field("volumes", "are not all in that snapshot", "see `ctl backup list`"));
+        return Err(wrong_field(
+            "volumes",
+            "the snapshot does not contain all of the requested volumes",
+            "see `ctl backup list`",
+        ));
     } else if !request.as_volume.is_empty() && chosen.len() > 1 {
-        return Err(wrong_field("as_volume", "is for one volume", "name that volume"));
+        return Err(wrong_field(
+            "as_volume",
+            "can be used only when a single volume is restored",
+            "specify which volume to restore",
+        ));
     }
     let target = |(saved_key, from): (&String, &String)| {
         let key = if request.as_volume.is_empty() { saved_key } else { &request.as_volume };
@@ -161,7 +172,7 @@ fn target_volumes(
             None => format!("{project}_{key}"),
         };
         if !is_docker_name(&docker_name) || docker_name.len() > VOLUME_NAME_MAX_BYTES {
-            return Err(wrong_field("as_volume", "may have only letters, digits, `.`, `_` and `-`", ""));
+            return Err(wrong_field("as_volume", "may contain only letters, digits, `.`, `_` and `-`", ""));
         }
         Ok(v1::TargetVolume { from: from.clone(), docker_name, labels: volume_labels(state, project, key) })
     };

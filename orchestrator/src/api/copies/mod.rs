@@ -110,7 +110,7 @@ impl Api {
         .await;
         match self.present() {
             state if state.version() < SCHEDULES => {
-                Err(Status::unimplemented("not all servers can do this yet; upgrade them"))
+                Err(Status::unimplemented("some servers are too old for this feature; upgrade those servers"))
             }
             state if state.is_paused() => {
                 Err(Status::failed_precondition("the cluster was restored; run `ctl cluster adopt` first"))
@@ -143,7 +143,7 @@ impl Api {
             let deposed = async { leadership.wait_for(|now| *now != term || now.leading().is_none()).await.is_ok() };
             let ended = tokio::select! {
                 ended = work => ended,
-                _ = stop.run_until_cancelled(deposed) => Err(Status::unavailable("the leader has changed meanwhile")),
+                _ = stop.run_until_cancelled(deposed) => Err(Status::unavailable("the cluster's leader changed during the operation")),
             };
             let _ = sender.send(ended.map(|message| v1::CopyProgress { message, done: true, ..Default::default() }));
         });

@@ -21,9 +21,9 @@ pub(super) async fn relocate(api: &Api, call: &CallContext, request: v1::MoveVol
     let from = named(&state, &request.node)?;
     let record = |name: &String| match state.volume(&state.key_called(&project, name, from)) {
         Some(volume) => Ok(&**volume),
-        None if state.found(from, &state.data_called(&project, name)).is_some() => {
-            Err(Status::unimplemented("a volume that no task has used is moved with `Tasks.CopyVolume`"))
-        }
+        None if state.found(from, &state.data_called(&project, name)).is_some() => Err(Status::unimplemented(
+            "no task has used this volume yet; move the volume with `Tasks.CopyVolume` instead",
+        )),
         None => Err(unknown(name)),
     };
     let volumes: Vec<_> = request.volumes.iter().map(record).collect::<Result<_, _>>()?;
@@ -38,7 +38,7 @@ pub(super) async fn relocate(api: &Api, call: &CallContext, request: v1::MoveVol
         [from, to].iter().filter_map(|id| state.node(*id)).find(|node| !node.info.features.contains(FEATURE_COPIES))
     {
         return Err(Status::unimplemented(format!(
-            "the agent of {} is too old for this; upgrade it",
+            "the agent on node {} is too old for this operation; upgrade the agent",
             old.info.hostname
         )));
     }
@@ -70,8 +70,8 @@ pub(super) async fn promote(api: &Api, call: &CallContext, request: v1::PromoteV
     api.with_progress(async move |api, progress| {
         Box::pin(api.copier.promote(&found, &progress)).await?;
         left.iter().for_each(|what| {
-            progress.warn(format!("{what}, which has no standby copy; move, restore or abandon that too"))
+            progress.warn(format!("{what}, which has no standby copy; move, restore or abandon that data too"))
         });
-        Ok(format!("the standby copy of {} on {host} is used from now on", found.group.title()))
+        Ok(format!("the standby copy of {} on {host} is now the active copy", found.group.title()))
     })
 }

@@ -42,7 +42,7 @@ pub(super) async fn put(api: &Api, call: Arc<CallContext>, request: v1::PutBacku
     let state_keep = required("state_keep", Some(state_keep.unwrap_or_default())).map_err(invalid)?;
     if api.state_for_copies().await?.backup_target(&name).is_some() && !replace {
         return Err(Status::failed_precondition(format!(
-            "the backup target `{name}` exists; pass --replace to change it"
+            "the backup target `{name}` already exists; pass --replace to change it"
         )));
     }
     let location = without_password(&repository.location);
@@ -50,14 +50,28 @@ pub(super) async fn put(api: &Api, call: Arc<CallContext>, request: v1::PutBacku
         progress.say(format!("opening {location}"));
         let is_new = progress.cancellable(api.copier.open_repository(repository.clone())).await?;
         if location.starts_with('/') {
-            progress.warn(format!("{location} must be the same network file system on every node; a node's own disk is lost with that node"));
+            progress.warn(format!(
+                "{location} must be the same network file system on every node; backups on a node's local disk \
+                 are lost if that node is lost"
+            ));
         }
         let repository = api.seal(&call, salted(&sealed_text(&repository))?).await?;
         let (state_backups, created_at) = Default::default();
-        let target = Box::new(BackupTarget { location, repository, projects, state_schedule, state_keep, state_backups, created_at });
+        let target = Box::new(BackupTarget {
+            location,
+            repository,
+            projects,
+            state_schedule,
+            state_keep,
+            state_backups,
+            created_at,
+        });
         let change = Box::new(CopyChange::PutTarget { name: name.clone(), target, replace });
         api.change(&call, None, Command::ChangeCopies { change }).await?;
-        Ok(format!("the backup target {name} is ready, with {} repository", if is_new { "a new" } else { "an existing" }))
+        Ok(format!(
+            "the backup target {name} is ready, with {} repository",
+            if is_new { "a new" } else { "an existing" }
+        ))
     })
 }
 
@@ -71,22 +85,26 @@ fn check(name: &str, repository: &v1::Repository) -> Result<(), Status> {
         is_plain && VARIABLES.iter().any(|prefix| key.starts_with(prefix))
     };
     if name.len() > NAME_MAX_BYTES || !is_docker_name(name) {
-        Err(wrong_field("name", "may have only up to 63 letters, digits, `.`, `_` and `-`", ""))
+        Err(wrong_field(
+            "name",
+            "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
+            "",
+        ))
     } else if !is_known || location.len() > LOCATION_MAX_BYTES || location.contains(char::is_control) {
         Err(wrong_field(
             "repository.location",
             "is not a restic repository",
-            "write one such as `s3:https://s3.example.com/bucket`",
+            "specify a repository such as `s3:https://s3.example.com/bucket`",
         ))
     } else if password.trim().is_empty() || password.trim() != password {
         Err(wrong_field(
             "repository.password",
-            "is empty, or has spaces around it, which restic drops from a password file",
+            "must not be empty, and must not begin or end with whitespace, which restic strips from password files",
             "",
         ))
     } else if let Some(key) = environment.keys().find(|key| !is_allowed(key)) {
-        let hint = format!("the names must begin with {}, and not end in _FILE", VARIABLES.join(", "));
-        Err(wrong_field("repository.environment", &format!("cannot have `{key:.60}`"), &hint))
+        let hint = format!("variable names must begin with {}, and must not end in _FILE", VARIABLES.join(", "));
+        Err(wrong_field("repository.environment", &format!("cannot contain `{key:.60}`"), &hint))
     } else if sealed_text(repository).len() > REPOSITORY_MAX_BYTES
         || environment.values().chain([password]).any(|text| text.contains('\0'))
     {

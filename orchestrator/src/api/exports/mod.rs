@@ -51,8 +51,9 @@ impl Exports for Api {
         self.change(&call, id, Command::ChangeExport { name: name.clone(), change }).await?;
         self.read_barrier().await?;
         let state = self.present();
-        let stored =
-            state.export(&name).ok_or_else(|| Status::not_found("the export was added, and has been removed since"))?;
+        let stored = state
+            .export(&name)
+            .ok_or_else(|| Status::not_found("the export was added, but was then removed by another request"))?;
         Ok(Response::new(summary(&state, &name, stored)))
     }
 
@@ -85,12 +86,12 @@ impl Api {
         let taken =
             new.settings.signals.iter().filter(|signal| failed.iter().all(|(path, _)| *path != path_of(signal)));
         let advice = match Vec::from_iter(taken.map(|signal| signal.name())).join(",") {
-            none if none.is_empty() => "To add it anyway, use --no-check".to_owned(),
-            taken => format!("To send only what it takes, use --signals {taken}"),
+            none if none.is_empty() => "To add the export anyway, use --no-check".to_owned(),
+            taken => format!("To send only the signals that the receiver accepts, use --signals {taken}"),
         };
         let (signal, origin) = (signal.name(), &new.origin);
         Err(Status::failed_precondition(format!(
-            "the leader cannot send to /v1/{signal} below the URL at {origin}: {problem}. {advice}"
+            "the leader cannot send to the /v1/{signal} endpoint of the receiver at {origin}: {problem}. {advice}"
         )))
     }
 }
@@ -101,7 +102,7 @@ async fn check(mut client: Client, signal: Signal, body: &[u8]) -> Option<(Signa
         // A receiver may refuse a request for being empty.
         Ok(Outcome::Rejected { .. }) if body.is_empty() => return None,
         Ok(Outcome::Rejected { problem } | Outcome::Retry { problem, .. }) => problem,
-        Err(_) => format!("the receiver did not answer within {} s", CHECK_WITHIN.as_secs()),
+        Err(_) => format!("the receiver did not respond within {} s", CHECK_WITHIN.as_secs()),
     };
     Some((signal, problem))
 }

@@ -35,7 +35,11 @@ pub(super) struct NewExport {
 impl NewExport {
     pub(super) fn of(request: &v1::PutExportRequest) -> Result<NewExport, Status> {
         if request.name.len() > NAME_MAX_BYTES || !is_docker_name(&request.name) {
-            return Err(wrong_field("name", "may have only up to 63 letters, digits, `.`, `_` and `-`", ""));
+            return Err(wrong_field(
+                "name",
+                "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
+                "",
+            ));
         }
         let asked = enumerated_set("signals", request.signals.clone()).map_err(invalid)?;
         let (url, signals) = base_and_signals(&request.url, asked)?;
@@ -56,7 +60,7 @@ impl NewExport {
 fn settings(request: &v1::PutExportRequest, signals: BTreeSet<Signal>) -> Result<Export, Status> {
     let sample_ppm = request.sample_ppm.unwrap_or(SAMPLE_DEFAULT_PPM);
     if sample_ppm > SAMPLE_ALL_PPM {
-        return Err(wrong_field("sample_ppm", "is above 1 000 000", ""));
+        return Err(wrong_field("sample_ppm", "must be at most 1 000 000", ""));
     } else if request.excluded.len() > EXCLUDED_MAX {
         return Err(wrong_field("excluded", &format!("has more than {EXCLUDED_MAX} services"), ""));
     }
@@ -79,8 +83,8 @@ fn base_and_signals(url: &str, asked: BTreeSet<Signal>) -> Result<(&str, BTreeSe
     let named = PATHS.into_iter().find_map(|(path, signals)| Some((url.strip_suffix(path)?, signals)));
     let (base, taken) = named.unwrap_or((url, &Signal::ALL));
     if let Some(other) = asked.iter().find(|signal| !taken.contains(signal)) {
-        let problem = format!("ends in {}, which takes no {}", &url[base.len()..], other.name());
-        return Err(wrong_field("url", &problem, "leave that ending out, or choose other signals"));
+        let problem = format!("ends in {}, an endpoint that does not accept {}", &url[base.len()..], other.name());
+        return Err(wrong_field("url", &problem, "remove that suffix from the URL, or choose other signals"));
     }
     Ok((base, if asked.is_empty() { taken.iter().copied().collect() } else { asked }))
 }
@@ -100,7 +104,7 @@ mod tests {
         assert_eq!((&*new.origin, new.settings.signals), ("http://store:3100", [Signal::Logs, Signal::Events].into()));
         assert_eq!(serde_json::from_slice::<Receiver>(&new.blob).unwrap().url, "http://store:3100/hush");
         asked.signals.push(v1::Signal::Traces.into());
-        assert!(NewExport::of(&asked).err().unwrap().message().contains("takes no traces"));
+        assert!(NewExport::of(&asked).err().unwrap().message().contains("does not accept traces"));
     }
 
     #[test]

@@ -65,10 +65,10 @@ impl Api {
         let tasks: Vec<Arc<Task>> = state.tasks_of(key).filter(|t| slot.is_none_or(|s| s == t.slot)).cloned().collect();
         match tasks.len() {
             0 => Err(Status::failed_precondition(format!(
-                "`{key}` has no task yet; `ctl why {key}` says what it waits for"
+                "`{key}` has no task yet; run `ctl why {key}` to see what the service is waiting for"
             ))),
             n if n > TASKS_MAX => {
-                Err(Status::invalid_argument(format!("`{key}` has {n} tasks; name a slot, such as {key}.1")))
+                Err(Status::invalid_argument(format!("`{key}` has {n} tasks; specify one replica, such as {key}.1")))
             }
             _ => Ok(tasks),
         }
@@ -81,7 +81,9 @@ impl Api {
         let state = self.present();
         let count = wanted(&state, &targets).count();
         if count > TASKS_MAX {
-            let message = format!("{count} containers match, but the limit is {TASKS_MAX}; name services or slots");
+            let message = format!(
+                "{count} containers match, but the limit is {TASKS_MAX}; specify individual services or replicas"
+            );
             return Err(Status::invalid_argument(message));
         }
         let (events, arriving) = mpsc::unbounded_channel();
@@ -113,7 +115,7 @@ async fn forward(source: String, mut feed: Feed, sender: Out) {
             Some(Pushed::Complete) => return,
             Some(Pushed::Chunk(chunk)) => Ok(v1::LogChunk { source: source.clone(), ..chunk }),
             Some(Pushed::Problem(problem)) => Err(Status::unavailable(format!("{source}: {problem}"))),
-            None => Err(Status::unavailable(format!("{source}: the connection to its agent broke"))),
+            None => Err(Status::unavailable(format!("{source}: the connection to the node's agent was lost"))),
         };
         let is_last = message.is_err();
         if sender.send(message).await.is_err() || is_last {
@@ -137,7 +139,7 @@ impl Target {
         if wire.project.is_empty() || (wire.service.is_empty() && wire.slot.is_some()) {
             return Err(super::refusal::wrong_field(
                 "targets",
-                "each must be a project, a service or a service's slot",
+                "each entry must be a project, a service or one replica of a service",
                 "",
             ));
         }
@@ -236,7 +238,7 @@ impl Reading {
         let is_there = |t: &Target| state.services().any(|service| t.is_of(&service.key));
         if !self.targets.iter().any(is_there) {
             let names: Vec<String> = self.targets.iter().map(ToString::to_string).collect();
-            return Err(Status::not_found(format!("there is no {} any more", names.join(", "))));
+            return Err(Status::not_found(format!("{} can no longer be found", names.join(", "))));
         }
         for task in wanted(&state, &self.targets) {
             // A prepared replacement task has no output until it is started.
@@ -265,9 +267,12 @@ impl Reading {
             if state.tasks_of(&service.key).next().is_none() {
                 let explained = explain::service(&state, service);
                 let why = if explained.reason.is_empty() { String::new() } else { format!(": {}", explained.reason) };
-                let hint =
-                    if service.is_asleep() { "; `--previous` shows the output from before it slept" } else { "" };
-                let (source, problem) = (service.key.to_string(), format!("it has no container{why}{hint}"));
+                let hint = if service.is_asleep() {
+                    "; use `--previous` to see the logs from before the service was scaled to zero"
+                } else {
+                    ""
+                };
+                let (source, problem) = (service.key.to_string(), format!("the service has no container{why}{hint}"));
                 // Only a failure if no other requested service has tasks either.
                 let is_failure = self.readers.is_empty();
                 self.waiting.push(v1::LogLines { source, problem, failure: is_failure, ..v1::LogLines::default() });
@@ -310,5 +315,5 @@ impl std::fmt::Display for Target {
 }
 
 fn going_down() -> Status {
-    Status::unavailable("this server is going down; ask another")
+    Status::unavailable("this server is shutting down; try another server")
 }

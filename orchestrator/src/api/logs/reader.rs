@@ -116,7 +116,7 @@ impl Reader {
         let state = self.states.borrow();
         let node = state.node(state.task(self.id)?.node)?;
         let (host, problem) = (&node.info.hostname, &node.conditions.engine_problem);
-        (!problem.is_empty()).then(|| format!("{host} cannot read its output: {problem}"))
+        (!problem.is_empty()).then(|| format!("{host} cannot read the container's logs: {problem}"))
     }
 
     /// Returns the task once it has a container on a reachable node. Reports any obstacle to the client.
@@ -145,7 +145,7 @@ impl Reader {
             }
             if !self.query.follow {
                 if !is_lost && !never_started {
-                    self.tell(&format!("it has no container yet: {}", explained.reason), false);
+                    self.tell(&format!("the task has no container yet: {}", explained.reason), false);
                 }
                 return None;
             }
@@ -190,7 +190,7 @@ impl Reader {
         let first = timeout(BEGINS_WITHIN, feed.next()).await;
         match first {
             Err(_) if let Some(problem) = self.engine_problem() => Ended::Refused(problem),
-            Err(_) => Ended::Cut(format!("its agent did not answer within {} s", BEGINS_WITHIN.as_secs())),
+            Err(_) => Ended::Cut(format!("the node's agent did not respond within {} s", BEGINS_WITHIN.as_secs())),
             Ok(first) => self.pass_on(first, &mut feed).await,
         }
     }
@@ -200,7 +200,7 @@ impl Reader {
         let mut next = first;
         loop {
             match next {
-                None => return Ended::Cut("the connection to its agent broke".to_owned()),
+                None => return Ended::Cut("the connection to the node's agent was lost".to_owned()),
                 Some(Pushed::Complete) => return Ended::Complete,
                 Some(Pushed::Problem(why)) => return Ended::Refused(why),
                 Some(Pushed::Opened { at_unix_ms }) => {

@@ -14,65 +14,84 @@ type Family<T> = (&'static str, &'static str, fn(&T) -> f64);
 #[rustfmt::skip]
 const OF_CONTAINERS: &[Family<UsageSample>] = &[
     ("container_cpu_usage_seconds_total", "CPU time used.", |s| s.cpu_us as f64 / 1e6),
-    ("container_memory_usage_bytes", "Memory with all cache.", |s| s.memory_bytes as f64 + s.inactive_file_bytes as f64),
-    ("container_memory_working_set_bytes", "Memory without inactive cache.", |s| s.memory_bytes as f64),
+    ("container_memory_usage_bytes", "Memory usage, including all page cache.", |s| s.memory_bytes as f64 + s.inactive_file_bytes as f64),
+    ("container_memory_working_set_bytes", "Memory usage, excluding inactive page cache.", |s| s.memory_bytes as f64),
     ("container_memory_cache", "Page cache in bytes.", |s| s.cache_bytes as f64),
     ("container_spec_memory_limit_bytes", "The memory limit; 0 if there is none.", |s| s.memory_limit_bytes as f64),
     ("container_network_receive_bytes_total", "Bytes received.", |s| s.received_bytes as f64),
     ("container_network_transmit_bytes_total", "Bytes sent.", |s| s.sent_bytes as f64),
     ("container_fs_reads_bytes_total", "Bytes read from disks.", |s| s.read_bytes as f64),
     ("container_fs_writes_bytes_total", "Bytes written to disks.", |s| s.written_bytes as f64),
-    ("container_last_seen", "When it was measured, in seconds since 1970.", |s| s.at_unix_ms as f64 / 1e3),
+    ("container_last_seen", "Unix time at which the container was last measured.", |s| s.at_unix_ms as f64 / 1e3),
 ];
 const OF_HOSTS: &[Family<UsageSample>] = &[
     ("wherry_node_cpu_usage_seconds_total", "CPU time used by the whole host.", |s| s.cpu_us as f64 / 1e6),
-    ("wherry_node_memory_used_bytes", "Memory of the host that is not available.", |s| s.memory_bytes as f64),
-    ("machine_memory_bytes", "Memory of the host.", |s| s.memory_limit_bytes as f64),
+    ("wherry_node_memory_used_bytes", "Host memory in use (total minus available).", |s| s.memory_bytes as f64),
+    ("machine_memory_bytes", "Total memory of the host.", |s| s.memory_limit_bytes as f64),
 ];
-const OF_CAPACITY: &[Family<Node>] = &[("machine_cpu_cores", "Cores of the host.", |n| n.info.cpu_millis as f64 / 1e3)];
+const OF_CAPACITY: &[Family<Node>] =
+    &[("machine_cpu_cores", "Number of CPU cores on the host.", |n| n.info.cpu_millis as f64 / 1e3)];
 const OF_SERVICES: &[Family<v1::Service>] = &[
-    ("wherry_service_replicas_desired", "Tasks that should run; 0 if it is stopped or complete.", |s| {
-        match s.state() {
+    (
+        "wherry_service_replicas_desired",
+        "Desired number of tasks; 0 if the service is stopped or has completed.",
+        |s| match s.state() {
             Some(ServiceState::Stopped | ServiceState::Stopping | ServiceState::Complete | ServiceState::Deleting) => {
                 0.0
             }
             _ => s.replicas.into(),
-        }
+        },
+    ),
+    ("wherry_service_replicas_ready", "Number of tasks that are ready.", |s| s.ready.into()),
+    ("wherry_service_replicas_updated", "Number of tasks that use the service's current configuration.", |s| {
+        s.current.into()
     }),
-    ("wherry_service_replicas_ready", "Tasks that are ready.", |s| s.ready.into()),
-    ("wherry_service_replicas_updated", "Tasks with the present spec.", |s| s.current.into()),
 ];
 const OF_SCALING: &[Family<v1::Scaling>] = &[
-    ("wherry_service_replicas_min", "The fewest replicas of an autoscaled service.", |s| s.min.into()),
-    ("wherry_service_replicas_max", "The most replicas of an autoscaled service.", |s| s.max.into()),
-    ("wherry_service_scale_limited", "1 while it cannot grow with its load.", |s| (!s.limit.is_empty()).into()),
+    ("wherry_service_replicas_min", "Minimum number of replicas of an autoscaled service.", |s| s.min.into()),
+    ("wherry_service_replicas_max", "Maximum number of replicas of an autoscaled service.", |s| s.max.into()),
+    ("wherry_service_scale_limited", "1 if the service cannot scale up to match its load.", |s| {
+        (!s.limit.is_empty()).into()
+    }),
 ];
 const OF_CANARIES: &[Family<v1::Canary>] =
-    &[("wherry_canary_traffic_ratio", "The new version's share of requests.", |c| f64::from(c.percent) / 100.0)];
+    &[("wherry_canary_traffic_ratio", "Fraction of requests that are sent to the canary version.", |c| {
+        f64::from(c.percent) / 100.0
+    })];
 const OF_TASKS: &[Family<v1::TaskStatus>] =
-    &[("wherry_task_restarts_total", "Restarts in place.", |s| s.restarts_told().into())];
+    &[("wherry_task_restarts_total", "Number of times the task has restarted on its node.", |s| {
+        s.restarts_told().into()
+    })];
 const OF_NODES: &[Family<v1::Node>] = &[
-    ("wherry_node_up", "1 while its agent answers.", |n| (n.state() != Some(NodeState::Down)).into()),
-    ("wherry_node_engine_up", "0 while its agent answers and its Docker Engine does not.", |n| {
+    ("wherry_node_up", "1 if the node's agent is responding.", |n| (n.state() != Some(NodeState::Down)).into()),
+    ("wherry_node_engine_up", "0 if the node's agent is responding but its Docker Engine is not.", |n| {
         let has_problem = n.conditions.as_ref().is_some_and(|c| !c.engine_problem.is_empty() && !c.dataplane_failed);
         (!has_problem || n.state() == Some(NodeState::Down)).into()
     }),
-    ("wherry_node_cpu_reserved_cores", "Reserved by tasks.", |n| {
+    ("wherry_node_cpu_reserved_cores", "CPU cores reserved by the tasks on the node.", |n| {
         n.reserved.unwrap_or_default().cpu_millis as f64 / 1e3
     }),
-    ("wherry_node_memory_reserved_bytes", "Reserved by tasks.", |n| n.reserved.unwrap_or_default().memory_bytes as f64),
+    ("wherry_node_memory_reserved_bytes", "Memory reserved by the tasks on the node.", |n| {
+        n.reserved.unwrap_or_default().memory_bytes as f64
+    }),
 ];
 
-const OF_ALERTS: &[Family<v1::Alert>] = &[("wherry_alert", "1 for each line of `ctl get alerts`.", |_| 1.0)];
+const OF_ALERTS: &[Family<v1::Alert>] = &[("wherry_alert", "1 for each alert that `ctl get alerts` lists.", |_| 1.0)];
 const OF_CHANNELS: &[Family<v1::AlertChannel>] =
-    &[("wherry_alert_channel_up", "0 if the last delivery has failed.", |c| c.last_error.is_empty().into())];
+    &[("wherry_alert_channel_up", "0 if the last delivery to the alert channel failed.", |c| {
+        c.last_error.is_empty().into()
+    })];
 
 const OF_JOBS: &[Family<v1::Job>] = &[
-    ("wherry_job_last_success_timestamp_seconds", "When a run last succeeded; 0 if none has.", |job| {
-        let good = job.runs.iter().filter(|run| run.state() == Some(RunState::Succeeded));
-        good.filter_map(|run| run.finished_at_unix_ms).max().unwrap_or(0) as f64 / 1e3
-    }),
-    ("wherry_job_runs_active", "Runs that wait, start or run.", |job| {
+    (
+        "wherry_job_last_success_timestamp_seconds",
+        "Unix time of the job's last successful run; 0 if no run has succeeded.",
+        |job| {
+            let good = job.runs.iter().filter(|run| run.state() == Some(RunState::Succeeded));
+            good.filter_map(|run| run.finished_at_unix_ms).max().unwrap_or(0) as f64 / 1e3
+        },
+    ),
+    ("wherry_job_runs_active", "Number of job runs that are waiting, starting or running.", |job| {
         job.runs.iter().filter(|run| run.state().is_some_and(RunState::is_active)).count() as f64
     }),
 ];
@@ -80,12 +99,16 @@ const OF_JOBS: &[Family<v1::Job>] = &[
 const OF_COPIES: &[Family<v1::CopyStatus>] = &[
     (
         "wherry_copy_last_success_timestamp_seconds",
-        "The moment that the last good copy has; 0 if there is none.",
+        "Unix time at which the last successful backup or standby copy was taken; 0 if there is none.",
         |c| c.taken_at_unix_ms() as f64 / 1e3,
     ),
-    ("wherry_copy_size_bytes", "The size of that copy's files.", |c| c.bytes as f64),
-    ("wherry_copy_pause_seconds", "How long the writers were paused for it.", |c| c.pause_ms as f64 / 1e3),
-    ("wherry_copy_ok", "0 if the latest attempt has failed, or the copy is overdue.", |c| c.problem.is_empty().into()),
+    ("wherry_copy_size_bytes", "Size of the files in the last successful backup or standby copy.", |c| c.bytes as f64),
+    (
+        "wherry_copy_pause_seconds",
+        "How long containers were paused for the last successful backup or standby copy.",
+        |c| c.pause_ms as f64 / 1e3,
+    ),
+    ("wherry_copy_ok", "0 if the latest backup or standby copy failed or is overdue.", |c| c.problem.is_empty().into()),
 ];
 
 pub(super) fn copies(volumes: &[v1::Volume], targets: &[v1::BackupTarget]) -> String {
@@ -98,9 +121,13 @@ pub(super) fn copies(volumes: &[v1::Volume], targets: &[v1::BackupTarget]) -> St
 }
 
 const OF_EXPORTS: &[Family<v1::ExportSummary>] = &[
-    ("wherry_export_ok", "0 while a node or the leader fails to send.", |e| e.problems.is_empty().into()),
+    ("wherry_export_ok", "0 if a node or the leader cannot send data to the export's receiver.", |e| {
+        e.problems.is_empty().into()
+    }),
     ("wherry_export_lost_records", "Log lines and events that are known to be lost.", |e| e.lost_records as f64),
-    ("wherry_export_gaps", "Losses of an unknown number of lines or events.", |e| e.gaps as f64),
+    ("wherry_export_gaps", "Number of times that an unknown number of log lines or events was lost.", |e| {
+        e.gaps as f64
+    }),
 ];
 
 pub(super) fn exports(exports: &[v1::ExportSummary]) -> String {

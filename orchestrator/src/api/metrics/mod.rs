@@ -60,7 +60,9 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
         }
         _ => {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));
-            let node = node.ok_or_else(|| Status::not_found("there is no such page; /metrics/targets lists them"))?;
+            let node = node.ok_or_else(|| {
+                Status::not_found("this metrics page does not exist; see /metrics/targets for the available pages")
+            })?;
             let failed = |problem: String| Status::aborted(format!("node {} {problem}", node.info.hostname));
             let request = v1::GetUsageRequest { gateway_metrics: true, ..Default::default() };
             match api.ask_node(node, Action::Usage(request)).await.map_err(failed)? {
@@ -68,7 +70,7 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
                     exposition::node(&state, node, &usage.series) + &usage.gateway_metrics
                 }
                 Output::Usage(usage) => return Err(failed(usage.problems.join("; "))),
-                _ => return Err(failed("sent no usage".to_owned())),
+                _ => return Err(failed("did not report its resource usage".to_owned())),
             }
         }
     };

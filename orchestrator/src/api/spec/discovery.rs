@@ -19,7 +19,10 @@ pub(super) fn check(spec: &ProjectSpec, state: &State, prune: bool) -> Vec<Field
     }
     let mut problems = discovery_problems(&whole);
     for of_kept in problems.iter_mut().filter(|problem| !spec.services.contains_key(&problem.service)) {
-        of_kept.hint = "it is still in the cluster, although the file no longer has it; apply with --prune".to_owned();
+        of_kept.hint =
+            "the service is still in the cluster, although it is no longer in the Compose file; to remove the \
+             service, apply with --prune"
+                .to_owned();
     }
     let problems = problems.into_iter().chain(old_agent(spec, state));
     problems
@@ -40,13 +43,18 @@ pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
     };
     let key = &state.services_of(&spec.name).find(runs_on)?.key;
     Some(format!(
-        "discovery is switched on without a restart; restart the services that register only at their start, as with `ctl restart {key}`"
+        "enabling discovery does not restart containers; if a service registers itself only at startup, restart \
+         that service, for example with `ctl restart {key}`"
     ))
 }
 
 fn old_agent(spec: &ProjectSpec, state: &State) -> Option<DiscoveryProblem> {
     let (name, _) = spec.services.iter().find(|(_, service)| !service.discovery.is_empty())?;
     let node = state.nodes().find(|node| node.is_up() && !node.info.features.contains(FEATURE_DISCOVERY))?;
-    let message = format!("the agent of {} is too old for `x-wherry.discovery`", node.info.hostname);
-    Some(DiscoveryProblem { service: name.clone(), message, hint: "upgrade it with `ctl cluster upgrade`".to_owned() })
+    let message = format!("the agent on node {} is too old for `x-wherry.discovery`", node.info.hostname);
+    Some(DiscoveryProblem {
+        service: name.clone(),
+        message,
+        hint: "upgrade the agent with `ctl cluster upgrade`".to_owned(),
+    })
 }

@@ -76,7 +76,8 @@ pub(super) fn admit(
     let bytes = rmp_serde::to_vec_named(&command).map_err(|e| errors::unexpected(&e))?.len();
     if bytes > PROJECT_MAX_BYTES {
         return Err(errors::too_large(&format!(
-            "the project has {bytes} bytes, at most {PROJECT_MAX_BYTES} fit; split it"
+            "the project definition is {bytes} bytes, but the limit is {PROJECT_MAX_BYTES}; split it into smaller \
+             projects"
         )));
     }
     if problems.is_empty() {
@@ -108,7 +109,11 @@ fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
     let present = state.project(&spec.name).map(|project| &**project.spec());
     let problem = |(service, permission, what)| {
         let hint = format!("an admin can run `ctl permission grant {permission} -p {}`", spec.name);
-        errors::problem(&format!("project.services.{service}"), &format!("{what} needs a grant"), &hint)
+        errors::problem(
+            &format!("project.services.{service}"),
+            &format!("{what} needs a permission that the project has not been granted"),
+            &hint,
+        )
     };
     proto::needs::missing_grants(spec, present, state.granted(&spec.name)).into_iter().map(problem).collect()
 }
@@ -116,8 +121,8 @@ fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
 /// Leaves out a count that is too high by itself: the engine names its service.
 fn too_many(path: &str, replicas: impl Iterator<Item = u32>) -> Option<v1::FieldProblem> {
     let sum: u64 = replicas.filter(|count| *count <= REPLICAS_MAX).map(u64::from).sum();
-    let message = || format!("the project would have {sum} replicas, at most {PROJECT_REPLICAS_MAX} are allowed");
-    (sum > PROJECT_REPLICAS_MAX).then(|| errors::problem(path, &message(), "ask for fewer"))
+    let message = || format!("the project would have {sum} replicas, but at most {PROJECT_REPLICAS_MAX} are allowed");
+    (sum > PROJECT_REPLICAS_MAX).then(|| errors::problem(path, &message(), "reduce the number of replicas"))
 }
 
 /// New reservations that no node could hold even if it were empty. A cluster without nodes is not judged.
@@ -135,12 +140,12 @@ fn oversized(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
         let fits = sizes().any(|(memory, cpu)| memory >= memory_bytes && cpu >= cpu_millis);
         if let Some((memory, cpu)) = sizes().max().filter(|_| is_new && !fits) {
             let message = format!(
-                "no node has {} MiB and {cpu_millis} millicores; the largest has {} MiB and {cpu}",
+                "no node has {} MiB and {cpu_millis} millicores; the largest node has {} MiB and {cpu} millicores",
                 memory_bytes >> 20,
                 memory >> 20
             );
             let path = format!("project.services.{name}.reservations");
-            problems.push(errors::problem(&path, &message, "ask for less, or set `wait_for_capacity`"));
+            problems.push(errors::problem(&path, &message, "reserve less memory or CPU, or set `wait_for_capacity`"));
         }
     }
     problems

@@ -30,7 +30,9 @@ pub(super) fn check(spec: &ProjectSpec) -> Vec<v1::FieldProblem> {
 pub(super) fn without_node(spec: &ProjectSpec, state: &State) -> Vec<String> {
     let jobs = spec.services.iter().filter(|(_, service)| service.job.is_some());
     let homeless = jobs.filter(|(_, job)| state.nodes().all(|node| check_eligible(job, node).is_err()));
-    homeless.map(|(name, _)| format!("no node meets the constraints of the job `{name}`, so it cannot run")).collect()
+    homeless
+        .map(|(name, _)| format!("no node meets the constraints of the job `{name}`, so the job cannot run"))
+        .collect()
 }
 
 fn of_cron(cron: &Cron) -> Option<String> {
@@ -47,9 +49,12 @@ fn of_service(spec: &ProjectSpec, service: &ServiceSpec) -> Option<String> {
         || !service.ports.is_empty()
         || !service.routes.is_empty()
     {
-        Some("is only for a replicated service with 0 replicas, no published ports and no routes".to_owned())
+        Some("can be set only for a replicated service with 0 replicas, no published ports and no routes".to_owned())
     } else if job.schedules.len() > JOB_SCHEDULES_MAX || job.retries > JOB_RETRIES_MAX || job.timeout_ms == Some(0) {
-        Some(format!("can have {JOB_SCHEDULES_MAX} schedules and {JOB_RETRIES_MAX} retries, and no timeout of 0"))
+        Some(format!(
+            "can have at most {JOB_SCHEDULES_MAX} schedules and {JOB_RETRIES_MAX} retries, and the timeout must \
+             not be 0"
+        ))
     } else {
         job.schedules.iter().find_map(|schedule| of_cron(&schedule.cron))
     }
@@ -57,14 +62,16 @@ fn of_service(spec: &ProjectSpec, service: &ServiceSpec) -> Option<String> {
 
 fn of_copies(policy: &CopyPolicy) -> Option<String> {
     if policy.max_pause_ms.is_some_and(|ms| !MAX_PAUSE_MS.contains(&ms)) {
-        return Some(format!("needs a `max_pause_ms` in {MAX_PAUSE_MS:?}"));
+        return Some(format!("needs a `max_pause_ms` in the range {MAX_PAUSE_MS:?}"));
     } else if policy.standby.is_some_and(|s| !STANDBY_EVERY_MS.contains(&s.every_ms) || s.max_age_ms() <= s.every_ms) {
-        return Some(format!("needs an `every_ms` in {STANDBY_EVERY_MS:?}, and a larger `max_age_ms`"));
+        return Some(format!(
+            "needs an `every_ms` in the range {STANDBY_EVERY_MS:?}, and a `max_age_ms` that is larger than `every_ms`"
+        ));
     }
     let backup = policy.backup.as_ref()?;
     let mut lists = [&backup.before, &backup.after].into_iter();
     if lists.any(|hooks| hooks.len() > BACKUP_HOOKS_MAX || hooks.iter().any(|hook| hook.command.is_empty())) {
-        return Some(format!("can have {BACKUP_HOOKS_MAX} hooks of each kind, and each needs a command"));
+        return Some(format!("can have at most {BACKUP_HOOKS_MAX} hooks of each kind, and each hook needs a command"));
     } else if !proto::syntax::is_docker_name(&backup.target) {
         return Some("needs the name of a backup target".to_owned());
     }

@@ -27,7 +27,7 @@ type Form = (&'static str, fn(&str) -> bool);
 
 const PATH: Form = ("an absolute path", |text| text.starts_with('/') && !text.contains('\0'));
 const HOST: Form = ("a host name", is_host_name);
-const NAME: Form = ("a name of letters, digits, `.`, `_` and `-`", is_docker_name);
+const NAME: Form = ("a name that contains only letters, digits, `.`, `_` and `-`", is_docker_name);
 const VOLUME: Form = ("the name of a volume", |text| is_docker_name(text) && text.len() <= VOLUME_NAME_MAX);
 const WORD: Form = ("one word", |text| !text.contains(|c: char| c.is_whitespace() || c.is_control()));
 const VARIABLE: Form = ("the name of a variable", is_variable);
@@ -68,11 +68,11 @@ pub(super) fn check(project: &v1::ProjectSpec) -> Vec<v1::FieldProblem> {
     for (key, volume) in &project.volumes {
         let at = format_args!("project.volumes.{}", shorten(key, ECHO_MAX_BYTES));
         checker.within(at, [volume], |checker, volume| {
-            checker.require("key", is_volume_key(key), "may have only letters, digits, `.`, `_` and `-`");
+            checker.require("key", is_volume_key(key), "may contain only letters, digits, `.`, `_` and `-`");
             checker.texts("docker_name", &volume.docker_name, VOLUME);
             checker.texts("seed.digest", volume.seed.iter().map(|seed| &seed.digest), UPLOAD);
             let is_plain = !volume.external && volume.driver.is_none() && volume.driver_opts.is_empty();
-            checker.require("seed", is_plain || volume.seed.is_none(), "is only for plain local volumes");
+            checker.require("seed", is_plain || volume.seed.is_none(), "can be set only for plain local volumes");
             checker.texts("driver", &volume.driver, WORD);
             checker.no_nul("driver_opts", volume.driver_opts.iter().flat_map(|(key, value)| [key, value]));
         });
@@ -148,7 +148,7 @@ impl Checker {
     fn service(&mut self, service: &v1::ServiceSpec, networks: &BTreeSet<&str>) {
         self.within("container", &service.container, Self::container);
         let agrees = service.replica_count.is_none_or(|count| count == service.replicas);
-        self.require("replica_count", agrees, "differs from `replicas`; set one of them");
+        self.require("replica_count", agrees, "differs from `replicas`; set only one of the two fields");
         for (index, network) in service.networks.iter().enumerate() {
             let message = format_args!("network `{network}` is not declared; add it to the project's `networks`");
             self.require(format_args!("networks[{index}]"), networks.contains(network.as_str()), message);
@@ -171,7 +171,7 @@ impl Checker {
             checker.require(
                 "among",
                 port.among.is_none_or(|among| among.first <= among.last),
-                "`first` is above `last`",
+                "`first` must not be greater than `last`",
             );
         });
         if let Some(v1::HealthSpec { source: Some(v1::health_spec::Source::Check(check)) }) = &service.health {
@@ -227,7 +227,7 @@ impl Checker {
         self.texts("container_name", filled(&container.container_name), NAME);
         self.texts("stop_signal", filled(&container.stop_signal), SIGNAL);
         self.range("stop_grace_ms", container.stop_grace_ms, TIME_MS);
-        self.require("no_init", !(container.init && container.no_init), "contradicts `init`");
+        self.require("no_init", !(container.init && container.no_init), "conflicts with `init`");
         self.mounts(container);
         self.within("limits", &container.limits, |checker, limits| {
             checker.range("cpu_millis", limits.cpu_millis, CPU_MILLIS);
@@ -258,7 +258,7 @@ impl Checker {
     fn mounts(&mut self, container: &v1::ContainerSpec) {
         let mut targets = BTreeSet::new();
         self.each("mounts", &container.mounts, |checker, mount| {
-            checker.require("target", targets.insert(&mount.target), "something else is mounted there");
+            checker.require("target", targets.insert(&mount.target), "another mount already uses this path");
             let is_inside =
                 |path: &str| !path.starts_with('/') && !path.contains('\0') && path.split('/').all(|p| p != "..");
             checker.texts("subpath", &mount.subpath, ("a relative path inside the volume", is_inside));

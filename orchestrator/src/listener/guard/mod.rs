@@ -133,10 +133,10 @@ impl fmt::Display for Limit {
         f.write_str(match self {
             Limit::Handshakes => "handshakes in total",
             Limit::HandshakesPerAddress => "handshakes of one address",
-            Limit::Unauthenticated => "without certificate in total",
-            Limit::UnauthenticatedPerAddress => "without certificate per address",
+            Limit::Unauthenticated => "total connections without a client certificate",
+            Limit::UnauthenticatedPerAddress => "connections per address without a client certificate",
             Limit::PerAddress => "connections of one address",
-            Limit::Known => "with certificate in total",
+            Limit::Known => "total connections with a client certificate",
         })
     }
 }

@@ -143,7 +143,10 @@ fn public_file(mount: &Mount) -> Option<&str> {
 
 fn host_path(path: &str, sockets: &[&str], asks: &mut Vec<(Permission, String)>) {
     if reaches_a_socket(path, sockets) {
-        asks.push((Permission::EngineSocket, format!("the host path {path}, which gives control of the engine")));
+        asks.push((
+            Permission::EngineSocket,
+            format!("the host path {path}, which gives control of the Docker Engine"),
+        ));
     }
     // Mounting just the socket needs only `EngineSocket`, not `HostPaths`.
     if !is_a_socket(path, sockets) {
@@ -158,7 +161,7 @@ fn volume(name: &str, volume: &VolumeSpec, sockets: &[&str], asks: &mut Vec<(Per
         return;
     }
     if let Some(driver) = volume.driver.as_deref().filter(|driver| *driver != "local") {
-        asks.push((Permission::HostPaths, format!("volume `{name}` of the driver {driver}")));
+        asks.push((Permission::HostPaths, format!("volume `{name}` with the driver {driver}")));
         return;
     }
     let option = |key: &str| volume.driver_opts.get(key).map_or("", String::as_str);
@@ -166,7 +169,7 @@ fn volume(name: &str, volume: &VolumeSpec, sockets: &[&str], asks: &mut Vec<(Per
     if option("o").split(',').any(|o| HOST_PATH_OPTIONS.contains(&o.trim())) {
         host_path(device, sockets, asks);
     } else if !(kind.is_empty() && device.is_empty() || FOREIGN_FILE_SYSTEMS.contains(&kind)) {
-        asks.push((Permission::HostPaths, format!("volume `{name}`, which is {device} of the host")));
+        asks.push((Permission::HostPaths, format!("volume `{name}`, which mounts {device} from the host")));
     }
 }
 
@@ -342,34 +345,55 @@ impl fmt::Display for Lack {
         match self {
             Lack::Permission(asked) => {
                 let (what, words) = said(asked);
-                write!(f, "it asks for {what}, which the node does not allow; ")?;
-                write!(f, "start its agent, or `ctl dev`, with --allow {words}")
+                write!(f, "the service requires {what}, which the node does not allow; ")?;
+                write!(f, "start the node's agent, or `ctl dev`, with --allow {words}")
             }
             Lack::Grant(asked) => {
                 let (what, words) = said(asked);
                 write!(
                     f,
-                    "it asks for {what}, which the project is not granted; an admin can apply it with --allow {words}"
+                    "the service requires {what}, which the project has no permission to use; an admin \
+                     can apply the project with --allow {words}"
                 )
             }
             Lack::Denied(asked) => {
                 let (what, words) = said(asked);
-                write!(f, "it asks for {what}, which the node's agent forbids with --deny {words}")
+                write!(f, "the service requires {what}, which the node's agent forbids with --deny {words}")
             }
             Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys | Ability::Artifacts) => {
-                write!(f, "its agent is too old and would ignore some of the container's settings; upgrade it")
+                write!(
+                    f,
+                    "the node's agent is too old and would ignore some of the container's settings; upgrade \
+                     the agent"
+                )
             }
             Lack::Ability(Ability::VolumeSubpath) => {
-                write!(f, "its engine cannot mount a part of a volume (`subpath`); that takes Docker Engine 26.0")
+                write!(
+                    f,
+                    "the node's Docker Engine is too old to mount part of a volume (`subpath`); upgrade to \
+                     Docker Engine 26.0 or later"
+                )
             }
             Lack::Ability(Ability::MacAddress) => {
-                write!(f, "its engine does not take a container's `mac_address`; that takes Docker Engine 25.0")
+                write!(
+                    f,
+                    "the node's Docker Engine is too old to set a container's `mac_address`; upgrade to \
+                     Docker Engine 25.0 or later"
+                )
             }
             Lack::Ability(Ability::ImageMounts) => {
-                write!(f, "its engine cannot mount an image (`type: image`); that takes Docker Engine 28.0")
+                write!(
+                    f,
+                    "the node's Docker Engine is too old to mount an image (`type: image`); upgrade to Docker \
+                     Engine 28.0 or later"
+                )
             }
             Lack::Ability(Ability::Annotations) => {
-                write!(f, "its engine does not pass on `annotations`; that takes Docker Engine 24.0")
+                write!(
+                    f,
+                    "the node's Docker Engine is too old to support `annotations`; upgrade to Docker Engine \
+                     24.0 or later"
+                )
             }
         }
     }

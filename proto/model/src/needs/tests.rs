@@ -102,7 +102,7 @@ fn security_options_are_judged_by_what_they_may_take_away() {
 fn a_profile_is_not_repeated_in_the_answer() {
     let container = isolated(|i| i.security_opt = vec!["seccomp={\"x\":1}".to_owned()]);
     let denied = lack(&container, &BTreeSet::new(), &[]).expect("not allowed").to_string();
-    assert!(denied.starts_with("it asks for security_opt seccomp with a profile, which"), "{denied}");
+    assert!(denied.starts_with("the service requires security_opt seccomp with a profile, which"), "{denied}");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn several_lacks_of_permission_are_told_in_one_sentence() {
     let allowed = features(&["allow.host-pid"]);
     assert_eq!(
         lack(&container, &allowed, &[]).expect("two are missing").to_string(),
-        "it asks for privileged and cap_add BPF, SYS_ADMIN, which the node does not allow; start its agent, or `ctl dev`, with \
+        "the service requires privileged and cap_add BPF, SYS_ADMIN, which the node does not allow; start the node's agent, or `ctl dev`, with \
          --allow privileged,capabilities"
     );
 }
@@ -178,7 +178,10 @@ fn what_came_with_version_10_asks_for_an_agent_that_knows_it_and_for_permissions
     assert_eq!(lack(&with(hook(false)), &features(&["container-keys-10"]), &[]), None);
     let gpus = DeviceRequest { count: -1, capabilities: vec!["gpu".to_owned()], ..DeviceRequest::default() };
     let denied = lack(&isolated(|i| i.device_requests = vec![gpus]), &BTreeSet::new(), &[]).expect("not allowed");
-    assert!(denied.to_string().starts_with("it asks for devices for gpu, which the node does not allow"), "{denied}");
+    assert!(
+        denied.to_string().starts_with("the service requires devices for gpu, which the node does not allow"),
+        "{denied}"
+    );
 }
 
 #[test]

@@ -20,23 +20,26 @@ pub fn copy_problems(spec: &ProjectSpec) -> Vec<CopyProblem> {
 
 fn of_volume(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> {
     let Some(volume) = spec.volumes.get(key) else {
-        return Some((format!("volume `{key}` is not defined"), "add it under the top level `volumes:`"));
+        return Some((format!("volume `{key}` is not defined"), "declare the volume under the top-level `volumes:`"));
     };
     let name = volume.name_in_docker(&spec.name, key);
     let mut others = spec.volumes.iter().filter(|(other, _)| *other != key);
     if volume.external {
         Some((
             "Wherry does not copy an external volume".to_owned(),
-            "replace `external: true` by `name:` with its name in Docker",
+            "replace `external: true` with `name:`, set to the volume's name in Docker",
         ))
     } else if volume.driver.as_deref().is_some_and(|driver| driver != "local") || !volume.driver_opts.is_empty() {
         Some((
             "Wherry does not copy a volume with a driver or driver options".to_owned(),
-            "use the tools of its storage",
+            "use the storage system's own tools to copy or back up the volume",
         ))
     } else {
         let (twin, _) = others.find(|(other, volume)| volume.name_in_docker(&spec.name, other) == name)?;
-        Some((format!("`{twin}` is another key for the same volume"), "use one key for it"))
+        Some((
+            format!("the entry `{twin}` under `volumes:` refers to the same Docker volume"),
+            "declare the volume only once",
+        ))
     }
 }
 
@@ -46,12 +49,16 @@ fn of_services(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> 
     for (name, service) in spec.services.iter().filter(|(_, service)| mounts(service)) {
         let is_spread = (1..service.replicas).contains(&service.placement.max_per_node);
         if service.mode == ServiceMode::Global || is_spread || service.is_shared_storage(key) {
-            let message =
-                format!("`{name}` has this volume on several nodes, and Wherry copies only a volume that is on one");
-            return Some((message, "give each replica a service and a volume of its own"));
+            let message = format!(
+                "service `{name}` uses this volume on several nodes, but Wherry can only copy a volume \
+                     that is on a single node"
+            );
+            return Some((message, "define a separate service, with its own volume, for each replica"));
         }
         if service.failover.on_lost == Some(OnLost::Replace) && policy.standby.is_some() {
-            let message = format!("with `on_lost: replace`, `{name}` would start empty instead of on the standby copy");
+            let message = format!(
+                "with `on_lost: replace`, `{name}` would start with an empty volume instead of the standby copy"
+            );
             return Some((message, "write `on_lost: fence`, or remove `on_lost`"));
         }
     }
@@ -59,6 +66,6 @@ fn of_services(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> 
     let stray = hooks.find(|hook| spec.services.get(&hook.service).is_some_and(|s| !mounts(s) || s.job.is_some()))?;
     Some((
         format!("a hook cannot run in `{}`", stray.service),
-        "name a service that mounts this volume and keeps running",
+        "specify a long-running service that mounts this volume",
     ))
 }

@@ -20,8 +20,8 @@ pub fn discovery_problems(spec: &ProjectSpec) -> Vec<DiscoveryProblem> {
         let mut report = |message, hint| problems.push(DiscoveryProblem { service: name.clone(), message, hint });
         if let Some(host) = apis.iter().map(|api| api.name()).find(|host| uses_name(name, service, host)) {
             report(
-                format!("service `{name}` uses the host name `{host}`, which belongs to `x-wherry.discovery`"),
-                format!("remove that service or name, or take `{host}` out of `discovery`"),
+                format!("service `{name}` uses the host name `{host}`, which is reserved by `x-wherry.discovery`"),
+                format!("rename the service or host name that conflicts, or remove `{host}` from `discovery`"),
             );
         }
         let labels = service.discovery_labels().filter(|_| !service.discovery.is_empty());
@@ -32,7 +32,8 @@ pub fn discovery_problems(spec: &ProjectSpec) -> Vec<DiscoveryProblem> {
             let (each, all) = (LABEL_BYTES_MAX / 1024, LABEL_BYTES_PER_PROJECT_MAX / 1024);
             report(
                 format!(
-                    "the labels of `{name}` are too long: with `x-wherry.discovery`, a service may have {each} KiB and a project {all} KiB"
+                    "the labels of `{name}` are too long: with `x-wherry.discovery`, labels are limited to \
+                     {each} KiB per service and {all} KiB per project"
                 ),
                 "shorten or remove some labels".to_owned(),
             );

@@ -256,9 +256,11 @@ pub enum Collision {
 impl fmt::Display for Collision {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Collision::HostPort(port) => write!(f, "both want host port {port}"),
-            Collision::Volume(volume) => write!(f, "both write to volume `{volume}`"),
-            Collision::HostPath(path) => write!(f, "both may write to `{path}` (else mount it with `:ro`)"),
+            Collision::HostPort(port) => write!(f, "both containers need host port {port}"),
+            Collision::Volume(volume) => write!(f, "both containers write to volume `{volume}`"),
+            Collision::HostPath(path) => {
+                write!(f, "both containers can write to `{path}` (if they only read it, mount it with `:ro`)")
+            }
         }
     }
 }

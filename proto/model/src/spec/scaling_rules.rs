@@ -65,8 +65,8 @@ fn fault(key: &'static str, message: impl Into<String>, hint: impl Into<String>)
 }
 
 fn of_time(key: &'static str, ms: u64, range: RangeInclusive<u64>) -> Option<Fault> {
-    let hint = format!("write a time from {} to {}h", age(*range.start()), range.end() / 3_600_000);
-    fault(key, "this time is out of range", hint).filter(|_| !range.contains(&ms))
+    let hint = format!("use a duration from {} to {}h", age(*range.start()), range.end() / 3_600_000);
+    fault(key, "this duration is out of range", hint).filter(|_| !range.contains(&ms))
 }
 
 fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
@@ -74,7 +74,11 @@ fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     if service.mode == ServiceMode::Global || service.job.is_some() {
         fault("scale", "a global service or a job has no replica count to scale", "remove `scale`")
     } else if !(1..=REPLICAS_MAX).contains(&max) {
-        fault("scale.max", format!("`max` must be from 1 to {REPLICAS_MAX}"), "write the most replicas that may run")
+        fault(
+            "scale.max",
+            format!("`max` must be from 1 to {REPLICAS_MAX}"),
+            "set `max` to the maximum number of replicas",
+        )
     } else if min > max {
         fault("scale.min", format!("`min` is {min}, which is above `max` ({max})"), "lower `min`, or raise `max`")
     } else if !(min.max(1)..=max).contains(&first) {
@@ -89,14 +93,20 @@ fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
 fn of_targets(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     let cpu = scale.cpu_millis.zip(service.container.limits.cpu_millis);
     if !scale.has_target() && scale.max > scale.min.max(1) {
-        fault("scale", "nothing says when to add replicas", "write `cpu`, `requests` or `metric`")
+        fault(
+            "scale",
+            "autoscaling needs a target that determines when to add replicas",
+            "set `cpu`, `requests` or `metric`",
+        )
     } else if scale.cpu_millis == Some(0) || scale.requests == Some(0) {
-        fault("scale", "a target cannot be 0", "write the load that one replica should carry")
+        fault("scale", "an autoscaling target cannot be 0", "set the target to the load that one replica should handle")
     } else if cpu.is_some_and(|(target, limit)| u128::from(target) * 10 > u128::from(limit) * 8) {
-        let message = "`cpu` counts cores, and the service's CPU limit keeps a replica from clearly exceeding it";
-        fault("scale.cpu", message, "write at most 80% of the limit, or raise the limit")
+        let message =
+            "the `cpu` target (in cores) is too high for the service's CPU limit, so it would not trigger scaling";
+        fault("scale.cpu", message, "set `cpu` to at most 80% of the CPU limit, or raise the limit")
     } else if scale.requests.is_some() && service.routes.is_empty() {
-        let message = "only the gateway counts requests, and the service has no route";
+        let message = "scaling by `requests` needs an HTTP route, because the gateway counts the requests, but the \
+             service has no route";
         fault("scale.requests", message, "scale by `cpu` or `metric`, or add a route with `x-wherry.http`")
     } else {
         of_metric(scale.metric.as_ref()?)
@@ -109,14 +119,18 @@ fn of_metric(metric: &ScaleMetric) -> Option<Fault> {
     };
     let is_name = |name: &String| consists_of(name, |byte| byte.is_ascii_alphanumeric() || b"_:".contains(byte));
     if metric.target == 0 {
-        fault("scale.metric", "`target` must be at least 1", "write how much of it one replica should handle")
+        fault(
+            "scale.metric",
+            "`target` must be at least 1",
+            "set `target` to the metric value that one replica should handle",
+        )
     } else if !metric.path.starts_with('/') || !consists_of(&metric.path, u8::is_ascii_graphic) {
-        fault("scale.metric.path", "this is not the path of a URL", "write one such as `/metrics`")
+        fault("scale.metric.path", "this is not a valid URL path", "use a path such as `/metrics`")
     } else if !metric.name.iter().all(is_name) {
         fault(
             "scale.metric.name",
-            "this is not the name of a metric",
-            "write one without labels, such as `queue_length`",
+            "this is not a valid metric name",
+            "use a metric name without labels, such as `queue_length`",
         )
     } else {
         None
@@ -132,13 +146,21 @@ fn of_replication(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec,
     };
     let lends_network = spec.services.values().any(|other| other.container.isolation.network_of.as_ref() == Some(name));
     if let Some(data) = container.mounts.iter().find_map(local) {
-        let hint =
-            "keep the data in another service, or name storage that all nodes share in `x-wherry.shared_storage`";
-        fault("scale", format!("a service with local data cannot be autoscaled, and {data} is on one node"), hint)
+        let hint = "keep the data in another service; or, if all nodes share this storage, list it in \
+             `x-wherry.shared_storage`";
+        fault(
+            "scale",
+            format!("a service with local data cannot be autoscaled: {data} is stored on a single node"),
+            hint,
+        )
     } else if lends_network || container.isolation.borrows_network() {
         fault("scale", "a service that shares a network namespace cannot be autoscaled", "remove `network_mode`")
     } else if scale.max > 1 && (container.container_name.is_some() || container.mac_address.is_some()) {
-        fault("scale", "several replicas cannot share one `container_name` or `mac_address`", "remove that key")
+        fault(
+            "scale",
+            "several replicas cannot share one `container_name` or `mac_address`",
+            "remove `container_name` or `mac_address` from the service",
+        )
     } else {
         None
     }
@@ -148,33 +170,33 @@ fn of_sleep(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     if scale.min > 0 {
         return scale.idle_ms.and(fault(
             "scale.idle",
-            "only a service with `min: 0` sleeps",
+            "`idle` applies only to a service that can scale to zero (`min: 0`)",
             "write `min: 0`, or remove `idle`",
         ));
     }
     let connectivity = service.connectivity.as_ref().filter(|c| c.endpoint_mode == EndpointMode::Vip);
     let obstacle = match connectivity {
-        _ if scale.metric.is_some() => "no task would be left to report its `metric`",
-        _ if service.container.isolation.no_network => "it has no network",
+        _ if scale.metric.is_some() => "no container would be running to report the `metric`",
+        _ if service.container.isolation.no_network => "the service has no network",
         _ if service.ports.iter().any(|port| port.mode == PortMode::Host) => {
-            "a port with `mode: host` closes with its task"
+            "a port with `mode: host` is closed when its container stops"
         }
-        None => "with `endpoint_mode: dnsrr`, its name would have no address",
+        None => "with `endpoint_mode: dnsrr`, the service's name would not resolve to any address",
         Some(c) if c.networks.values().any(|on| on.ipv4_address.is_some()) => {
-            "calls to an `ipv4_address` are not noticed"
+            "Wherry does not detect connections to an `ipv4_address`"
         }
         Some(_) => return None,
     };
-    fault("scale.min", format!("the service could not be woken: {obstacle}"), "write `min: 1`")
+    fault("scale.min", format!("the service could not start again after scaling to zero: {obstacle}"), "write `min: 1`")
 }
 
 fn of_steps(CanarySpec { steps, each_ms, .. }: &CanarySpec) -> Option<Fault> {
     let message = if !(1..=STEPS_MAX).contains(&steps.len()) {
-        format!("there must be from 1 to {STEPS_MAX} steps")
+        format!("`steps` must have between 1 and {STEPS_MAX} entries")
     } else if !steps.is_sorted_by(|earlier, later| earlier < later) || steps.iter().any(|step| *step > 100) {
         "each step must be larger than the one before, and at most 100%".to_owned()
     } else if steps[0] == 100 {
-        "a first step of 100% leaves nothing to compare the new version with".to_owned()
+        "the first step cannot be 100%, because the old version must get some requests for comparison".to_owned()
     } else {
         let key = if *steps == BLUE_GREEN_STEPS { "update" } else { "update.canary.each" };
         return of_time(key, *each_ms, STEP_MS);
@@ -189,12 +211,16 @@ fn of_overlap(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
     let container = &service.container;
     let obstacle = match service.collision().filter(|collision| !is_overruled(collision)) {
         Some(collision) => collision.to_string(),
-        None if service.update.order == Some(UpdateOrder::StopFirst) => "it has `order: stop-first`".to_owned(),
-        None if service.failover.lease_ms().is_some() => "it has `on_lost: fence`".to_owned(),
-        None if container.mounts.iter().any(|mount| mount.source == MountSource::Anonymous) => {
-            "both write to an anonymous volume".to_owned()
+        None if service.update.order == Some(UpdateOrder::StopFirst) => {
+            "the service has `order: stop-first`".to_owned()
         }
-        None if container.isolation.borrows_network() => "with its `network_mode`, both have one address".to_owned(),
+        None if service.failover.lease_ms().is_some() => "the service has `on_lost: fence`".to_owned(),
+        None if container.mounts.iter().any(|mount| mount.source == MountSource::Anonymous) => {
+            "both containers write to an anonymous volume".to_owned()
+        }
+        None if container.isolation.borrows_network() => {
+            "with this `network_mode`, both containers would have the same address".to_owned()
+        }
         None => return of_traffic(service, canary),
     };
     let message = format!("the old and the new version cannot run side by side: {obstacle}");
@@ -203,10 +229,11 @@ fn of_overlap(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
 
 fn of_traffic(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
     if service.mode == ServiceMode::Global || service.job.is_some() || service.restart == RestartPolicy::No {
-        let message = "only a replicated service that keeps running can try a release";
+        let message = "only a long-running replicated service can use canary or blue-green updates";
         fault("update", message, "remove `canary` or `blue_green`")
     } else if service.routes.is_empty() && canary.steps.iter().any(|step| !BLUE_GREEN_STEPS.contains(step)) {
-        let message = "only the gateway splits requests, and the service has no route";
+        let message =
+            "a canary needs an HTTP route, because the gateway splits the requests, but the service has no route";
         fault("update", message, "write `blue_green: {}` instead, or add a route with `x-wherry.http`")
     } else {
         None
@@ -216,29 +243,36 @@ fn of_traffic(service: &ServiceSpec, canary: &CanarySpec) -> Option<Fault> {
 fn of_affinity(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) -> Option<Fault> {
     let rules = Some(&service.affinity).filter(|rules| !rules.is_empty())?;
     if service.mode == ServiceMode::Global || service.job.is_some() {
-        return fault("placement", "only a replicated service can have these rules", "use placement constraints");
+        return fault(
+            "placement",
+            "only a replicated service can use `beside` or `away_from`",
+            "use placement constraints",
+        );
     } else if rules.beside.len() + rules.away_from.len() > AFFINITIES_MAX {
-        return fault("placement", format!("at most {AFFINITIES_MAX} services can be named"), "use node labels");
+        return fault("placement", format!("at most {AFFINITIES_MAX} services can be listed"), "use node labels");
     } else if rules.away_from.contains(name) {
         let hint = "write `max_replicas_per_node: 1` under `deploy.placement`";
-        return fault("placement.away_from", "a service cannot name itself", hint);
+        return fault("placement.away_from", "a service cannot list itself in its placement rules", hint);
     }
     let mut avoided = rules.away_from.iter().filter_map(|other| spec.services.get_key_value(other));
     if let Some((other, _)) = avoided.find(|(_, its)| its.job.is_some() || its.mode == ServiceMode::Global) {
-        let message = format!("`{other}` is a job or a global service, which cannot be kept away");
+        let message = format!("`{other}` is a job or a global service, so it cannot be listed in `away_from`");
         return fault("placement.away_from", message, "use placement constraints");
     }
     rules.beside.iter().filter_map(|other| spec.services.get_key_value(other)).find_map(|(other, its)| {
         let message = if rules.away_from.contains(other) || its.affinity.away_from.contains(name) {
-            format!("`away_from` keeps `{other}` and `{name}` apart")
+            format!("`{other}` and `{name}` cannot run on the same node, because `away_from` keeps them apart")
         } else if its.job.is_some() || its.can_sleep() {
-            format!("`{other}` does not always run")
+            format!("`{other}` is a job or can scale to zero, so it cannot be listed in `beside`")
         } else if waits_for(spec, other, name) {
-            format!("`{other}` has to be placed first, but waits for `{name}` through `beside` or `depends_on`")
+            format!(
+                "circular dependency: `{other}` must be scheduled first, but it waits for `{name}` through \
+             `beside` or `depends_on`"
+            )
         } else {
             return None;
         };
-        fault("placement.beside", message, format!("remove `{other}` here"))
+        fault("placement.beside", message, format!("remove `{other}` from `beside`"))
     })
 }
 

@@ -84,7 +84,9 @@ impl std::str::FromStr for DirectoryMode {
     type Err = String;
     fn from_str(text: &str) -> Result<DirectoryMode, String> {
         let all = [DirectoryMode::Send, DirectoryMode::Fill, DirectoryMode::Empty, DirectoryMode::Host];
-        all.into_iter().find(|mode| mode.as_str() == text).ok_or_else(|| "write send, fill, empty or host".to_owned())
+        all.into_iter()
+            .find(|mode| mode.as_str() == text)
+            .ok_or_else(|| "use `send`, `fill`, `empty` or `host`".to_owned())
     }
 }
 

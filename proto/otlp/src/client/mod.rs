@@ -68,9 +68,12 @@ impl Client {
             timeout(CONNECT_TIMEOUT, connect(&self.target)).await.unwrap_or_else(|_| Err("timed out".into()));
         let connection = connected.map_err(|error| format!("cannot connect to the receiver: {error}"))?;
         self.exchange(connection, request).await.map_err(|error| {
-            let advice =
-                if error.is_parse() { "; use its port for OTLP over HTTP (4318), not gRPC (4317)" } else { "" };
-            format!("the receiver gave no HTTP answer: {error}{advice}").into()
+            let advice = if error.is_parse() {
+                "; use the receiver's port for OTLP over HTTP (4318), not gRPC (4317)"
+            } else {
+                ""
+            };
+            format!("the receiver sent no HTTP response: {error}{advice}").into()
         })
     }
 
@@ -98,7 +101,7 @@ async fn connect(target: &Target) -> Result<Connection, Failure> {
     let stream =
         tls.connect(name, socket).await.map_err(|error| match error.get_ref().and_then(|it| it.downcast_ref()) {
             Some(rustls::Error::InvalidMessage(_)) => {
-                "that port does not use TLS; check the port, or use http://".into()
+                "the receiver's port does not use TLS; check the port, or use http://".into()
             }
             _ => Failure::from(error),
         })?;

@@ -381,7 +381,7 @@ impl World {
                             (Outcome::Failed(StepFailure::Unknown("nobody could look".into())), Seen::Unknown)
                         }
                         Seen::Container(c) if matches!(step, Step::Stop { .. }) && c.state.needs_stop() => {
-                            let why = "its container still runs after the engine stopped it".to_owned();
+                            let why = "the container is still running after Docker stopped it".to_owned();
                             (Outcome::Failed(StepFailure::Refused(why)), Seen::Container(c))
                         }
                         seen => (Outcome::Done, seen),

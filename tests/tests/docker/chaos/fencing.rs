@@ -52,7 +52,7 @@ async fn stale_and_diverged_servers_stop_for_good() {
     // These two are a majority of the old cluster.
     lab.spawn(2).await;
     for at in [1, 2] {
-        assert_fenced(&mut lab, at, "restored without it").await;
+        assert_fenced(&mut lab, at, "restored without this server").await;
         lab.wipe(at);
         lab.start(at).await;
     }
@@ -65,7 +65,7 @@ async fn stale_and_diverged_servers_stop_for_good() {
     lab.kill(2);
     falsify_snapshot(&lab, 2);
     lab.spawn(2).await;
-    assert_fenced(&mut lab, 2, "differs from the majority").await;
+    assert_fenced(&mut lab, 2, "differs from the state on most servers").await;
     assert!(String::from_utf8_lossy(&recover(&lab, 2).stderr).contains("is fenced"));
     until("the alarm", async || lab.stale(0).await?.events.into_iter().find(|event| event.kind == "state-mismatch"))
         .await;

@@ -12,9 +12,8 @@ use tests::docker::dev::{Said, project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::{ctl, eventually, running, three_servers, until_whole, web};
 use tests::docker::{amount, figures};
-
-use crate::hosts::setup::{ctl, eventually, running, three_servers, until_whole, web};
 
 fn shop(replicas: u32, version: u32) -> String {
     let keys = format!(
@@ -89,14 +88,14 @@ fn all_servers(cluster: &Cluster) {
         std::fs::write(host.engine.beside().join("backup"), content).expect("writable");
         on_host(host, "server restore backup")
     };
-    assert!(restore(b"name: shop").expect(1).err.contains("not a file of"));
+    assert!(restore(b"name: shop").expect(1).err.contains("not created by"));
     assert!(restore(&backup[..backup.len() - 1]).expect(1).err.contains("checksum"));
     assert!(restore(&backup).expect(1).err.contains("Copy the key file"));
     std::fs::create_dir(host.path("keys"))
         .and_then(|()| std::fs::copy(saved("seal.key"), host.path("keys/seal.key")))
         .expect("copies");
     let said = timed("restore", host, || restore(&backup));
-    for difference in ["known only to its nodes", "newer containers", "scaled from 2 to 3"] {
+    for difference in ["found only on its nodes", "newer containers", "scaled from 2 to 3"] {
         assert!(said.out.contains(difference), "{}", said.out);
     }
     join_others(cluster, 1);
@@ -110,9 +109,11 @@ fn all_servers_without_backup(cluster: &Cluster) {
     cluster.hosts.iter().for_each(lose_disk);
     assert!(on_host(host, "cluster init").expect(1).err.contains("--adopt"));
     restart_server(host);
-    assert!(on_host(host, "cluster init --adopt").expect(0).err.contains("join h1, h2 again"));
+    assert!(on_host(host, "cluster init --adopt").expect(0).err.contains("join h1, h2 to the cluster again"));
     assert!(host.submit("apply", &blog()).expect(1).err.contains("ctl cluster adopt"));
-    assert!(ctl(host, "cluster adopt --timeout 1ms").expect(4).err.contains("no report yet from h1, h2"));
+    assert!(
+        ctl(host, "cluster adopt --timeout 1ms").expect(4).err.contains("not reported their containers yet: h1, h2")
+    );
     join_others(cluster, 0);
     ctl(host, "cluster adopt --timeout 40s").expect(0);
 }
@@ -202,7 +203,9 @@ fn the_key_and_a_node_and_then_the_backup() {
     cluster.hosts.iter().for_each(lose_disk);
     on_host(host, "server restore backup --new-key").expect(4);
     join_as_server(&cluster, 1, 0);
-    eventually("only h2 is missing", || ctl(host, "cluster adopt --timeout 1s").err.contains("no report yet from h2"));
+    eventually("only h2 is missing", || {
+        ctl(host, "cluster adopt --timeout 1s").err.contains("not reported their containers yet: h2")
+    });
     ctl(host, "cluster adopt --force").expect(0);
     join_as_server(&cluster, 2, 0);
     ctl(host, "cluster adopt --timeout 40s").expect(0);

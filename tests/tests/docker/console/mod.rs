@@ -1,7 +1,6 @@
 //! Promise: in a real browser, the web console shows what is wrong, lets people do what their role allows, and no more.
 //!
 //! This only makes the clusters; the tests are in `tests/console`. With `WHERRY_CONSOLE_FIGURES`, it measures instead.
-//! `WHERRY_PROGRAM` names another build of `wherry` for ctl and the hosts.
 
 #[path = "../../../bench/src/bare_session.rs"]
 mod bare_session;
@@ -70,11 +69,11 @@ fn on_simulated_hosts(selection: &str) {
 }
 
 fn wherry() -> PathBuf {
-    std::env::var_os("WHERRY_PROGRAM").map_or_else(|| program().with_file_name("wherry"), PathBuf::from)
+    program().with_file_name("wherry")
 }
 
 fn pytest(selection: &str, variables: &[(&str, String)]) {
-    let target = program().ancestors().nth(2).expect("the target directory").to_owned();
+    let target = tests::programs::profile_directory().parent().expect("the target directory").to_owned();
     let packages = target.join("console-python");
     assert!(packages.exists(), "the Python packages are missing: `make test` installs them");
     let scratch = tempfile::tempdir().expect("a temporary directory");

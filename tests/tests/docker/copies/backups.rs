@@ -5,11 +5,11 @@ use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::daemon::Daemon;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::{eventually, join, start_again, start_servers};
 
 use super::interruptions;
 use super::setup::{is_long, ledger, place, primary_of, seize_standby, status, until_writing, whole_ledger};
 use crate::data::setup::until_says;
-use crate::hosts::setup::{eventually, join, start_again, start_servers};
 
 pub const SECRET: &str = "a-secret-key";
 /// Names, owners, modes, links and contents of the files that the ledger leaves alone.
@@ -169,7 +169,7 @@ fn recover_from_an_empty_start(host: &Host) {
     eventually("the volume is given up", || host.sh("ctl volume use p/a --empty --yes").exit == 0);
     eventually("the empty volume is saved", || host.sh("ctl backup run p").exit == 0);
     let before = marks();
-    host.refuses("ctl backup restore p --yes", &format!("p/a started empty; {before} is the last"));
+    host.refuses("ctl backup restore p --yes", &format!("p/a was started as an empty volume; {before} is the last"));
     host.ok(&format!("ctl backup restore p --snapshot {before} --yes; ctl backup run p"));
     assert_eq!(marks(), before);
 }
@@ -181,13 +181,13 @@ fn recover_with_the_state(cluster: &Cluster, manifest: &str) {
     assert!(host.ok("ctl cluster adopt --force 2>&1").contains("backup restore PROJECT"));
     until_says(host, "ctl why p/db", "`ctl backup restore p`");
     // The old cluster had its image from ctl.
-    host.refuses("ctl backup restore p --yes", "`ctl apply` sends it again");
+    host.refuses("ctl backup restore p --yes", "to upload the image again, run `ctl apply`");
     host.apply(manifest);
     host.ok("for old in h0 h1 h2; do ctl node remove $old --yes; done");
     for at in [4, 5] {
         join(cluster, at, 3, &host.ok("ctl token create server"));
     }
-    until_says(host, "ctl get servers", "any one may be lost");
+    until_says(host, "ctl get servers", "tolerates the loss of any one server");
     eventually("three nodes are ready", || host.get("nodes").iter().map(|node| node["state"] == "ready").eq([true; 3]));
     eventually("there is a new standby copy", || status(host, "standby")["taken_at"].is_string());
     whole_ledger(host, &seize_standby(&cluster.hosts[place(&status(host, "standby"))]));

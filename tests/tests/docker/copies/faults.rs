@@ -7,13 +7,13 @@ use tests::docker::amount;
 use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::{eventually, leader, start_again, three_servers, until_whole};
 
 use super::interruptions;
 use super::setup::{
     is_long, ledger, next_copy, number, place, primary_of, seize_standby, status, until_writing, whole_ledger,
 };
 use crate::data::setup::until_says;
-use crate::hosts::setup::{eventually, leader, start_again, three_servers, until_whole};
 
 /// Stops the agent with SIGSTOP while it has the container frozen.
 fn stop_agent_in_pause(host: &Host) {

@@ -4,10 +4,10 @@ use rustix::process::Signal;
 use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
 use tests::docker::host::Host;
+use tests::docker::quorum::{eventually, leader, start_again, until_whole};
 
 use super::setup::{next_copy, place, until_writing};
 use crate::data::setup::until_says;
-use crate::hosts::setup::{eventually, leader, start_again, until_whole};
 
 /// Kills the agent when only `a` is restored, and then the leader, whose lock would have kept the service stopped.
 pub fn a_restore_between_two_volumes(cluster: &Cluster, primary: usize) {
@@ -69,7 +69,7 @@ pub fn a_service_by_deleting_a_volume(cluster: &Cluster, primary: usize) {
     let standby = &cluster.hosts[place(&next_copy(host, "standby"))];
     host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_b; do :; done");
     host.ok("ctl start p/db --no-wait");
-    until_says(host, "ctl why p/db", "or continue on its standby copy: `ctl volume promote p/b`");
+    until_says(host, "ctl why p/db", "or switch to the standby copy: `ctl volume promote p/b`");
     // The task's refusal can arrive before the node's next inventory, on which a promotion is decided.
     until_says(host, "ctl events", "no longer has volume `p_b`");
     host.ok("ctl volume promote p/b --yes");

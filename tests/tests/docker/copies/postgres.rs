@@ -7,10 +7,10 @@ use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::private_engine::{ON_DISK, Options};
+use tests::docker::quorum::{eventually, start_servers};
 use tests::docker::{amount, figures};
 
 use super::setup::{next_copy, number, place, primary_of, seize_standby_into};
-use crate::hosts::setup::{eventually, start_servers};
 
 const IMAGE: &str = "wherry-test/postgres:15";
 /// Each transaction adds one amount to all four tables.
@@ -122,7 +122,7 @@ fn every_copy_is_consistent_and_takes_over() {
     eventually("the counter runs", || exec(host, "test -e /tmp/counting").is_ok());
     start_load(host);
     let settings = format!("{{x-wherry: {{max_pause: 5s, standby: {{every: {}s, max_age: 2m}}}}}}", 3 + scale / 15);
-    assert!(apply(first, &settings).contains("also stops `db`"));
+    assert!(apply(first, &settings).contains("`db` is also stopped"));
 
     let (mut pauses, mut last, mut bytes) = (Vec::new(), 0, 0);
     while (pauses.len() as u64) < amount("WHERRY_COPIES", 2) {

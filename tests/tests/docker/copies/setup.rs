@@ -6,8 +6,7 @@ use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::host::Host;
-
-use crate::hosts::setup::eventually;
+use tests::docker::quorum::eventually;
 
 /// It writes each number to `a`, then random bytes, then the number to `b`.
 const LEDGER: &str = "trap exit TERM; n=$(cat /a/n || echo 0); [ -e /a/big ] || head -c 8000000 /dev/urandom >/a/big

@@ -72,7 +72,7 @@ fn an_anonymous_volume_outlives_every_change_of_its_service() {
     let absent = release("4", serve).replace("[/more]", "[/more, \"./conf/app.ini:/etc/app.ini\"]");
     let refused = dev.apply(&absent).expect(1);
     assert!(
-        refused.err.contains("conf/app.ini`, to be mounted at /etc/app.ini, is not on this host"),
+        refused.err.contains("conf/app.ini` cannot be mounted at /etc/app.ini, because it is not on this host"),
         "{}",
         refused.err
     );

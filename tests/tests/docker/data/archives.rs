@@ -3,9 +3,9 @@
 use rustix::process::Signal;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use super::setup::{database, in_volume, one_host, put_row, row, until_says};
-use crate::hosts::setup::eventually;
 
 #[test]
 fn a_restore_is_whole_or_changes_nothing() {

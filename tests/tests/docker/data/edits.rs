@@ -21,7 +21,7 @@ fn another_name_is_other_data(host: &Host) {
     host.apply(&database("p", "data", "{}"));
     put_row(host, "p-db-1", "first");
     let plan = host.submit("plan", &database("p", "data", "{name: v2}")).expect(0);
-    assert!((plan.out + &plan.err).contains("service `db` gets other data"));
+    assert!((plan.out + &plan.err).contains("service `db` will use different data"));
     host.apply(&database("p", "data", "{name: v2}"));
     put_row(host, "p-db-1", "second");
     host.ok("ctl volume backup p/data data.tar --yes");
@@ -35,7 +35,7 @@ fn a_renamed_key_is_the_same_data(host: &Host) {
         assert_ne!(host.sh(&format!("ctl volume remove {name} --yes")).exit, 0, "{name}");
     }
     host.ok("ctl stop p/db");
-    host.refuses("ctl volume remove p/renamed --yes", "whose Compose file names it");
+    host.refuses("ctl volume remove p/renamed --yes", "whose Compose file refers to it");
     host.ok("ctl start p/db");
     assert_eq!(row(host, "p-db-1").as_deref(), Some("second"));
 }

@@ -3,9 +3,9 @@
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
+use tests::docker::quorum::eventually;
 
 use super::setup::{database, host_of, hosts, in_volume, mounting, put_row, row, until_says};
-use crate::hosts::setup::eventually;
 
 #[test]
 fn a_service_runs_where_its_data_is() {
@@ -109,7 +109,7 @@ fn data_on_a_lost_host_is_waited_for(cluster: &Cluster) {
 
     cluster.disconnect(2);
     eventually("shared storage fails over", || row(&cluster.hosts[1], "p-nfs-1").is_some());
-    until_says(first, "ctl why p/path", "it waits for pi-3");
+    until_says(first, "ctl why p/path", "the task waits for pi-3");
     first.apply(&database("later", "data", "{}"));
     for waiting in ["p-path-1", "p-db-1"] {
         assert_eq!(row(&cluster.hosts[1], waiting), None, "{waiting}");

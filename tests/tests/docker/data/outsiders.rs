@@ -4,9 +4,9 @@ use tests::docker::IMAGE;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use super::setup::{in_volume, mounting, one_host, put_row, row, until_says};
-use crate::hosts::setup::eventually;
 
 fn with_a_row(kind: EngineKind) -> Host {
     let host = one_host(kind);
@@ -39,7 +39,7 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
     host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_data; do :; done");
     until_says(host, "ctl events", "volume-missing");
     host.ok("ctl start p/db --no-wait");
-    until_says(host, "ctl why p/db", "is gone from its node");
+    until_says(host, "ctl why p/db", "no longer exists on its node");
     assert_eq!(host.ok("docker volume ls -q"), "");
     in_volume(host, "p_data", "true");
     host.refuses("echo good >data.tar; ctl volume backup p/data data.tar --yes", "is missing");
@@ -55,10 +55,10 @@ fn a_disk_that_is_not_mounted_is_waited_for(host: &Host) {
     let manifest = project("disk", &[mounting("db", &[&mount], "")]);
     host.apply(&manifest);
     host.ok("ctl stop disk/db; mv disk unmounted; mkdir disk");
-    host.refuses("ctl start disk/db", "is not the directory that had the data");
+    host.refuses("ctl start disk/db", "is not the directory that previously held the data");
     host.ok("ctl delete project disk --yes");
     let refused = host.submit("apply", &manifest).expect(1).err;
-    assert!(refused.contains("is not the directory that had the data"), "{refused}");
+    assert!(refused.contains("is not the directory that previously held the data"), "{refused}");
     assert_eq!(row(host, "disk-db-1"), None);
     host.ok("ctl stop disk/db; rmdir disk; mv unmounted disk; ctl start disk/db");
     assert_eq!(row(host, "disk-db-1").as_deref(), Some("mounted"));
@@ -80,7 +80,7 @@ fn other_containers_never_write_beside_a_task_unasked() {
 
 fn a_container_that_a_tool_stopped_stays_so(host: &mut Host) {
     host.ok("docker stop p-db-1");
-    until_says(host, "ctl why p/db", "must run `docker start`");
+    until_says(host, "ctl why p/db", "to start it, run `docker start`");
     assert_eq!(in_volume(host, "p_data", "sleep 2; cat row"), "kept");
     assert_eq!(row(host, "p-db-1"), None);
     assert!(host.ok("ctl events").contains("stopped from outside"));

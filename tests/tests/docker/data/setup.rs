@@ -6,8 +6,7 @@ use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::{EngineKind, Engines};
 use tests::docker::host::Host;
 use tests::docker::laptop::IDLE;
-
-use crate::hosts::setup::eventually;
+use tests::docker::quorum::eventually;
 
 const ALLOW: &str = "host-paths";
 

@@ -7,9 +7,9 @@ use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::figures;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use super::setup::{host_of, hosts, mounting, put_row, row, until_says};
-use crate::hosts::setup::eventually;
 
 const POSTGRES: &str = "wherry-test/postgres:15";
 /// The host that Compose runs on. The writer runs on the first.
@@ -96,7 +96,7 @@ fn a_project_moves_in_from_compose_and_back_with_every_row() {
         host.refuses(&format!("{ctl} apply -f other.yaml"), "the container `acme-db-1` on pi-3 can write");
 
         host.write("short.yaml", &manifest("").replace("./files:/data", "/data"));
-        host.refuses(&format!("{ctl} apply --take-over -f short.yaml"), "under Docker Compose it has host path");
+        host.refuses(&format!("{ctl} apply --take-over -f short.yaml"), "Docker Compose mounts host path");
 
         let failed = host.sh(&format!("{ctl} apply --take-over -f bad.yaml"));
         assert!(

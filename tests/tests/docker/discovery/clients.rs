@@ -8,10 +8,10 @@ use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
 use tests::docker::host::{Host, RunningTask};
+use tests::docker::quorum::eventually;
 use tests::docker::wire;
 
 use super::setup::{SHARED, addresses, apply, items, mounts, on, with};
-use crate::hosts::setup::eventually;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

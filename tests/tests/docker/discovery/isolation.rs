@@ -3,10 +3,10 @@
 use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::project;
+use tests::docker::quorum::eventually;
 use tests::docker::wire;
 
 use super::setup::{listed, resolve, with};
-use crate::hosts::setup::eventually;
 
 pub fn check(cluster: &Cluster) {
     let host = &cluster.hosts[1];

@@ -9,9 +9,8 @@ mod registrations;
 mod setup;
 
 use rustix::process::Signal;
+use tests::docker::quorum::eventually;
 use tests::docker::{amount, figures};
-
-use crate::hosts::setup::eventually;
 
 #[test]
 fn real_clients_follow_a_service_on_three_hosts() {

@@ -7,10 +7,10 @@ use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::gone;
 use tests::docker::host::RunningTask;
+use tests::docker::quorum::eventually;
 use tests::docker::until;
 
 use super::setup::{consul, listed, register, resolve};
-use crate::hosts::setup::eventually;
 
 /// `observer` runs on another host.
 pub fn outlive_the_nodes_programs(cluster: &Cluster, observer: &RunningTask) {

@@ -12,9 +12,8 @@ use tests::docker::engine::get_at;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::{Host, RunningTask, address_in};
 use tests::docker::laptop::IDLE;
+use tests::docker::quorum::eventually;
 use tests::docker::{cache, wire};
-
-use crate::hosts::setup::eventually;
 
 const DISCOVERY: &str = "x-wherry: {discovery: [consul, eureka, cloud-map]}\n";
 const HELLO: &str = "exec /shop hello";

@@ -15,11 +15,7 @@ const LINES: &str = r#"lines() { seq $1 $2 | awk '{ print "line", $1, "level=inf
     " status=200 agent=\"Mozilla/5.0\" took=" rand() }'; }"#;
 
 pub fn cluster(engines: &[Options]) -> Cluster {
-    let mut cluster = Cluster::wired_with(engines);
-    if let Some(program) = std::env::var_os("WHERRY_PROGRAM") {
-        cluster.hosts.iter_mut().for_each(|host| host.program = program.clone().into());
-    }
-    cluster.started()
+    Cluster::wired_with(engines).started()
 }
 
 /// Adds the image and a script to the keys of a service.

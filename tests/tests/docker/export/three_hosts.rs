@@ -125,7 +125,7 @@ fn numbered_lines_survive(cluster: &Cluster, all: &mut Receiver, shop: &Receiver
     });
     eventually("the other export is not held up", || whole(shop) == 3);
     eventually("the outage is reported", || listed(host, "all")["problems"].to_string().contains("cannot send logs"));
-    assert!(host.sh("ctl doctor").out.contains("export all fails on"));
+    assert!(host.sh("ctl doctor").out.contains("export all is failing on"));
     restart_agent(1, Signal::KILL);
     restart_agent(2, Signal::TERM);
     std::thread::sleep(end.saturating_duration_since(Instant::now()));

@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use tests::docker::dev::project;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use crate::gateway::backend;
-use crate::hosts::setup::eventually;
 use crate::network::setup::idle;
 
 /// The ports for HTTP and HTTPS.

@@ -3,10 +3,10 @@
 use tests::docker::dev::project;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use crate::gateway::backend;
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::eventually;
 use crate::network::setup::idle;
 
 const IMPORT: &str = "ctl gateway middleware import";
@@ -68,20 +68,20 @@ fn routes_fail_closed_until_their_middleware_is_imported_and_then_follow_it() {
 
     host.write("wrong.yaml", &LOGIN.replace("//sso:9000", "//sso.auth:9999"));
     host.ok(&format!("{IMPORT} wrong.yaml --only login --replace"));
-    eventually("why names the port", || host.sh("ctl why a.test").out.contains("asks port 9999 of auth/sso"));
+    eventually("why names the port", || host.sh("ctl why a.test").out.contains("connects to port 9999 of auth/sso"));
     host.ok(&format!("{import} --replace"));
 
     host.write("idle.yaml", "http: {middlewares: {gzip: {compress: {}}, all: {chain: {middlewares: [gzip]}}}}");
-    host.refuses(&format!("{IMPORT} idle.yaml; ctl gateway middleware remove gzip"), "`all` would lose a member");
-    host.refuses("ctl gateway middleware remove marked", "a route of `p/web` uses it");
+    host.refuses(&format!("{IMPORT} idle.yaml; ctl gateway middleware remove gzip"), "`all` includes this middleware");
+    host.refuses("ctl gateway middleware remove marked", "a route of `p/web` uses this middleware");
     host.ok("ctl gateway middleware remove gzip all; ctl delete project auth --yes");
     until_served("-b s=1 http://a.test/", " 503");
-    assert_has(&host.sh("ctl why a.test").out, &["auth/sso, which does not exist"]);
+    assert_has(&host.sh("ctl why a.test").out, &["auth/sso, which no longer exists"]);
     assert_has(&host.ok(&format!("{IMPORT} login.yaml --only login")), &["auth/sso"]);
     assert_has(&host.ok("ctl get audit"), &["PutMiddlewares", "RemoveMiddlewares"]);
 
     let open = idle("web", &labels.replace("middlewares: secured@file", "priority: 1"));
-    assert_has(&host.submit("plan", &project("p", &[open])).err, &["loses its login or allowlist at once"]);
+    assert_has(&host.submit("plan", &project("p", &[open])).err, &["loses its login or allowlist immediately"]);
 
     // An entrypoint with an unusual name is defined by an admin, too.
     let on_lan = idle("web", &labels.replace("middlewares: secured@file", "entrypoints: lan"));

@@ -7,9 +7,9 @@ use rustix::process::Signal;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::{ctl, eventually};
 
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::{ctl, eventually};
 
 const PROXY: &str = "{name: edge, services: {proxy: {image: traefik, scale: 0}}}";
 
@@ -37,7 +37,7 @@ fn the_gateway_takes_over_only_when_it_is_told_to() {
     // The route needs no certificate, so nobody calls this authority.
     ctl(&host, "gateway settings labels=auto acme=https://127.0.0.1:1/").expect(0);
     host.engine.docker(&["tag", tests::docker::IMAGE, "traefik"]);
-    assert_has(&host.submit("apply", PROXY).expect(1).err, &["serves `p/web` by its labels"]);
+    assert_has(&host.submit("apply", PROXY).expect(1).err, &["routes requests to `p/web` based on its labels"]);
     ctl(&host, "gateway settings labels=off").expect(0);
     host.apply(&labelled("q"));
     ctl(&host, "gateway settings labels=on").expect(0);

@@ -115,7 +115,7 @@ fn a_request_is_repeated_only_where_that_is_safe() {
     let site = Site::new(&["host: a.test, scheme: both", "host: half.test, port: 9001", "host: none.test, port: 9002"]);
     crate::gateway::backend::start(&site.net, "127.0.0.3:9001");
     assert_eq!(site.curl("-d abc https://half.test/[1-4]").matches("body: abc.").count(), 4);
-    site.check("https://none.test/", &[" 502", "accepts no connection"]);
+    site.check("https://none.test/", &[" 502", "does not accept connections"]);
     for (words, sends) in [("", 3), ("-X POST", 1), ("-X PUT -d abc", 1)] {
         site.check(&format!("{words} https://a.test/crash"), &[" 502"]);
         assert_eq!(site.seen().len(), sends, "{words}");

@@ -10,12 +10,12 @@ use tests::docker::dev::{gone, project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::netns::echo;
+use tests::docker::quorum::{ctl, eventually, leader, three_servers, until_whole};
 use tests::docker::{amount, figures};
 
 use crate::gateway::clients::{Clients, Tally, websocket};
 use crate::gateway::pebble::{BUSY_DIRECTORY, CURL, DIRECTORY, EAB_KEY, Pebble};
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::{ctl, eventually, leader, three_servers, until_whole};
 
 struct Lab {
     pebble: Pebble,
@@ -102,7 +102,7 @@ impl Lab {
     fn first_route(&self) {
         let other_proxy =
             self.cluster.hosts[2].net.enter(|| TcpListener::bind("0.0.0.0:80")).expect("no route, no port");
-        assert_has(&self.first().apply(&shop(0)).err, &["local authority"]);
+        assert_has(&self.first().apply(&shop(0)).err, &["local CA"]);
         let this_program = std::fs::read_to_string("/proc/self/comm").expect("a process has a name");
         self.until_explained("shop.test", &format!("on node h2, port 80 is used by {}", this_program.trim()));
         drop(other_proxy);
@@ -126,22 +126,22 @@ impl Lab {
         self.until_served(1, "tls.pem", "https://own.test/", " 302");
         self.until_served(1, "tls.pem", "-b s=1 https://own.test/", "> x-real-ip: 10.88.0.254");
         self.first().apply(&self.chat("host: [own.test, www.own.test], certificate: tls, key: key"));
-        self.until_explained("own.test", "secret `tls` is not for www.own.test");
+        self.until_explained("own.test", "secret `tls` is not valid for www.own.test");
         self.first().apply(&self.chat("host: own.test, scheme: http, forward_auth: {url: 'http://web:8080/'}"));
-        self.until_explained("own.test", "forward auth names no service");
+        self.until_explained("own.test", "forward-auth URL does not point to a service");
 
         let labels = "    labels: {caddy: shop.test, caddy.reverse_proxy: '{{upstreams}}'}\n    scale: 0\n";
         let labelled = project("q", &[service("q", "true", labels)]);
         assert_has(&refused(&labelled), &["belongs to `shop/web`"]);
         self.first().engine.docker(&["tag", tests::docker::IMAGE, "traefik"]);
         self.first().apply("{name: edge, services: {proxy: {image: traefik, scale: 0}}}");
-        assert_has(&self.first().submit("plan", &labelled).err, &["labels are left to edge/proxy"]);
+        assert_has(&self.first().submit("plan", &labelled).err, &["labels are left to the proxy edge/proxy"]);
     }
 
     fn refused_orders(&self) {
         let dir = &self.pebble.dir;
         self.ctl(&format!("gateway settings acme={BUSY_DIRECTORY} acme-roots=@{dir}/tls.pem"));
-        self.until_explained("shop.test", "another order in 4h5");
+        self.until_explained("shop.test", "the order will be retried in 4h5");
         self.until_explained("shop.test", "the certificate authority is busy");
         assert_has(
             &ctl(self.first(), "gateway settings acme-eab-kid=shop acme-eab-key=abcd").expect(2).err,

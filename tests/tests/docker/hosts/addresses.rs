@@ -4,8 +4,7 @@ use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::gone;
 use tests::docker::engine_kind::Engines;
-
-use super::setup::{eventually, three_servers};
+use tests::docker::quorum::{eventually, three_servers};
 
 #[test]
 fn a_server_takes_a_free_range_and_follows_its_new_address() {
@@ -45,7 +44,7 @@ fn after_a_power_loss_the_first_server_says_whom_it_waits_for() {
     let [first, second, _] = &cluster.hosts[..] else { panic!("three hosts") };
     std::thread::scope(|scope| {
         scope.spawn(|| first.ok("wherry cluster init --dir w 2>said"));
-        eventually("it says why it waits", || first.sh("grep 'needs a second one.*(h1, h2)' said").exit == 0);
+        eventually("it says why it waits", || first.sh("grep 'needs a second server.*(h1, h2)' said").exit == 0);
         second.ok("wherry cluster join 10.88.0.1 --dir w");
     });
 }

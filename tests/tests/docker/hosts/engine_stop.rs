@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
+use tests::docker::quorum::{eventually, running, web};
 use tests::docker::wire::get_within;
 use tests::docker::{amount, figures};
-
-use super::setup::{eventually, running, web};
 
 /// When each request through the first two hosts began that has failed, and how many there were in all.
 fn requests(cluster_switch: &tests::docker::netns::Netns, stop: &AtomicBool) -> (Vec<Instant>, usize) {

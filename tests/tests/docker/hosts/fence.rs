@@ -8,9 +8,8 @@ use rustix::process::{Signal, kill_process};
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::{cut_until_replaced, eventually, leader, running, start_again, three_servers, until_whole};
 use tests::docker::{amount, figures};
-
-use crate::hosts::setup::{cut_until_replaced, eventually, leader, running, start_again, three_servers, until_whole};
 
 fn uptimes(host: &Host) -> Vec<f64> {
     let log = host.engine.attempt(&["logs", "p-one-1"]).unwrap_or_default();

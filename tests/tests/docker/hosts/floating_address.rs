@@ -5,9 +5,8 @@ use tests::docker::daemon::Daemon;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::{eventually, web};
 use tests::docker::wire::{get, request};
-
-use super::setup::{eventually, web};
 
 const FLOATING: [u8; 4] = [10, 88, 0, 100];
 const CONFIGURATION: &str = include_str!("../../../../packaging/keepalived/keepalived.conf");

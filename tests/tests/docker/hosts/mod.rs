@@ -10,8 +10,6 @@ mod floating_address;
 mod over_ssh;
 pub mod receivers;
 mod service;
-pub mod setup;
 mod shutdown;
 mod silence;
-mod swarm;
 mod volumes;

@@ -10,11 +10,10 @@ use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::{eventually, web};
 use tests::docker::sshd::SshCluster;
 use tests::docker::wire::get;
 use tests::docker::{figures, until_true};
-
-use super::setup::{eventually, web};
 
 #[track_caller]
 fn assert_says(said: &str, words: &str) {
@@ -83,8 +82,8 @@ fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_taken_back() {
     under_load(&site, || {
         // The node goes first, then the server that does not lead.
         let said = site.says(5, "ctl cluster upgrade --from broken");
-        assert_says(&said, "runs its old program again");
-        assert_says(&said, "not touched: root@h0");
+        assert_says(&said, "is running the old version again");
+        assert_says(&said, "not upgraded: root@h0");
         assert_eq!(agents_run(&site, "old"), [true, false, true]);
         assert_says(&site.says(0, "ssh root@h1 w/bin/wherry cluster upgrade --undo --dir w"), "now has wherry");
         assert_eq!(agents_run(&site, "old"), [true; 3]);
@@ -94,7 +93,7 @@ fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_taken_back() {
     assert_says(&site.says(0, "ctl describe node h1"), "place=rack 1; $HOME");
 
     site.cluster.disconnect(1);
-    eventually("the doctor misses a host", || site.sh("ctl doctor").out.contains("h1: it is down"));
+    eventually("the doctor misses a host", || site.sh("ctl doctor").out.contains("h1: the node is down"));
     site.says(1, "ctl doctor");
 }
 
@@ -115,7 +114,7 @@ fn hosts_that_were_set_up_by_hand_are_upgraded_and_can_go_back() {
             _ => drop(host.ok(&format!("{token} wherry cluster join 10.88.0.1 {flags}"))),
         }
     }
-    super::setup::until_whole(&site.cluster);
+    tests::docker::quorum::until_whole(&site.cluster);
     deploy(&site);
     site.says(0, "ctl cluster init root@h0 --from new --dir w");
     assert_eq!(agents_run(&site, "earlier/wherry"), [true; 3], "making a context upgrades nothing");
@@ -141,6 +140,6 @@ fn hosts_that_were_set_up_by_hand_are_upgraded_and_can_go_back() {
             host.ok("w/bin/wherry cluster join 10.88.0.1 --reset-server --token-file token --dir w");
         }
     }
-    super::setup::until_whole(&site.cluster);
+    tests::docker::quorum::until_whole(&site.cluster);
     assert_eq!(Vec::from_iter(hosts.iter().map(Host::running_containers)), before);
 }

@@ -3,9 +3,8 @@
 use serde_json::Value;
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::daemon::Daemon;
+use tests::docker::quorum::eventually;
 use tests::docker::wire::get;
-
-use super::setup::eventually;
 
 pub struct Receivers {
     _daemons: [Daemon; 2],

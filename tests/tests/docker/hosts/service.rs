@@ -5,9 +5,8 @@ use std::time::Duration;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::{ctl, eventually, join, running, three_servers, until_whole, web};
 use tests::docker::{amount, figures};
-
-use crate::hosts::setup::{ctl, eventually, join, running, three_servers, until_whole, web};
 
 #[test]
 fn a_host_is_replaced_under_load_without_a_lost_request() {

@@ -7,9 +7,8 @@ use tests::docker::cluster::Cluster;
 use tests::docker::dev::{gone, project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::{eventually, running, web};
 use tests::docker::until_true;
-
-use super::setup::{eventually, running, web};
 
 #[test]
 fn stateless_tasks_move_before_docker_stops_and_a_volume_waits() {

@@ -5,9 +5,8 @@ use std::time::Duration;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::{ctl, cut_until_replaced, eventually, leader, running, three_servers, until_whole, web};
 use tests::docker::{amount, figures};
-
-use crate::hosts::setup::{ctl, cut_until_replaced, eventually, leader, running, three_servers, until_whole, web};
 
 #[test]
 fn after_a_silence_the_same_containers_run_as_before() {
@@ -47,9 +46,5 @@ fn after_a_silence_the_same_containers_run_as_before() {
     if amount("WHERRY_SILENCES", 0) > 0 {
         cluster.disconnect(0);
         assert!(ctl(&cluster.hosts[0], "ps").expect(4).err.contains("2 of 3 servers do not answer (h1, h2)"));
-    }
-    drop(cluster);
-    if let cuts @ 1.. = amount("WHERRY_SWARM_CUTS", 0) {
-        crate::hosts::swarm::measure_cuts(cuts as usize);
     }
 }

@@ -3,8 +3,7 @@
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
-
-use crate::hosts::setup::{ctl, eventually};
+use tests::docker::quorum::{ctl, eventually};
 
 #[test]
 fn data_follow_their_task_whole_or_not_at_all() {
@@ -23,7 +22,7 @@ fn data_follow_their_task_whole_or_not_at_all() {
     let content = |at| inside(at, "cd /data; stat -c '%N %u %g %a %h' . *; md5sum a").ok();
     let original = Some(content(0).expect("it has data"));
 
-    assert!(ctl(first, "node drain pi").expect(1).out.contains("cannot move: its volume `data`"));
+    assert!(ctl(first, "node drain pi").expect(1).out.contains("cannot move: the task's volume `data`"));
     ctl(first, "volume backup data data.tar").expect(0);
     let archive = std::fs::read(first.engine.beside().join("data.tar")).expect("it was written");
     // After the first directory, where tar misses nothing, and inside a file.
@@ -40,7 +39,7 @@ fn data_follow_their_task_whole_or_not_at_all() {
     cluster.disconnect(1);
     cluster.disconnect(2);
     eventually("both are lost", || first.get("nodes").iter().filter(|node| node["state"] == "down").count() == 2);
-    assert!(ctl(first, "events").out.contains("2 of 3 nodes fell silent at once"));
+    assert!(ctl(first, "events").out.contains("2 of 3 nodes stopped responding at the same time"));
     ctl(first, "node confirm-lost pi-2 pi-3").expect(0);
     ctl(first, "volume abandon data").expect(0);
     eventually("it runs without its data", || inside(0, "ls /data").is_ok_and(|files| files.is_empty()));
@@ -48,7 +47,7 @@ fn data_follow_their_task_whole_or_not_at_all() {
     eventually("it has them again", || content(0) == original);
 
     ctl(first, "node revoke pi-2").expect(0);
-    assert!(ctl(first, "why node pi-2").out.contains("it is revoked"));
+    assert!(ctl(first, "why node pi-2").out.contains("the node was revoked"));
     cluster.reconnect(1);
     std::fs::write(first.path("token"), ctl(first, "token create agent").expect(0).out).expect("a writable directory");
     cluster.start(1);

@@ -113,7 +113,9 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
         (1..).zip(["ip route del 10.210.1.0/24", "ip link del $(ip -br link show type vxlan | cut -d' ' -f1)"])
     {
         first.net.sh(fault);
-        until_true(fault, || first.ctl(&["events"]).out.contains(&format!("tunnels; restored them (repair {count})")));
+        until_true(fault, || {
+            first.ctl(&["events"]).out.contains(&format!("tunnels; Wherry restored them (repair {count})"))
+        });
         works();
     }
 
@@ -129,7 +131,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
     first.net.sh(&remedy);
     works();
     second.net.sh("iptables -A INPUT -p udp -m length --length 1301:1500 -j DROP");
-    until_true("a narrow path is named", || reasons().contains("those of 1500 bytes do not"));
+    until_true("a narrow path is named", || reasons().contains("packets of 1500 bytes do not"));
     cluster.hosts.iter().for_each(|host| drop(host.net.sh("ip link set wire mtu 1300")));
     works();
 
@@ -138,7 +140,7 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
         .switch
         .sh("nft 'table bridge cloud { chain c { type filter hook forward priority 0; ip saddr 10.88.0.22 drop; }; }'");
     second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.22"]).expect(0);
-    until_true("a source check is named", || reasons().contains("which a cloud's source check drops"));
+    until_true("a source check is named", || reasons().contains("a cloud provider's source check would drop"));
 
     second.cluster(&["join", "10.88.0.1", "--name", "pi", "--advertise-ip", "10.88.0.1"]).expect(0);
     until_true("one address for two gets no tunnel", || reasons().contains("both have the address 10.88.0.1"));

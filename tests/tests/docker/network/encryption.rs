@@ -123,7 +123,7 @@ fn one_end_behind_nat_works_and_two_say_so() {
     for (host, name) in hosts[1..].iter().zip(["home", "office"]) {
         host.cluster(&["join", "198.51.100.1", "--token-file", &token, "--name", name]).expect(0);
     }
-    until_true("two behind NAT are named", || node_problems(&hosts[0]).contains("both are behind NAT"));
+    until_true("two behind NAT are named", || node_problems(&hosts[0]).contains("both hosts are behind NAT"));
     assert_eq!(reached_by(&hosts[0])[..2], ["wireguard 198.51.100.1:51877", "wireguard, behind NAT"]);
     hosts[0].apply(&project("p", &[on("cloud", "web", ""), on("home", "db", "")]));
     let (web, db) = (serving(&hosts[0], "p-web-1"), serving(&hosts[1], "p-db-1"));

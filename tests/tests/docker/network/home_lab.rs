@@ -7,10 +7,10 @@ use std::time::Duration;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;
+use tests::docker::quorum::ctl;
 use tests::docker::until_true;
 
 use crate::gateway::backend;
-use crate::hosts::setup::ctl;
 use crate::network::setup::{OUTSIDE, PORT, idle, outside, resolve, serving};
 
 #[test]

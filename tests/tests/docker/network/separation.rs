@@ -92,7 +92,7 @@ fn projects_meet_on_an_external_network_and_part_without_a_restart() {
         (host.task("front-proxy-1"), serving(&host, "blog-posts-1"), host.service_address("blog/posts"));
     let why = || host.ctl(&["why", "front/proxy", "blog/posts"]).expect(0).out;
     assert!(proxy.net.is_cut_from((vip, PORT)) && resolve(&proxy, "posts.blog").is_empty());
-    assert!(why().contains("they share no network") && why().contains("external: true"), "{}", why());
+    assert!(why().contains("the services share no network") && why().contains("external: true"), "{}", why());
 
     host.apply(&blog("networks: [edge]"));
     until_true("it has joined", || proxy.net.connect((vip, PORT)).is_ok());

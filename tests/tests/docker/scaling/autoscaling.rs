@@ -5,11 +5,11 @@ use std::time::Instant;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::figures;
+use tests::docker::quorum::eventually;
 
 use super::clients::{Clients, on_each_host};
 use super::{HEALTH, route, says, status, until_ready};
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::eventually;
 
 pub fn by_requests(cluster: &Cluster) {
     let (first, outside) = (&cluster.hosts[0], &cluster.switch);

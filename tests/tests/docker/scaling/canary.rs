@@ -6,11 +6,11 @@ use rustix::process::Signal;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::figures;
+use tests::docker::quorum::{eventually, leader, running, start_again, until_whole};
 
 use super::clients::{Clients, on_each_host};
 use super::{HEALTH, route, says, status, until_ready};
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::{eventually, leader, running, start_again, until_whole};
 
 /// The role `frontend` passes its health check, and answers 502 without its backend.
 fn shop(role: &str, version: &str, update: &str) -> String {
@@ -51,7 +51,11 @@ pub fn a_good_release_outlives_its_leader(cluster: &Cluster) {
         cluster.hosts[0].apply(&shop("hello", "v2", "canary: {steps: [20%, 50%], each: 3s, promote: manual}")).err;
     assert_has(
         &said,
-        &["canary step 1 of 2 (20%)", "step 1 of 2 (20%) passed", "waits for `ctl rollout promote shop/web`"],
+        &[
+            "canary step 1 of 2 (20%)",
+            "step 1 of 2 (20%) passed",
+            "is waiting for you to run `ctl rollout promote shop/web`",
+        ],
     );
     eventually("a fifth of the requests", || (30..=50).contains(&routed.share("v2", 200)));
     assert_eq!(published.share("v1", 30), 30);

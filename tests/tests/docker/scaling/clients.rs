@@ -9,8 +9,7 @@ use std::time::{Duration, Instant};
 
 use tests::docker::cluster::Cluster;
 use tests::docker::netns::Netns;
-
-use crate::hosts::setup::eventually;
+use tests::docker::quorum::eventually;
 
 const PATIENCE: Duration = Duration::from_secs(70);
 

@@ -9,8 +9,7 @@ mod sleep;
 use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
-
-use crate::hosts::setup::{ctl, eventually, three_servers};
+use tests::docker::quorum::{ctl, eventually, three_servers};
 
 /// Keys of `x-wherry` for the examples' `hello`.
 const HEALTH: &str = "drain: 1s, health: {http: {port: 8080, path: /healthz}, interval: 500ms, retries: 20}";

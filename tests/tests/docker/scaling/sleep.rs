@@ -6,13 +6,13 @@ use std::time::Instant;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::figures;
+use tests::docker::quorum::eventually;
 
 use tests::docker::netns::Netns;
 
 use super::clients::{Clients, get, on_each_host};
 use super::{HEALTH, route, says, status, until_ready};
 use crate::gateway::site::assert_has;
-use crate::hosts::setup::eventually;
 
 const SLEEPS: &str = "scale: {min: 0, idle: 10s}";
 
@@ -55,12 +55,12 @@ pub fn each_way_wakes(cluster: &Cluster) {
         ("night/named", &caller, vec![named], 1),
     ] {
         until_ready(cluster, name, 0);
-        assert_has(&says(cluster, &format!("why {name}")), &["is sleeping", "nobody used it for 10s"]);
+        assert_has(&says(cluster, &format!("why {name}")), &["is sleeping", "the service was idle for 10s"]);
         assert_eq!(wakes(cluster, name), 0, "only a client on its network wakes it");
         ask_at_once(name, from, &addresses, count);
     }
     says(cluster, "scale night/routed=0");
-    assert_has(&says(cluster, "get routes"), &["its service sleeps", "!unavailable"]);
+    assert_has(&says(cluster, "get routes"), &["the route's service is sleeping", "!unavailable"]);
     ask_at_once("night/routed", &cluster.switch, &on_each_host(80), 500);
 }
 

@@ -48,7 +48,7 @@ fn files_follow_the_release_and_data_stays() {
     team.refuses(&format!("{renamed} --directory ./tls=empty"), "--leave-data dir-certs");
 
     team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
-    team.refuses("ctl apply", "leads out of the project");
+    team.refuses("ctl apply", "points outside the project");
 }
 
 #[test]
@@ -105,10 +105,10 @@ fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
     team.ok("ctl apply; ctl exec app/app -- sh -c 'echo precious >/data/uploads/file'");
 
     for (services, flags, hint) in [
-        (&[app, ("proxy", "")][..], "", "let app mount ./data/uploads at /data/uploads"),
-        (&[("app", "./data/part:/data"), proxy], "", "let app mount ./data at /data"),
+        (&[app, ("proxy", "")][..], "", "mount ./data/uploads in app at /data/uploads"),
+        (&[("app", "./data/part:/data"), proxy], "", "mount ./data in app at /data"),
         (&[("renamed", "./other:/data"), proxy], "--prune", "mount ./data at /data, as app did"),
-        (&[app, proxy, ("new", "./data/part:/x")], "--directory ./data/part=empty", "leave out --directory"),
+        (&[app, proxy, ("new", "./data/part:/x")], "--directory ./data/part=empty", "omit --directory"),
         (&[app, proxy], "--directory ./data=send", "use --directory ./data=empty"),
     ] {
         write(services);
@@ -124,6 +124,6 @@ fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
 
     // A volume that was left is neither filled nor taken again in silence.
     team.ok("mkdir logs; touch logs/old; ctl apply --directory ./logs=send --leave-data dir-logs");
-    team.refuses("ctl apply --directory ./logs=fill", "has earlier data");
-    assert!(team.says("ctl plan --directory ./logs=empty").contains("as an earlier release left it"));
+    team.refuses("ctl apply --directory ./logs=fill", "already contains data");
+    assert!(team.says("ctl plan --directory ./logs=empty").contains("with the data from an earlier release"));
 }

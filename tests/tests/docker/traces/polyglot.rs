@@ -6,9 +6,9 @@ use tests::docker::cache;
 use tests::docker::cluster::{Cluster, SWITCH};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
+use tests::docker::quorum::eventually;
 
 use crate::export::receiver::Receiver;
-use crate::hosts::setup::eventually;
 
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/polyglot/compose.yaml");
 const PUBLIC_IMAGES: [&str; 5] =

@@ -1,8 +1,7 @@
 //! `ctl cp`.
 
 use tests::docker::laptop::Laptop;
-
-use crate::hosts::setup::eventually;
+use tests::docker::quorum::eventually;
 
 pub fn trees_go_there_and_back(laptop: &Laptop) {
     laptop.ok("mkdir -p 'tree/a b/空'; head -c 3000000 /dev/urandom >tree/big; chmod 751 tree/big 'tree/a b'
@@ -17,11 +16,11 @@ pub fn trees_go_there_and_back(laptop: &Laptop) {
 }
 
 pub fn failures_are_named(laptop: &Laptop) {
-    laptop.fails("ctl cp web:/nonesuch .", 1, "p/web.1 has no `/nonesuch`");
+    laptop.fails("ctl cp web:/nonesuch .", 1, "p/web.1 has no file or directory `/nonesuch`");
     laptop.fails("ctl cp nonesuch web:/", 1, "cannot read nonesuch");
     laptop.fails("ctl cp outside web:/no/such", 1, "has no directory `/no`");
     laptop.fails("ctl cp outside web:/no/", 1, "has no directory");
-    laptop.fails("ctl cp outside web:/scratch", 1, "in memory");
+    laptop.fails("ctl cp outside web:/scratch", 1, "in-memory file system");
     laptop.fails("ctl cp tree frozen:/", 1, "read-only");
     laptop.fails("ctl cp outside frozen:/bin", 1, "`/bin/outside` in p/frozen.1 may be partly written");
     laptop.fails("head -c 100000 big.tar | ctl cp - web:/bin", 1, "partly written");

@@ -13,7 +13,7 @@ pub fn streams_and_exit_codes_pass(laptop: &Laptop) {
     assert_eq!(laptop.ok(&format!("LINES=31 COLUMNS=97 ctl exec -t web timeout 20 sh -c {sized}")), "\x01x");
     assert_eq!(laptop.ok("seq 10 | xargs -P10 -n1 ctl exec web echo | sort -u | wc -l"), "10");
     laptop.fails("ctl exec web nonesuch", 127, "cannot be started in p/web.1");
-    laptop.fails("ctl exec web.2 true", 1, "has no slot 2");
+    laptop.fails("ctl exec web.2 true", 1, "has no replica 2");
 }
 
 pub fn signals_pass_and_nothing_is_left_running(laptop: &Laptop) {
@@ -47,6 +47,6 @@ pub fn a_dying_agent_is_no_success(laptop: &Laptop) {
     laptop.until("grep up cut");
     laptop.cluster.hosts[1].end("agent", Signal::KILL);
     assert_eq!(job.exit(), Some(4));
-    laptop.ok("grep 'connection to node pi-2 broke' cut");
+    laptop.ok("grep 'connection to node pi-2 was lost' cut");
     laptop.fails("ctl exec web true", 1, "node pi-2");
 }

@@ -103,7 +103,7 @@ async fn relay(
                 answered(at);
                 return Some(reply);
             }
-            Err(error) => tracing::debug!(server = %servers[at], %error, "a resolver did not answer"),
+            Err(error) => tracing::debug!(server = %servers[at], %error, "an upstream DNS server did not respond"),
         }
     }
     refusal
@@ -164,7 +164,7 @@ async fn exchange_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let mut reply = vec![0; usize::from(stream.read_u16().await?)];
     stream.read_exact(&mut reply).await?;
     if !answers(&reply, query) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "the reply is to another question"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the DNS reply does not match the query"));
     }
     Ok(reply)
 }

@@ -91,7 +91,7 @@ fn both(port: u16, bind: impl Fn(SocketAddr) -> io::Result<Socket>) -> io::Resul
         Ok(v6) => Ok(vec![v4, v6]),
         Err(error) if error.kind() == ErrorKind::AddrInUse => Err(error),
         Err(error) => {
-            tracing::debug!(%error, port, "published on IPv4 only");
+            tracing::debug!(%error, port, "the port is published on IPv4 only");
             Ok(vec![v4])
         }
     }
@@ -117,15 +117,18 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
     }
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "{named} is already in use by another program on this host: stop it (`ss -lnptu 'sport = :{number}'` shows \
-             it) or publish another port; it is tried again every second"
+            "{named} is already in use by another program on this host: stop it (`ss -lnptu 'sport = :{number}'` \
+             shows the program) or publish another port; retrying every second"
         ),
         ErrorKind::PermissionDenied => {
             format!("{named} is privileged: run the agent as root or publish a port above 1023")
         }
         ErrorKind::AddrNotAvailable => {
             let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();
-            format!("{named}: {NO_SUCH_ADDRESS} {ip}: add it or leave the address out to publish on all")
+            format!(
+                "{named}: {NO_SUCH_ADDRESS} {ip}: add the address to the host, or omit it to publish the port on all \
+             addresses"
+            )
         }
         _ => format!("{named} cannot be bound: {error}"),
     }
@@ -135,6 +138,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
 pub(super) fn already_published(port: &PortSpec, holder: &ServiceKey) -> String {
     let (number, protocol) = (port.published, port.protocol.as_str());
     format!(
-        "port {number}/{protocol} is already published by {holder} on this host: publish another port for one of them"
+        "port {number}/{protocol} is already published by {holder} on this host: change the published port of one \
+         of the two services"
     )
 }

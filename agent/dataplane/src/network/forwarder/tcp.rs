@@ -148,7 +148,7 @@ fn tune(socket: &impl AsFd) {
     let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_EVERY);
     let tuned = socket.set_tcp_nodelay(true).and_then(|()| socket.set_tcp_keepalive(&keepalive));
     if let Err(error) = tuned {
-        tracing::debug!(%error, "cannot tune a forwarded connection");
+        tracing::debug!(%error, "cannot set socket options on a forwarded connection");
     }
 }
 

@@ -94,7 +94,7 @@ impl Port {
             match received {
                 Ok((packet, client)) => self.relay(&packet, client).await,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot receive on a published port");
+                    tracing::warn!(%error, "cannot receive UDP packets on a published port");
                     tokio::time::sleep(ERROR_PAUSE).await;
                 }
             }
@@ -148,7 +148,7 @@ impl Port {
         let socket = match self.shared.dialer.udp(client.from, endpoint).await {
             Ok(socket) => socket,
             Err(error) => {
-                tracing::debug!(%endpoint, %error, "cannot reach an endpoint");
+                tracing::debug!(%endpoint, %error, "cannot forward UDP packets to a container");
                 self.shared.balance.failed(endpoint.ip());
                 return None;
             }
@@ -244,7 +244,7 @@ impl Flow {
                 Ok(length) => {
                     self.answered();
                     if let Err(error) = datagram::answer(from, &packet[..length], self.client) {
-                        tracing::debug!(client = %self.client.from, %error, "a reply was dropped");
+                        tracing::debug!(client = %self.client.from, %error, "a UDP reply from a container was dropped");
                     }
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),

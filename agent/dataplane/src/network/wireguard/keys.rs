@@ -55,7 +55,11 @@ impl Keys {
 
     pub(super) fn private_for(&self, public: WireguardKey) -> io::Result<StaticSecret> {
         let mut keys = [CURRENT, PREVIOUS].into_iter().filter_map(|name| read(&self.0.join(name)));
-        let lost = || io::Error::other("the node's private key is lost, and the servers do not have its new one yet");
+        let lost = || {
+            io::Error::other(
+                "the node's private key is lost, and the servers do not have the node's new public key yet",
+            )
+        };
         keys.find(|key| public_of(key) == public).ok_or_else(lost)
     }
 }

@@ -42,8 +42,9 @@ pub(super) fn start(program: &Path, called: &str, dir: &Path, device: &str) -> i
 /// The process, in the data plane's directory. Ends when its device or its control socket is deleted.
 pub fn run(name: &str) -> anyhow::Result<()> {
     let tun = tun::create(tun::Configuration::default().tun_name(name).mtu(super::DEVICE_MTU as u16));
-    let tun = tun.context("the kernel has no WireGuard, and /dev/net/tun cannot be used")?;
-    let index = routes::link_named(name)?.context("the device is gone")?.index;
+    let tun =
+        tun.context("the kernel does not support WireGuard, and /dev/net/tun cannot be used for user-space WireGuard")?;
+    let index = routes::link_named(name)?.context("the WireGuard device no longer exists")?.index;
     // Left by a process that has ended, if it is there.
     let _ = std::fs::remove_file(SOCKET);
     let control = UnixListener::bind(SOCKET)?;
@@ -59,7 +60,10 @@ pub fn run(name: &str) -> anyhow::Result<()> {
         let mut device = DeviceBuilder::new().with_udp(KeptSocket(None)).with_ip(tun).with_uapi(server).build().await?;
         println!();
         while Path::new(SOCKET).exists() && !matches!(routes::link_at(index), Ok(None)) {
-            anyhow::ensure!(tokio::time::timeout(ORPHANED_EVERY, device.wait()).await.is_err(), "the device failed");
+            anyhow::ensure!(
+                tokio::time::timeout(ORPHANED_EVERY, device.wait()).await.is_err(),
+                "the WireGuard device failed"
+            );
         }
         Ok(())
     })

@@ -73,7 +73,7 @@ fn volumes_of_drivers_and_of_other_file_systems() {
     assert_eq!(made_otherwise(&request.assignment, &wanted[0], &there), None);
     there.options.clear();
     let said = made_otherwise(&request.assignment, &wanted[0], &there).unwrap();
-    assert!(said.contains("`shop_data`") && said.contains("stays as it is"), "{said}");
+    assert!(said.contains("`shop_data`") && said.contains("is left unchanged"), "{said}");
     let closed = Facts { features: abilities::features(&Default::default(), "1.99"), ..Facts::default() };
     let denied = create_body(&request, &closed).unwrap_err().to_string();
     assert!(denied.ends_with("--allow host-paths"), "it is a bind mount by another name: {denied}");

@@ -149,13 +149,13 @@ fn what_the_node_does_not_allow_is_not_asked_of_the_engine() {
     let features = abilities::features(&Default::default(), "1.41");
     let closed = Facts { features: features.clone(), ..Facts::default() };
     let denied = create_body(&request(container), &closed).unwrap_err().to_string();
-    assert!(denied.starts_with("it asks for privileged, which the node does not allow"), "{denied}");
+    assert!(denied.starts_with("the service requires privileged, which the node does not allow"), "{denied}");
 
     let source = MountSource::Bind { path: "/srv/engine.sock".to_owned(), create: true, propagation: None };
     let own = mounted(source, true);
     let denied = create_body(&own, &closed).unwrap_err().to_string();
     assert!(
-        denied.starts_with("it asks for the host path /srv/engine.sock, which the node does not allow"),
+        denied.starts_with("the service requires the host path /srv/engine.sock, which the node does not allow"),
         "{denied}"
     );
     let paths = paths();

@@ -49,13 +49,13 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
     let mut labelled = Vec::new();
     for service in &*services {
         let mut labels = labels_of(cx, service, section);
-        let of_job = service.spec.job.is_some().then(|| "a job takes no requests".to_owned());
+        let of_job = service.spec.job.is_some().then(|| "a job cannot receive requests".to_owned());
         let left = own_proxy.as_ref().map(|proxy| format!("the project runs its own proxy, `{proxy}`"));
         let left = left
             .or(of_job)
             .or_else(|| (!service.spec.routes.is_empty()).then(|| "the service has `x-wherry.http`".to_owned()));
         if let (Some(why), Some(at)) = (left, labels.iter().map(|label| label.at).min()) {
-            cx.remark(at, format!("the gateway makes no routes from these labels: {why}"));
+            cx.remark(at, format!("the gateway creates no routes from these labels: {why}"));
             labels.clear();
         }
         labelled.push(Labelled { labels, ports: known_ports(&service.spec) });
@@ -107,8 +107,8 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
 fn remark_on_cluster_names(cx: &mut Context<'_>, route: &Route, at: Mark) {
     let named = Vec::from_iter(route.named_middlewares()).join("`, `");
     if !named.is_empty() {
-        let needs = format!("route `{}` needs `{named}` among the cluster's middlewares", route.name);
-        cx.remark(at, format!("{needs}; an admin defines those with {IMPORT_MIDDLEWARES}"));
+        let needs = format!("route `{}` needs `{named}` to be defined as cluster-wide middleware", route.name);
+        cx.remark(at, format!("{needs}; an admin can define middlewares with {IMPORT_MIDDLEWARES}"));
     }
     if let Err(name) = Entrypoints::default().scheme(&route.entrypoints) {
         let settings = "the gateway's setting `https-entrypoints` or `http-entrypoints`";

@@ -36,7 +36,7 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
             (Some(label), _) => (label, caddy(label, &mut options, &mut route)),
             (_, Some(label)) if is_for_proxy => (label, nginx_proxy(label, labelled, &mut options, &mut route)),
             (_, Some(label)) => {
-                let text = "VIRTUAL_HOST becomes a route only together with VIRTUAL_PORT or LETSENCRYPT_HOST";
+                let text = "VIRTUAL_HOST creates a route only if VIRTUAL_PORT or LETSENCRYPT_HOST is also set";
                 findings.notices.push((label.at, text.to_owned()));
                 continue;
             }
@@ -46,8 +46,11 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
             }
         };
         if label.key == "VIRTUAL_HOST" && labelled.labels.iter().all(|label| label.key != "VIRTUAL_PORT") {
-            let text =
-                format!("requests go to port {}, whatever the image exposes; VIRTUAL_PORT names another", route.port);
+            let text = format!(
+                "requests are sent to port {}, regardless of the ports that the image exposes; set \
+                     VIRTUAL_PORT to use a different port",
+                route.port
+            );
             findings.notices.push((label.at, text));
         }
         findings.routes.push(Found { service, route, label, refusal: options.finish().and(read).err() });

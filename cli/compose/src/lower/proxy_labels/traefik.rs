@@ -54,7 +54,8 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
             && options.flag("tls.passthrough")
             && rule.is_some_and(|r| r.value.parse::<Rule>().is_ok());
         if protocol != "http" && !passes_through {
-            let why = "of TCP and UDP, only TLS passthrough by host name is routed; publish a port instead";
+            let why = "TCP and UDP routers are not supported, except for TLS passthrough by host name; \
+                       publish a port instead";
             findings.notices.push((rule.unwrap_or(options.first).at, format!("route `{name:.100}` is refused: {why}")));
             continue;
         }
@@ -86,7 +87,7 @@ fn choose_scheme(Found { route, refusal, .. }: &mut Found<'_>) -> String {
     let (scheme, words) =
         if protects { (RouteScheme::Both, "HTTP and HTTPS") } else { (RouteScheme::Http, "HTTP only") };
     route.scheme = scheme;
-    format!("route `{:.100}` names no `entrypoints`, and is taken to mean {words}", route.name)
+    format!("route `{:.100}` has no `entrypoints`, so it is served over {words}", route.name)
 }
 
 impl<'a> Definitions<'a> {
@@ -98,12 +99,15 @@ impl<'a> Definitions<'a> {
             (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("true") || enable.value == "1" => {}
             (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("false") || enable.value == "0" => return,
             (_, first) => {
-                let text = "Traefik labels become routes only with `traefik.enable=true`";
+                let text = "Traefik labels create routes only if the service also has the label `traefik.enable=true`";
                 return findings.notices.extend(first.map(|(_, label)| (label.at, text.to_owned())));
             }
         }
         if labels.iter().all(|(key, _)| key == "enable" || WITHOUT_MEANING.iter().any(|start| key.starts_with(start))) {
-            findings.notices.push((labels[0].1.at, "these labels make no route: no router has a rule".to_owned()));
+            findings.notices.push((
+                labels[0].1.at,
+                "these labels create no route, because no Traefik router has a rule".to_owned(),
+            ));
         }
         for (key, label) in labels {
             match Vec::from_iter(key.splitn(4, '.'))[..] {
@@ -241,7 +245,7 @@ fn load_balancer(
         notices.push((label.at, format!("`{:.200}` has no effect: {why}", label.key)));
     };
     if let Some((_, label)) = options.take_below("healthcheck.").first() {
-        without_effect(label, "the gateway follows the service's `healthcheck`");
+        without_effect(label, "the gateway uses the service's `healthcheck` instead");
     }
     if let Some(label) = options.take("serverstransport") {
         without_effect(

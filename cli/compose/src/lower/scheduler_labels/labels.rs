@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::tree::{Mark, shorten};
 
 pub const OPT_OUT: &str =
-    "if that scheduler runs elsewhere, write `x-wherry: {scheduler_labels: false}` in this service";
+    "if you still run that scheduler elsewhere, set `x-wherry: {scheduler_labels: false}` in this service";
 
 pub struct Label {
     /// Without the scheduler's prefix.
@@ -35,7 +35,7 @@ pub struct Options<'a> {
 impl Label {
     pub fn refusal(&self, why: &str) -> Refusal {
         let option = shorten(self.key.rsplit('.').next().unwrap_or_default());
-        Refusal { at: self.at, why: format!("its label `{option}` {why}") }
+        Refusal { at: self.at, why: format!("the label `{option}` {why}") }
     }
 
     pub fn text_of_form(&self, is_good: impl Fn(&str) -> bool) -> Result<String, Refusal> {
@@ -69,7 +69,7 @@ impl<'a> Options<'a> {
     }
 
     pub fn require(&mut self, option: &str) -> Result<&'a Label, Refusal> {
-        self.take(option).ok_or_else(|| self.refusal(format!("it has no label `{option}`")))
+        self.take(option).ok_or_else(|| self.refusal(format!("the label `{option}` is missing")))
     }
 
     pub fn flag(&mut self, option: &str) -> Result<bool, Refusal> {
@@ -109,7 +109,7 @@ impl<'a> Options<'a> {
 
     /// Warns once; `ctl check` also marks the job's other labels.
     pub fn warn(&self, cx: &mut Context<'_>, job: &str, Refusal { at, why }: Refusal) {
-        cx.notice(at, format!("`{job}` will not run on its schedule: {why}; write it under `jobs:` instead"));
+        cx.notice(at, format!("`{job}` will not run on its schedule: {why}; define the job under `jobs:` instead"));
         if cx.checks_all_keys() {
             for other in self.marks.iter().filter(|other| **other != at) {
                 cx.notice(*other, format!("this label has no effect: `{job}` is not scheduled"));

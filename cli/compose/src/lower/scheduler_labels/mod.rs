@@ -70,7 +70,7 @@ impl Scheduler {
                 labelled.push((index, labels));
                 continue;
             };
-            cx.remark(at, format!("no job is made from these labels: {why}"));
+            cx.remark(at, format!("no job is created from these labels: {why}"));
         }
         labelled
     }

@@ -18,8 +18,8 @@ use crate::tree::shorten;
 use crate::words::split_command;
 
 const EXEC: &str = "job-exec";
-const NEW_CONTAINER: &str =
-    ", in a new container that does not see the service's processes, anonymous volumes or unmounted files";
+const NEW_CONTAINER: &str = ". The job runs in a new container, which cannot access the service's processes, anonymous volumes or \
+     files outside its mounts";
 
 /// The labels of one of ofelia's jobs.
 pub struct Definition<'a> {
@@ -33,7 +33,10 @@ pub fn definitions<'a>(cx: &mut Context<'_>, labels: &'a [Label]) -> Vec<Definit
     for label in labels {
         match Vec::from_iter(label.key.splitn(3, '.'))[..] {
             [kind, name, option] => _ = jobs.entry((kind, name)).or_default().insert(option, label),
-            _ => cx.notice(label.at, format!("`ofelia.{}` has no effect: it belongs to no job", shorten(&label.key))),
+            _ => cx.notice(
+                label.at,
+                format!("`ofelia.{}` has no effect: the label does not belong to a job", shorten(&label.key)),
+            ),
         }
     }
     jobs.into_iter().map(|((kind, name), labels)| Definition { kind, name, labels }).collect()
@@ -49,14 +52,20 @@ pub fn translate(
     let mut options = Options::new(labels, owner.at);
     let is_report =
         |option: &str| ["smtp-", "email-", "mail-", "slack-", "save-"].iter().any(|p| option.starts_with(p));
-    options.ignore(cx, is_report, "a failed run raises an alert, and `ctl logs` has its output");
+    options.ignore(cx, is_report, "a failed run raises an alert, and `ctl logs` shows its output");
     options.ignore(cx, |option| option == "delete", "the containers of old runs are removed");
-    options.ignore(cx, |option| option == "pull", "the image is chosen by `ctl apply`");
+    options.ignore(cx, |option| option == "pull", "`ctl apply` determines which image is used");
     let free = free_name(cx, owner, name, project.services).map_err(|why| options.refusal(why));
     let read = free.and_then(|name| read(&mut options, kind, name, owner, project));
     let (job, cron) = read.map_err(|refusal| options.warn(cx, &shorten(name), refusal)).ok()?;
     let place = if kind == EXEC { NEW_CONTAINER } else { "" };
-    cx.notice(job.at, format!("ofelia's labels become the job `{}`, which runs at {cron}{place}; {OPT_OUT}", job.name));
+    cx.notice(
+        job.at,
+        format!(
+            "the ofelia labels are converted to the job `{}`, with the schedule {cron}{place}; {OPT_OUT}",
+            job.name
+        ),
+    );
     cx.implied.insert(format!("services.{}", job.name), job.at);
     Some(job)
 }
@@ -69,7 +78,7 @@ fn free_name(cx: &Context<'_>, owner: &Service, name: &str, all: &[Service]) -> 
     let aliases = all.iter().flat_map(|s| s.spec.aliases.values().flatten().chain(&s.spec.container.container_name));
     let mut taken = aliases.chain(cx.left_out.keys()).map(String::as_str).chain(all.iter().map(|s| s.name.as_str()));
     if taken.any(|other| other.eq_ignore_ascii_case(&name)) {
-        return Err(format!("the name `{name}` is taken"));
+        return Err(format!("the name `{name}` is already in use"));
     }
     name.parse::<ServiceName>().map_err(|error| error.to_string())
 }
@@ -87,13 +96,17 @@ fn read(
             let command = options.take("command").map(command).transpose()?;
             ofelia_run::spec(options, command, owner, project)?
         }
-        "job-local" => return Err(options.refusal("`job-local` needs ofelia's own container")),
+        "job-local" => {
+            return Err(
+                options.refusal("a `job-local` job runs in ofelia's own container, which Wherry does not provide")
+            );
+        }
         other => return Err(options.refusal(format!("`{}` is not supported", shorten(other)))),
     };
     let (mut job, cron) = options.job("no-overlap")?;
     job.every_node = kind == EXEC && owner.spec.mode == ServiceMode::Global;
     if job.every_node && job::named_volume(&spec).is_some() {
-        return Err(options.refusal("a job on every node cannot mount a named volume"));
+        return Err(options.refusal("a job that runs on every node cannot mount a named volume"));
     }
     process(options, Arc::make_mut(&mut spec.container))?;
     options.finish()?;
@@ -128,7 +141,7 @@ fn process(options: &mut Options<'_>, container: &mut ContainerSpec) -> Result<(
 fn exec(options: &mut Options<'_>, Service { name, spec, .. }: &Service) -> Result<ServiceSpec, Refusal> {
     let is_own = |text: &str| text == name.as_str() || spec.container.container_name.as_deref() == Some(text);
     if let Some(other) = options.take("container").filter(|label| !is_own(&label.value)) {
-        return Err(other.refusal("does not name this service"));
+        return Err(other.refusal("does not refer to this service"));
     }
     if spec.replicas == 0 {
         return Err(options.refusal(format!("`{name}` has no replicas")));

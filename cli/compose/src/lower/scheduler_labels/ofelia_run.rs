@@ -77,7 +77,7 @@ fn mount(text: &str, owner: &Service, project: &Project<'_>) -> Result<Mount, &'
         // Any other path could need a permission that the file has not needed before.
         let is_same = |mount: &&Mount| mount.host_path() == Some(source) && (read_only || !mount.read_only);
         let same = owner.spec.container.mounts.iter().find(is_same);
-        same.ok_or("asks for access to a host path that this service does not have")?.source.clone()
+        same.ok_or("requests more access to a host path than this service has")?.source.clone()
     } else {
         let named = |name| project.volumes.iter().find(|(key, volume)| volume.name_in_docker(name, key) == source);
         let (key, _) =

@@ -10,11 +10,18 @@ use crate::lower::model::Service;
 pub fn translate(cx: &mut Context<'_>, labels: &[Label], index: usize, services: &mut [Service]) {
     let service = &services[index];
     let mut options = Options::new(labels.iter().map(|label| (label.key.as_str(), label)).collect(), service.at);
-    options.ignore(cx, |option| option == "registry-auth", "images are pulled with the cluster's logins");
-    options.ignore(cx, |option| option == "query-registry", "the image is chosen by `ctl apply`");
+    options.ignore(
+        cx,
+        |option| option == "registry-auth",
+        "images are pulled with the registry credentials stored in the cluster",
+    );
+    options.ignore(cx, |option| option == "query-registry", "`ctl apply` determines which image is used");
     match read(&mut options, service, services) {
         Ok((job, cron)) => {
-            let becomes = format!("swarm-cronjob's labels make `{}` a job that runs only at {cron}", service.name);
+            let becomes = format!(
+                "the swarm-cronjob labels convert `{}` to a job that runs only on the schedule {cron}",
+                service.name
+            );
             cx.notice(options.at, format!("{becomes}; {OPT_OUT}"));
             job::convert(&mut services[index], job);
         }
@@ -29,7 +36,7 @@ fn read(options: &mut Options<'_>, service: &Service, all: &[Service]) -> Result
         job.retries = if max == 0 { JOB_RETRIES_MAX } else { max.min(JOB_RETRIES_MAX) };
     }
     if let Some(replicas) = options.take("replicas").filter(|label| label.value != "1" && !job.every_node) {
-        return Err(replicas.refusal("is not 1, and a run is one container"));
+        return Err(replicas.refusal("must be 1, because each run of a job uses one container"));
     }
     options.finish()?;
     obstacle(service, all).map_or(Ok((job, cron)), |why| Err(options.refusal(why)))
@@ -38,17 +45,18 @@ fn read(options: &mut Options<'_>, service: &Service, all: &[Service]) -> Result
 /// Why a service must stay one.
 fn obstacle(Service { name, spec, restart_at, .. }: &Service, all: &[Service]) -> Option<String> {
     if let Some(other) = all.iter().find(|other| other.spec.depends_on.contains_key(name)) {
-        return Some(format!("`{}` depends on it", other.name));
+        return Some(format!("`{}` depends on this service", other.name));
     }
     let why = if !spec.ports.is_empty() || !spec.routes.is_empty() {
-        "a job has neither ports nor routes"
+        "a job cannot have ports or routes"
     } else if spec.container.hooks != Hooks::default() {
-        "a job has no hooks"
+        "a job cannot have hooks"
     } else if spec.mode == ServiceMode::Global && job::named_volume(spec).is_some() {
-        "a job on every node cannot mount a named volume"
+        "a job that runs on every node cannot mount a named volume"
     } else if spec.replicas > 0 && (restart_at.is_none() || spec.restart.never_completes()) {
         // The labels also serve to restart a server every night. As a job, it would be down until then.
-        "it keeps running, as it has neither `replicas: 0` nor `restart_policy: {condition: none}`"
+        "the service runs continuously, because it has neither `replicas: 0` nor `restart_policy: \
+         {condition: none}`"
     } else {
         return None;
     };

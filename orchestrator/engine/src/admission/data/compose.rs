@@ -35,8 +35,8 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Ve
                 let verb = if container.running { "runs" } else { "has stopped containers of" };
                 let message =
                     format!("Docker Compose {verb} project {} on {host}, such as `{}`", spec.name, container.name);
-                let hint =
-                    "take it over with its data: `ctl apply --take-over`; or choose another project name with -p";
+                let hint = "to take over the project with its data, run `ctl apply --take-over`; or choose another \
+                     project name with -p";
                 problems.push(problem("name", &message, hint));
             }
             Some(_) => {}
@@ -78,14 +78,14 @@ fn other_mounts(spec: &ProjectSpec, container: &ComposeContainer, host: &str) ->
             None => "nothing".to_owned(),
         };
         let message =
-            format!("under Docker Compose it has {} at {path}, but this file mounts {ours} there", describe(theirs));
+            format!("Docker Compose mounts {} at {path}, but this file mounts {ours} there", describe(theirs));
         let relative = match spec.directories.is_empty() {
             true => String::new(),
             false => format!(" (for a relative path, run ctl in the project's directory on {host})"),
         };
         let hint = format!(
-            "use the same path, or `name:`, as Compose on {host}{relative}; if the change is intended, first remove Compose's \
-             containers there with `docker compose down`, which keeps named volumes"
+            "use the same path or `name:` that Compose uses on {host}{relative}; if the change is intended, \
+                 first remove Compose's containers there with `docker compose down`, which keeps named volumes"
         );
         Some(problem(&format!("services.{name}.volumes"), &message, &hint))
     };
@@ -111,11 +111,14 @@ fn other_copy(
     let (Location::Recorded(nodes) | Location::Found(nodes)) = &one.location else { return None };
     let is_composes = containers.iter().flat_map(|c| c.mounts.values()).any(|name| *name == one.need.name);
     let host = state.node_name(node);
-    let message =
-        format!("Docker Compose uses {} on {host}, but the cluster the copy on {}", one.need, node_names(state, nodes));
+    let message = format!(
+        "Docker Compose uses {} on {host}, but the cluster uses the copy on {}",
+        one.need,
+        node_names(state, nodes)
+    );
     let hint = format!(
-        "to continue with Compose's copy: `ctl volume use {} --node {host}`; to continue with the other, remove Compose's \
-         containers on {host} with `docker compose down`",
+        "to keep using Compose's copy, run `ctl volume use {} --node {host}`; to use the cluster's copy, \
+             remove Compose's containers on {host} with `docker compose down`",
         title(&spec.name, &one.need.name)
     );
     (one.need.tie == Tie::Node && is_composes && !nodes.contains(&node)).then(|| problem(&one.field(), &message, &hint))
@@ -134,10 +137,15 @@ pub fn after_retirement(state: &State, project: &ProjectName) -> Result<(NodeId,
         let nodes = node_names(state, &found.iter().map(|(node, _)| *node).collect());
         return Err(match found.is_empty() {
             true => {
-                format!("no node has containers of a Docker Compose project {project}; -p gives the project's name")
+                format!(
+                    "no node has containers of a Docker Compose project {project}; specify the project name with -p"
+                )
             }
             false => {
-                format!("Docker Compose has project {project} on {nodes}; run `docker compose down` on all but one")
+                format!(
+                    "Docker Compose has project {project} on {nodes}; run `docker compose down` on all but one of \
+                     these nodes"
+                )
             }
         });
     };
@@ -170,8 +178,11 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
             if let Some(copy) = copies.iter().find(|copy| copy.is_live()).filter(|_| !is_here) {
                 let (title, there) = (copy.key.title(), state.node_name(copy.key.node));
                 let how = match copy.is_path() || copy.external {
-                    true => format!("stop its services, copy it back, and run `ctl volume use {title} --node {host}`"),
-                    false => format!("move it back first: `ctl volume move {title} --to {host}`"),
+                    true => format!(
+                        "stop the services that use the data, copy the data back, and run `ctl volume use \
+                         {title} --node {host}`"
+                    ),
+                    false => format!("first move the volume back with `ctl volume move {title} --to {host}`"),
                 };
                 return Err(format!("{title} is on {there} now; {how}"));
             }

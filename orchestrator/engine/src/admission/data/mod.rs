@@ -47,8 +47,8 @@ pub(crate) fn blocked_restart(state: &State, task: &crate::model::Task) -> Optio
         let (container, title) =
             (state.foreign_writer(task.node, &need.name)?, title(&task.service.project, &need.name));
         Some(format!(
-            "{} would not start again, because the container `{container}` can write to {need}; stop that, or allow \
-             it: `ctl volume allow-writer {title} {container}`",
+            "{} would not start again, because the container `{container}` can write to {need}; stop that \
+             container, or allow it with `ctl volume allow-writer {title} {container}`",
             task.service
         ))
     })
@@ -64,20 +64,25 @@ fn too_many_names(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Opti
     // One project must not use up what all share.
     if size(&names) > DATA_NAMES_MAX_BYTES / 3 {
         let message = format!("the project mounts {} volumes and host paths, which is too many", names.len());
-        return Some(problem("volumes", &message, "mount fewer; about 1000 are allowed"));
+        return Some(problem("volumes", &message, "mount fewer volumes and host paths; about 1000 are allowed"));
     }
     names.extend(others);
     let bytes = size(&names);
     let message =
         format!("the cluster's services would mount {} volumes and host paths, which is too many", names.len());
-    (bytes > DATA_NAMES_MAX_BYTES).then(|| problem("volumes", &message, "mount fewer; about 3000 are allowed"))
+    (bytes > DATA_NAMES_MAX_BYTES)
+        .then(|| problem("volumes", &message, "mount fewer volumes and host paths; about 3000 are allowed"))
 }
 
 fn check(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>], one: &Wanted<'_>) -> Option<FieldProblem> {
     let Wanted { need, location, .. } = one;
     let copies = state.copies(&spec.name, &need.name);
     if copies.iter().any(|copy| copy.removing) && !copies.iter().any(|copy| copy.is_live()) {
-        return Some(problem(&one.field(), &format!("{need} is being removed"), "wait for that, and apply again"));
+        return Some(problem(
+            &one.field(),
+            &format!("{need} is being removed"),
+            "wait until the removal has finished, then apply again",
+        ));
     }
     if one.spec.replicas == 0 && one.spec.job.is_none() && one.spec.mode == ServiceMode::Replicated {
         return None;
@@ -98,8 +103,8 @@ fn check(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>], one: &Wanted<'_>
                 state.node_name(node)
             );
             let hint = format!(
-                "stop that container; or, if it is meant to run beside `{}`: `ctl volume allow-writer {} {container}` \
-                 ('{ANY_WRITER}' allows any)",
+                "stop that container; or, if it is meant to run alongside `{}`, run `ctl volume allow-writer {} \
+                 {container}` ('{ANY_WRITER}' allows any container)",
                 one.service,
                 title(&spec.name, &need.name)
             );

@@ -33,15 +33,18 @@ fn location(state: &State, spec: &ProjectSpec, one: &Wanted<'_>) -> Option<Strin
     match &one.location {
         Location::Found(nodes) => {
             let (what, there) = (describe(&need.name), node_names(state, nodes));
-            Some(format!("{what} exists on {there}, so `{service}` runs there with it{}", unused(others(nodes))))
+            Some(format!(
+                "{what} exists on {there}, so `{service}` runs there and uses that data{}",
+                unused(others(nodes))
+            ))
         }
         Location::Recorded(nodes) if !need.is_path() && !others(nodes).is_empty() => {
-            Some(format!("`{service}` continues with {need} on {}{}", node_names(state, nodes), unused(others(nodes))))
+            Some(format!("`{service}` keeps using {need} on {}{}", node_names(state, nodes), unused(others(nodes))))
         }
         Location::Anywhere if need.is_path() && one.spec.failover.on_lost.is_none() && state.nodes().count() > 1 => {
             Some(format!(
-                "`{service}` keeps data in {need}: it runs on the node that has it, and waits if that node is lost; \
-                 for shared storage write `x-wherry: {{shared_storage: [{}]}}`",
+                "`{service}` keeps data in {need}, so it runs on the node with that data, and waits if that \
+                 node is lost; if this is shared storage, set `x-wherry: {{shared_storage: [{}]}}`",
                 need.key
             ))
         }
@@ -66,12 +69,12 @@ fn other_data(state: &State, spec: &ProjectSpec) -> Vec<String> {
             let now = match new {
                 Some(new) if new == old => continue,
                 Some(new) if is_known(state, spec, &new) => describe(&new),
-                Some(new) => format!("{}, which no node is known to have,", describe(&new)),
+                Some(new) => format!("{}, which no node has reported,", describe(&new)),
                 None if mounts().any(|(_, new)| new.as_ref() == Some(&old)) => continue,
                 None => "no data".to_owned(),
             };
             notices.push(format!(
-                "service `{name}` gets other data: at {target} it has {now} instead of {}, which is kept",
+                "service `{name}` will use different data: at {target} it gets {now} instead of {}, which is kept",
                 describe(&old)
             ));
         }

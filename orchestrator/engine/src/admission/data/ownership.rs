@@ -27,7 +27,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Ve
             title(&owner, name),
             spec.name
         );
-        let message = format!("in Docker it is called `{name}`, and that volume belongs to project {owner}");
+        let message = format!("the Docker volume `{name}` belongs to project {owner}");
         (owner != spec.name).then(|| problem(&one.field(), &message, &hint))
     };
     claims.into_iter().filter_map(refusal).collect()
@@ -41,8 +41,12 @@ pub fn of_other_compose_projects(state: &State, spec: &ProjectSpec) -> Vec<Field
         state.recorded_owner(name).is_none().then_some(())?;
         let mut creators = state.found_on(name).map(|(_, found)| &found.compose_project);
         let owner = creators.find(|owner| !owner.is_empty() && **owner != spec.name.as_str())?;
-        let message = format!("in Docker it is called `{name}`, and Docker Compose created that for project {owner}");
-        let hint = format!("an admin can run `ctl volume share {} {}`", title(&spec.name, name), spec.name);
+        let message = format!("Docker Compose created the volume `{name}` for project {owner}");
+        let hint = format!(
+            "to let this project use the volume, an admin can run `ctl volume share {} {}`",
+            title(&spec.name, name),
+            spec.name
+        );
         Some(problem(&one.field(), &message, &hint))
     };
     new_claims(state, spec, &wanted(state, spec)).into_iter().filter_map(refusal).collect()

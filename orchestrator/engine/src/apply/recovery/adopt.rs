@@ -22,7 +22,7 @@ const TASK_GAP: u64 = 1_000_000;
 pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Result<Recovery, String> {
     let missing = adoption::missing(state);
     if recovery.is_paused() && !force && !missing.is_empty() {
-        return Err(format!("these nodes have not reported what they run: {}", missing.join(", ")));
+        return Err(format!("these nodes have not reported their running containers: {}", missing.join(", ")));
     }
     let before = state.clone();
     let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();
@@ -74,7 +74,7 @@ fn mark_up(state: &mut State, id: NodeId) {
     if let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) {
         (node.reachability, node.leases_renewed, node.modified) = (Reachability::Up, state.clock, state.revision);
     }
-    state.record(state.node_name(id), "node-adopted", "its containers are managed again".to_owned());
+    state.record(state.node_name(id), "node-adopted", "the cluster manages the node's containers again".to_owned());
 }
 
 fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {

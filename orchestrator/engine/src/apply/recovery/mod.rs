@@ -67,7 +67,8 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::StepLoad { .. }
             | Command::ChangeCopies { .. }
     );
-    let why = "the cluster was restored and has not taken over what runs; run `ctl cluster adopt` first";
+    let why =
+        "the cluster was restored and has not taken over the running containers yet; run `ctl cluster adopt` first";
     (changes_tasks && state.is_paused()).then(|| Outcome::Rejected(Rejection::WrongState(why.to_owned())))
 }
 
@@ -181,10 +182,12 @@ fn report_node(state: &mut State, mut recovery: Recovery, found: &FoundNode) -> 
 fn check_report(state: &State, recovery: &Recovery, found: &FoundNode) -> Result<u32, String> {
     let (id, subnet) = (found.info.id, found.network.cidr());
     let index = state.ranges.and_then(|r| (0..r.node_count()).find(|index| r.node_network(*index) == found.network));
-    let index = index.ok_or_else(|| format!("the node's subnet {subnet} is not of this cluster's range"))?;
+    let index = index.ok_or_else(|| format!("the node's subnet {subnet} is outside this cluster's range"))?;
     if let Some(other) = state.nodes().find(|node| node.subnet_index == index && node.info.id != id) {
         let name = &other.info.hostname;
-        return Err(format!("the node's subnet {subnet} belongs to {name}; `ctl node remove {name}` frees it"));
+        return Err(format!(
+            "the node's subnet {subnet} belongs to {name}; to free the subnet, run `ctl node remove {name}`"
+        ));
     }
     let (hosts, mut seen) = (task_hosts(&found.network), BTreeSet::new());
     let mut addresses = recovery.found_on(id).flat_map(|task| &task.assignment.addresses);

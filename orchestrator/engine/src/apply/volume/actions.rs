@@ -64,11 +64,11 @@ fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume
     let is_in_the_way = |v: &&Arc<Volume>| state.is_closed_to(&key.project, v) && (v.key.node == key.node || !is_meant);
     let shared = copies.iter().copied().find(|copy| copy.key.project != key.project);
     if let Some(other) = shared.or_else(|| state.records_of(name).find(is_in_the_way)) {
-        return Err(format!("belongs to another project; name it as {}", other.key.title()));
+        return Err(format!("belongs to another project; refer to it as {}", other.key.title()));
     }
     let mounting = || state.services().filter(|service| !is_path(name) && service.mounts(name));
     if let Some(other) = mounting().next().filter(|_| mounting().all(|service| service.key.project != key.project)) {
-        return Err(format!("belongs to another project; name it as {}", title(&other.key.project, name)));
+        return Err(format!("belongs to another project; refer to it as {}", title(&other.key.project, name)));
     }
     let chooses = matches!(action, VolumeAction::Use | VolumeAction::UseEmpty);
     match state.found(key.node, name) {
@@ -97,7 +97,7 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
             return Err(why);
         }
         Use | UseEmpty => return check_choice(state, volume, action == UseEmpty),
-        Abandon if state.is_node_up(key.node) => "is not lost: its node answers",
+        Abandon if state.is_node_up(key.node) => "is not lost: its node is responding",
         Abandon if let Some(why) = would_be_wasted(state, volume) => return Err(why),
         Lock | MoveTo(_) if volume.external => "is external: Wherry does not copy it",
         Lock | MoveTo(_) if volume.is_path() => "is a host path: stop its services, and copy it with the host's tools",
@@ -105,7 +105,9 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
             let name = &volume.docker_name;
             return Err(format!("is anonymous: mount it as a named volume with `name: {name}`, which keeps its data"));
         }
-        MoveTo(_) if volume.locked_until.is_none() => "is not locked, so the copy may be out of date: move it again",
+        MoveTo(_) if volume.locked_until.is_none() => {
+            "is not locked, so the copy may be out of date: move the volume again"
+        }
         MoveTo(_) if volume.abandoned && copies.iter().any(|copy| copy.is_live()) => "is an abandoned copy",
         MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",
         MoveTo(node) if copy_on(node).is_some_and(|v| v.removing) => {
@@ -126,12 +128,12 @@ fn check_removal(state: &State, volume: &Volume, force: bool) -> Result<(), Stri
         return Err(format!("is in use by {}: delete that service first", task.service));
     }
     if volume.locked_until.is_some() {
-        return Err("is being copied: wait for that".into());
+        return Err("is being copied: wait for the copy to finish".into());
     }
     let is_spare = volume.abandoned && state.copies(&key.project, name).iter().any(|copy| copy.is_live());
     if let Some(service) = state.service_naming(volume).filter(|_| !is_spare && !force) {
         return Err(format!(
-            "holds the data of {}, whose Compose file names it; with --force it is deleted all the same, and the \
+            "holds the data of {}, whose Compose file refers to it; --force deletes the volume anyway, and the \
              service loses that data",
             service.key
         ));
@@ -146,10 +148,13 @@ fn check_removal(state: &State, volume: &Volume, force: bool) -> Result<(), Stri
         return Err("cannot be removed while its node is lost".into());
     }
     if let Some(user) = state.found(key.node, name).and_then(|found| found.users.first()) {
-        return Err(format!("is mounted by the container `{}`, which is not a task; remove that first", user.name));
+        return Err(format!(
+            "is mounted by the container `{}`, which Wherry does not manage; remove that container first",
+            user.name
+        ));
     }
     if state.node(key.node).is_some_and(|node| node.conditions.kept_volumes.contains(name)) {
-        return Err("has just been refused by Docker; try again".into());
+        return Err("cannot be removed yet, because Docker has just refused the previous attempt; try again".into());
     }
     Ok(())
 }
@@ -180,12 +185,12 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
         None if empty && volume.external => {
             return Err(format!("is external: run `docker volume create {name}` there"));
         }
-        Some(found) if empty && !found.is_empty => return Err("has data; leave out --empty to use it".into()),
+        Some(found) if empty && !found.is_empty => return Err("has data; omit --empty to use that data".into()),
         _ => {}
     }
     for copy in state.copies(&key.project, name) {
         if copy.locked_until.is_some() {
-            return Err("is being copied: wait for that".into());
+            return Err("is being copied: wait for the copy to finish".into());
         }
         let user = state.tasks_using(copy).next().filter(|_| copy.key != *key && state.is_node_up(copy.key.node));
         if let Some(task) = user {

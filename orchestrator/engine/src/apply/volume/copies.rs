@@ -44,7 +44,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
             }
         }
         CopyChange::StateSaved { target: name, outcome, warnings } => {
-            let mut target = Arc::clone(state.backup_target(name).ok_or("the target was removed")?);
+            let mut target = Arc::clone(state.backup_target(name).ok_or("the backup target was removed")?);
             announce(state, format!("target:{name}"), CopyKind::Backup, &target.state_backups, outcome, warnings);
             note(&mut Arc::make_mut(&mut target).state_backups, outcome, now);
             state.backup_targets.insert(name.clone(), target);
@@ -75,7 +75,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
 }
 
 fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
-    Ok(state.volumes_of_set(set).ok_or("a volume was removed meanwhile")?.into_iter().cloned().collect())
+    Ok(state.volumes_of_set(set).ok_or("a volume was removed during the operation")?.into_iter().cloned().collect())
 }
 
 fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
@@ -116,8 +116,8 @@ fn announce(
 fn lock(state: &mut State, set: &VolumeSet, prolong: bool) -> Result<(), String> {
     let (volumes, until) = (records(state, set)?, state.clock.after_ms(LOCK_MS));
     check_each(&volumes, |volume| match (volume.locked_until, prolong) {
-        (Some(_), false) => Err("is being copied already; wait for that".to_owned()),
-        (None, true) => Err("has lost its lock; try again".to_owned()),
+        (Some(_), false) => Err("is being copied already; wait for the copy to finish".to_owned()),
+        (None, true) => Err("is no longer locked for copying; try again".to_owned()),
         _ => check(state, volume, VolumeAction::Lock),
     })?;
     volumes.iter().for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = Some(until)));
@@ -131,7 +131,7 @@ fn check_each(volumes: &[Arc<Volume>], check: impl Fn(&Volume) -> Result<(), Str
 fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -> Result<(), String> {
     let volumes = records(state, set)?;
     if cause == SwitchCause::Promotion && !volumes.iter().any(|volume| state.is_volume_lost(volume)) {
-        return Err(format!("{} is back with newer data, which stays in use", state.node_name(set.node)));
+        return Err(format!("{} is back online with newer data, which stays in use", state.node_name(set.node)));
     }
     if to.node != set.node {
         check_each(&volumes, |volume| check(state, volume, VolumeAction::MoveTo(to.node)))?;

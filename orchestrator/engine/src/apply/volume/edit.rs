@@ -57,13 +57,17 @@ pub(super) fn retry_blocked(state: &mut State, node: NodeId, name: &str) {
         task.status.cause() == Cause::DataBlocked && task.status.retry_at.is_some() && mounts
     };
     let tasks = state.tasks_on(node).filter(is_blocked).cloned().collect();
-    replace_tasks(state, tasks, "its data can be used now");
+    replace_tasks(state, tasks, "the task's data is now available");
 }
 
 /// Stops tasks whose containers do not run. `reconcile` then fills their slots.
 pub(in crate::apply) fn replace_tasks(state: &mut State, tasks: Vec<Arc<Task>>, why: &str) {
     for task in tasks.into_iter().filter(|task| task.is_wanted()) {
-        state.record(format!("{}.{}", task.service, task.slot), "task-stopping", format!("it is replaced: {why}"));
+        state.record(
+            format!("{}.{}", task.service, task.slot),
+            "task-stopping",
+            format!("the task is being replaced: {why}"),
+        );
         let stopping = Task { desired: Desired::Stop, modified: state.revision, ..(*task).clone() };
         state.tasks.insert(task.id, Arc::new(stopping));
     }

@@ -28,9 +28,9 @@ pub(in crate::apply) fn grant(
     }
     let message = match (grantee, granted) {
         (Grantee::Project(other), true) => format!("project {other} may mount it"),
-        (Grantee::Project(other), false) => format!("project {other} may no longer mount it"),
+        (Grantee::Project(other), false) => format!("project {other} may no longer mount the volume"),
         (Grantee::Writer(container), true) => format!("the container `{container}` may write to it"),
-        (Grantee::Writer(container), false) => format!("the container `{container}` may no longer write to it"),
+        (Grantee::Writer(container), false) => format!("the container `{container}` may no longer write to the volume"),
     };
     state.record(title(project, name), "volume-access", message);
     for node in state.records_of(name).filter(|_| granted).map(|copy| copy.key.node).collect::<Vec<_>>() {
@@ -50,7 +50,7 @@ fn check(state: &State, name: &str, grantee: &Grantee, granted: bool) -> Result<
         Grantee::Project(_) if is_path(name) => Err("belongs to no project, so it need not be shared".into()),
         _ if granted && !is_known() => Err("does not exist; `ctl volume list` shows the volumes".into()),
         _ if granted && count >= VOLUME_GRANTS_MAX => {
-            Err(format!("has {count} projects and writers, the most allowed"))
+            Err(format!("already allows {count} projects and containers to use it, which is the maximum"))
         }
         Grantee::Project(_) if granted && has_several_owners(state, name) => {
             Err("is the name of several projects' volumes on different nodes, so it cannot be shared".into())
@@ -73,7 +73,10 @@ fn check_revocation(state: &State, name: &str, guest: &ProjectName) -> Result<()
             return Err(format!("is still mounted by {}; change or delete that service first", service.key));
         }
         if service.would_mount_after_rollback(name) {
-            return Err(format!("is mounted again if the update of {} fails; wait for its end", service.key));
+            return Err(format!(
+                "will be mounted again if the update of {} fails; wait for the update to finish",
+                service.key
+            ));
         }
     }
     Ok(())

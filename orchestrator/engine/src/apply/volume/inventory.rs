@@ -45,7 +45,8 @@ fn announce(state: &mut State, before: &State, volume: &Volume) {
     let is_exclusive = !had_writer && writers.any(|need| need.name == *name && need.is_exclusive());
     drop(writers);
     if let Some(container) = writer.filter(|_| is_exclusive) {
-        let message = format!("the container `{container}` on {host}, which is not a task, can write to {what}");
+        let message =
+            format!("the container `{container}` on {host}, which Wherry does not manage, can write to {what}");
         state.record(volume.key.title(), "volume-foreign-writer", message);
     }
     if is_free && (had_writer || was_missing) {
@@ -58,7 +59,8 @@ pub(in crate::apply) fn keep_refused(state: &mut State, node: NodeId, names: &[S
     let records = names.iter().flat_map(|name| state.records_of(name));
     for volume in records.filter(|volume| volume.key.node == node && volume.removing).cloned().collect::<Vec<_>>() {
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (false, true));
-        let message = format!("it was not removed from {}, because a container mounts it", state.node_name(node));
+        let message =
+            format!("the volume was not removed from {}, because a container mounts it", state.node_name(node));
         state.record(volume.key.title(), "volume-kept", message);
     }
 }

@@ -92,7 +92,7 @@ fn withdraw_removals(state: &mut State) {
     };
     for volume in state.volumes().filter(is_needed).cloned().collect::<Vec<_>>() {
         update(state, &volume.key, |volume| volume.removing = false);
-        let message = "its pending removal is withdrawn, because a service mounts it".to_owned();
+        let message = "the pending removal of the volume was cancelled, because a service mounts it".to_owned();
         state.record(volume.key.title(), "volume-kept", message);
     }
 }
@@ -104,8 +104,8 @@ fn announce_new_ties(state: &mut State) {
         let was_tied = needs.iter().any(|need| !need.is_path() && !need.external);
         if let Some(need) = needs.first().filter(|_| !was_tied) {
             let message = format!(
-                "it no longer starts on another node when its node is lost, because of {need}; if that is shared \
-                 storage, write `x-wherry: {{shared_storage: [{}]}}`",
+                "the service no longer starts on another node when its node is lost, because of {need}; if that \
+                 is shared storage, write `x-wherry: {{shared_storage: [{}]}}`",
                 need.key
             );
             state.record(service.key.to_string(), "failover-changed", message);

@@ -39,14 +39,17 @@ pub(super) fn find(state: &State, now: Wall, found: &mut Conditions) {
             Some(_) if left_ms > WARN_WITHIN_MS => continue,
             Some(_) => (
                 if left_ms > CRITICAL_WITHIN_MS { Warning } else { Critical },
-                format!("the certificate for {name} expires within {}d, and is not renewed", left_ms.div_ceil(DAY_MS)),
+                format!(
+                    "the certificate for {name} expires within {}d, and has not been renewed",
+                    left_ms.div_ceil(DAY_MS)
+                ),
             ),
         };
         let Some(project) = projects.get(&name).and_then(|projects| projects.first()) else { continue };
         let words = Words {
             summary,
-            cause: format!("ordering it has failed: {}", failure.message),
-            next: "it is ordered again later, or at once after `ctl gateway retry`".to_owned(),
+            cause: format!("the certificate order failed: {}", failure.message),
+            next: "the order will be retried later; to retry now, run `ctl gateway retry`".to_owned(),
             command: format!("ctl get routes -p {project}"),
         };
         let condition = Condition::new((Certificate, severity, DELAY_MS), name, Some(project), words);

@@ -19,12 +19,12 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             Condition::new(grade, name.clone(), export.settings.project.as_ref(), words)
         };
         if !health.problems.is_empty() {
-            let next = "the senders keep trying, and log lines wait on their nodes until Docker rotates them";
+            let next = "sending is retried, and log lines stay on their nodes until Docker rotates them";
             let failing = condition((ExportFailing, Warning, PATIENT_MS), "fails", health.problems.join("; "), next);
             found.insert(format!("export/{name}"), failing);
         }
         if let Some((_, cause)) = health.last_loss.filter(|(at, _)| moment.wall.0.abs_diff(at.0) < LOSS_SHOWN_MS) {
-            let next = "the data cannot be sent any more; this alert ends an hour after the last loss";
+            let next = "the data cannot be sent any more; this alert clears an hour after the last loss";
             let what = if health.lost_records > 0 { "has lost data" } else { "may have lost data" };
             let lost = condition((ExportLostData, Warning, AT_ONCE), what, cause, next);
             found.insert(format!("export-loss/{name}"), lost);

@@ -28,7 +28,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     for server in moment.silent_servers.iter().filter_map(|id| state.server(*id)) {
         let host = state.server_name(server);
         match found.get_mut(&key(host)) {
-            Some(condition) => condition.alert.cause.push_str("; its server does not answer either"),
+            Some(condition) => condition.alert.cause.push_str("; its server does not respond either"),
             None => _ = found.insert(key(host), silent_server(state, server)),
         }
     }
@@ -55,11 +55,14 @@ fn disk(node: &Node) -> Option<Condition> {
     let (host, conditions) = (&node.info.hostname, &node.conditions);
     let (grade, is, cause, next) = match (conditions.disk_problem.as_str(), conditions.disk_warning.as_str()) {
         ("", "") => return None,
-        ("", warning) => {
-            ((DiskFilling, Warning, PATIENT_MS), "filling up", warning, "once it is full, the node gets no new tasks")
-        }
+        ("", warning) => (
+            (DiskFilling, Warning, PATIENT_MS),
+            "filling up",
+            warning,
+            "once the disk is full, the node gets no new tasks",
+        ),
         (problem, _) => {
-            ((DiskFull, Critical, SHORT_MS), "full", problem, "the node gets no new tasks until it has free space")
+            ((DiskFull, Critical, SHORT_MS), "full", problem, "the node gets no new tasks until it has free disk space")
         }
     };
     let summary = format!("a disk of {host} is {is}");
@@ -70,9 +73,9 @@ fn disk(node: &Node) -> Option<Condition> {
 fn certificate(node: &Node) -> Option<Condition> {
     let (host, cause) = (&node.info.hostname, Some(&node.conditions.certificate_problem).filter(|p| !p.is_empty())?);
     let words = Words {
-        summary: format!("the certificate of node {host} is not renewed"),
+        summary: format!("the certificate of node {host} has not been renewed"),
         cause: cause.clone(),
-        next: "once it has expired, the node must join again".to_owned(),
+        next: "once the certificate has expired, the node must join again".to_owned(),
         command: command(host),
     };
     Some(Condition::new((Certificate, Warning, PATIENT_MS), host.clone(), None, words))
@@ -82,9 +85,10 @@ fn silent_server(state: &State, server: &Server) -> Condition {
     let host = state.server_name(server);
     let words = Words {
         summary: format!("the server on {host} is down"),
-        cause: "it does not answer the leader".to_owned(),
+        cause: "the server does not respond to the leader".to_owned(),
         next: format!(
-            "run `sudo systemctl restart wherry-server` there; if it is permanently gone: `ctl server remove {host}`"
+            "run `sudo systemctl restart wherry-server` on that host; if the host is permanently gone, run `ctl \
+             server remove {host}`"
         ),
         command: "ctl get servers".to_owned(),
     };

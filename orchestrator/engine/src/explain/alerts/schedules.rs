@@ -16,7 +16,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         let what = match kind {
             JobFailed => "has failed",
             JobOverdue => "is overdue",
-            _ => "did not run at its time",
+            _ => "did not run at its scheduled time",
         };
         let told = job::why(state, key, moment.wall).unwrap_or_default();
         let words = Words {
@@ -61,7 +61,7 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
     let (grade, summary, next) = match kind {
         CopyKind::Standby if !state.is_node_shutting_down(volume.key.node) && promotion::of(state, volume).is_ok() => (
             (StandbyStale, Critical, OUTAGE_MS),
-            format!("volume {title} waits for a promotion"),
+            format!("volume {title} is waiting for its standby copy to be promoted"),
             copies::way_out(state, volume, moment.wall)?,
         ),
         // One failed attempt is no reason to wake anybody while the copy is young enough.
@@ -69,7 +69,7 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
         CopyKind::Standby => (
             (StandbyStale, Warning, OUTAGE_MS),
             format!("volume {title} has no usable standby copy"),
-            format!("{age}; the cluster keeps trying"),
+            format!("{age}; the cluster keeps retrying the copy"),
         ),
         CopyKind::Backup => (
             (BackupFailed, Warning, AT_ONCE),

@@ -91,7 +91,7 @@ fn shortage(state: &State, service: &Service) -> Option<Trouble> {
 
 fn scale_limit(service: &Service) -> Option<Trouble> {
     explain::scaling::limit(service)?;
-    Some(((AlertKind::ScaleLimit, Warning, AT_LIMIT_MS), "cannot grow with its load".to_owned()))
+    Some(((AlertKind::ScaleLimit, Warning, AT_LIMIT_MS), "cannot scale up to meet its load".to_owned()))
 }
 
 fn stuck(service: &Service) -> Option<Trouble> {

@@ -1,13 +1,13 @@
-//! What these tests share: hosts that are all servers, their links, and what their engines run.
+//! Three hosts that are each a server and a node: setting them up, cutting one off, and listing their containers.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use tests::docker::cluster::Cluster;
-use tests::docker::dev::{Said, service};
-use tests::docker::engine::get_at;
-use tests::docker::engine_kind::Engines;
-use tests::docker::host::Host;
+use super::cluster::Cluster;
+use super::dev::{Said, service};
+use super::engine::get_at;
+use super::engine_kind::Engines;
+use super::host::Host;
 
 /// Longer than the brake, which a loaded machine may set off.
 const PATIENCE: Duration = Duration::from_secs(90);

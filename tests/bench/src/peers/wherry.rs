@@ -1,0 +1,41 @@
+//! Wherry, set up as the manual describes.
+
+use tests::docker::IMAGE;
+use tests::docker::cluster::Cluster;
+use tests::docker::quorum::{ctl, leader, start_servers, until_whole};
+
+use super::contender::{Contender, bare_hosts};
+
+pub struct Wherry(Cluster);
+
+impl Wherry {
+    pub fn start() -> Wherry {
+        Wherry(start_servers(bare_hosts()))
+    }
+}
+
+impl Contender for Wherry {
+    fn cluster(&self) -> &Cluster {
+        &self.0
+    }
+
+    fn settle(&self) -> usize {
+        until_whole(&self.0);
+        leader(&self.0)
+    }
+
+    fn deploy(&self, replicas: usize) {
+        let web = serde_json::json!({
+            "image": IMAGE,
+            "entrypoint": ["sleep", "9000"],
+            "healthcheck": {"disable": true},
+            "stop_signal": "SIGKILL",
+            "scale": replicas,
+        });
+        self.0.hosts[0].apply(&format!("name: p\nservices:\n  web: {web}\n"));
+    }
+
+    fn remove(&self) {
+        ctl(&self.0.hosts[0], "delete project p --yes").expect(0);
+    }
+}

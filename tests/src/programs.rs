@@ -1,0 +1,25 @@
+//! Finds the programs under test.
+//!
+//! By default they are those that cargo built with the test. `WHERRY_PROGRAM` is the absolute path of another `wherry`,
+//! so that an unoptimised test can measure a release build. Links named `ctl`, `orchestrator` and `agent` must be in
+//! the same directory; `packaging/figures` creates them.
+
+use std::path::PathBuf;
+
+/// The directory in which cargo has put the programs of the running test's profile.
+pub fn profile_directory() -> PathBuf {
+    let own = std::env::current_exe().expect("a test knows its own program");
+    // Tests are in PROFILE/deps, programs in PROFILE.
+    own.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("it is in a directory").to_owned()
+}
+
+/// The path of `wherry`, `ctl`, `orchestrator` or `agent`.
+#[track_caller]
+pub fn path(name: &str) -> PathBuf {
+    let (path, remedy) = match std::env::var_os("WHERRY_PROGRAM") {
+        Some(wherry) => (PathBuf::from(wherry).with_file_name(name), "create it as a link to WHERRY_PROGRAM"),
+        None => (profile_directory().join(name), "run `cargo build --workspace`"),
+    };
+    assert!(path.is_file(), "there is no {}: {remedy}", path.display());
+    path
+}
