@@ -6,19 +6,25 @@ use agent_dataplane::protocol::DataplaneDir;
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::limits::STOP_GRACE_DEFAULT_MS;
 use proto::spec::ContainerSpec;
+use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
 
 use crate::config::{AgentError, Config};
 use crate::files;
 use crate::hooks;
 use crate::images::garbage_collection::{self, OwnImages};
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, LedgerError};
 use crate::runtime::docker::DockerRuntime;
 use crate::runtime::{Container, ContainerRuntime, ContainerState, Exit, Identity, RuntimeError};
 
 /// Exit code of a process that SIGKILL ended.
 const KILLED: i32 = 137;
+/// How long a stopped agent may take to release its directory.
+const RELEASED_WITHIN: Duration = Duration::from_secs(20);
+const LOCK_POLL: Duration = Duration::from_millis(50);
 
 /// Removes the node's containers, network, task files and tmpfs. Keeps named volumes and the agent's persistent state.
 /// The agent must not be running.
@@ -27,8 +33,8 @@ pub async fn teardown(config: &Config) -> Result<(), AgentError> {
 }
 
 /// `teardown`, for callers that know only the directory and the engine.
-pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(), AgentError> {
-    let ledger = Ledger::open(data_dir)?;
+pub async fn teardown_at(data_dir: &Path, docker: &str) -> Result<(), AgentError> {
+    let ledger = open_when_released(data_dir).await?;
     if let Some(set) = ledger.assignments()?.whole() {
         let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(docker));
         stop_all(Arc::clone(&runtime), &set, true).await?;
@@ -41,6 +47,17 @@ pub async fn teardown_at(data_dir: &std::path::Path, docker: &str) -> Result<(),
         garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
     }
     Ok(files::teardown(data_dir)?)
+}
+
+/// An agent that has just stopped still holds the lock until its last write has reached the disk.
+async fn open_when_released(data_dir: &Path) -> Result<Ledger, LedgerError> {
+    let deadline = Instant::now() + RELEASED_WITHIN;
+    loop {
+        match Ledger::open(data_dir) {
+            Err(LedgerError::InUse { .. }) if Instant::now() < deadline => sleep(LOCK_POLL).await,
+            opened => return opened,
+        }
+    }
 }
 
 /// Stops, and optionally removes, all of the node's containers. A failure to stop one does not block the others.
@@ -118,4 +135,23 @@ async fn stop(
     };
     let result = steps.await;
     (id, result)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn teardown_refuses_a_running_agent_but_waits_for_a_last_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let held = Ledger::open(dir.path()).unwrap();
+        let refused = teardown_at(dir.path(), "").await.unwrap_err();
+        assert!(refused.to_string().contains("another agent"), "{refused}");
+
+        tokio::spawn(async move {
+            sleep(Duration::from_secs(3)).await;
+            drop(held);
+        });
+        teardown_at(dir.path(), "").await.unwrap();
+    }
 }
