@@ -37,10 +37,10 @@ static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
     "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
-    "routes", "awake", "shipping", "idle", "peers",
+    "rules", "routes", "awake", "shipping", "idle", "peers",
 ];
-/// These only drive and observe other processes, so it does not matter how this program was built.
-const OBSERVING: &[&str] = &["peers", "idle", "restart", "replicas", "names", "awake", "shipping"];
+/// These only drive and observe other processes, so an unoptimised `bench` can measure a release build.
+const OBSERVING: &[&str] = &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "fleet"];
 
 fn main() -> ExitCode {
     // The other processes of the part `doors`.
@@ -129,6 +129,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "writes" => return writes::run(report, &directory()),
         "restart" => restart::run(report),
         "network" => network::run(report),
+        "rules" => many_services::run(report),
         "routes" => return routes::run(report),
         "awake" => awake::run(report),
         "replicas" => replicas::run(report),

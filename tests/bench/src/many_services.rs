@@ -10,6 +10,7 @@ use tests::many_services::{NodeRules, tables_of};
 use crate::report::{Report, Values};
 
 pub(super) fn run(report: &Report) {
+    report.part("rules: 5 000 services");
     let [many, few] = [5_000, 50].map(|services| {
         let rounds = [(); 5].map(|()| Netns::empty().enter(|| round(services)));
         [0, 1, 2, 3].map(|at| Values::of(rounds.iter().map(|round| round[at]).collect::<Vec<_>>()))

@@ -26,9 +26,8 @@ const CONNECTIONS: Meter =
 const ANSWERS: Meter =
     ("DNS answers", "/s", "yes 'web A' | dnsperf -s $to -l 1 -c 8 -q 100 | awk '/Queries per second/ {print $4}'");
 
-pub fn run(report: &mut Report) {
+pub fn run(report: &Report) {
     report.part("network");
-    crate::many_services::run(report);
     one_host(report);
     two_hosts(report);
 }

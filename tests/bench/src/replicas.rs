@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
+use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine::{post_at, wall_ns};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
-use tests::docker::{IMAGE, until_true};
+use tests::docker::quorum::eventually;
 
 use crate::report::{Report, Values};
 
@@ -46,8 +47,8 @@ pub fn run(report: &Report) {
     }
 }
 
-fn until_empty(hosts: &[Host]) {
-    until_true("the containers are gone", || hosts.iter().all(|host| host.engine.docker(&["ps", "-aq"]).is_empty()));
+pub fn until_empty(hosts: &[Host]) {
+    eventually("the containers are gone", || hosts.iter().all(|host| host.engine.docker(&["ps", "-aq"]).is_empty()));
 }
 
 fn ours(hosts: &[Host]) -> Duration {

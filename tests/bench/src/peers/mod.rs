@@ -78,8 +78,7 @@ fn deploy(contender: &dyn Contender, replicas: usize) -> Duration {
 
 fn remove(contender: &dyn Contender) {
     contender.remove();
-    let is_empty = |host: &Host| host.engine.docker(&["ps", "-aq"]).is_empty();
-    eventually("the containers are removed", || contender.cluster().hosts.iter().all(is_empty));
+    crate::replicas::until_empty(&contender.cluster().hosts);
 }
 
 /// Kills a container's process, as a crash would, and returns the time until Docker starts a container on that host.

@@ -5,7 +5,6 @@
 #[path = "../../../bench/src/bare_session.rs"]
 mod bare_session;
 
-use std::path::PathBuf;
 use std::process::Command;
 use std::sync::Arc;
 
@@ -13,7 +12,6 @@ use proto::id::NodeId;
 use rustix::process::Signal;
 use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
-use tests::docker::dev::program;
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 
@@ -31,9 +29,7 @@ fn a_browser_shows_and_steers_three_hosts() {
 
 /// The browser runs on the hosts' switch, and so reaches nothing else.
 fn on_three_hosts(selection: &str) {
-    let mut cluster = Cluster::wired(3, Engines::Mixed);
-    cluster.hosts.iter_mut().for_each(|host| host.program = wherry());
-    let cluster = cluster.started();
+    let cluster = Cluster::wired(3, Engines::Mixed).started();
     let server = &cluster.hosts[0];
     let variables = [
         ("SERVER_SOCKET", server.path("run/api.sock")),
@@ -46,8 +42,7 @@ fn on_three_hosts(selection: &str) {
 
 /// A real server, and the benchmarks' agents, which only say that they run their tasks.
 fn on_simulated_hosts(selection: &str) {
-    let mut host = Host::bare(Engines::Mixed.kind(0));
-    host.program = wherry();
+    let host = Host::bare(Engines::Mixed.kind(0));
     let joining = host.cluster(&["init", "--listen", "127.0.0.1", "--uses", "99", "--name", "pi"]).expect(0).out;
     let token = joining.split(['=', ' ']).nth(1).expect("WHERRY_TOKEN=...");
     // Its own node would start real containers.
@@ -68,10 +63,6 @@ fn on_simulated_hosts(selection: &str) {
     });
 }
 
-fn wherry() -> PathBuf {
-    program().with_file_name("wherry")
-}
-
 fn pytest(selection: &str, variables: &[(&str, String)]) {
     let target = tests::programs::profile_directory().parent().expect("the target directory").to_owned();
     let packages = target.join("console-python");
@@ -80,6 +71,7 @@ fn pytest(selection: &str, variables: &[(&str, String)]) {
     let mut python = Command::new("python3");
     python.args(["-m", "pytest", selection]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/console"));
     python.env("PYTHONPATH", packages).env("PYTHONPYCACHEPREFIX", target.join("python-cache"));
-    python.env("WHERRY_PROGRAM", wherry()).env("TMPDIR", scratch.path()).envs(variables.iter().cloned());
+    python.env("WHERRY_PROGRAM", tests::programs::path("wherry")).env("TMPDIR", scratch.path());
+    python.envs(variables.iter().cloned());
     assert!(python.status().expect("python3 runs").success(), "pytest has failed; its report is above");
 }
