@@ -71,8 +71,8 @@ fn disk_warning(dir: &Path, was_filling: bool) -> Option<String> {
     let what = if lacks_space { "space" } else { "inodes" };
     (lacks_space || disk.f_favail < disk.f_files / part).then(|| {
         format!(
-            "the disk of {} is running out of {what}; remove unused data (`docker system df` shows Docker's disk \
-         usage)",
+            "the disk of {} is running out of {what}; remove old images or logs (`docker system df` shows Docker's \
+             disk usage)",
             dir.display()
         )
     })

@@ -52,7 +52,7 @@ pub enum IdentityError {
     Enrol(#[from] EnrolError),
     /// The identity file on disk is unusable.
     #[error(
-        "the node's identity in {dir} cannot be used: {cause}; to repair it, start the agent with a fresh join token"
+        "the node's identity in {dir} cannot be used: {cause}; to repair it, start the agent with a new join token"
     )]
     StoredIdentity { dir: PathBuf, cause: IdentityFileError },
     #[error("the agent was stopped before it joined the cluster")]

@@ -19,8 +19,7 @@ def test_a_link_works_once_without_a_cookie_until_sign_out(who, local_links, pub
     assert tab.context.storage_state() == {"cookies": [], "origins": []}
 
     late = open_tab(link)
-    used = "has already been used" if who == "operator/ada" else "was used already"
-    late.expect_signed_out(f"this link {used}")
+    late.expect_signed_out("this link has already been used")
     assert late.barriers() == []
 
     api = tab.api()
@@ -75,5 +74,5 @@ def test_unpublish_ends_all_links_and_sessions(cluster, published):
     finally:
         published.publish()
     assert api.call("Console/GetCaller").status == 401
-    with pytest.raises(AssertionError, match="this link was used already"):
+    with pytest.raises(AssertionError, match="this link has already been used"):
         Api.by_link(unused)

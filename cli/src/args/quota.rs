@@ -55,7 +55,7 @@ fn count(text: &str) -> Result<u64, String> {
 }
 
 const QUOTA_HELP: &str = "\
-Examples:
+EXAMPLES
   ctl quota set shop --priority 10
   ctl quota set staging --replicas 20 --cpus 4 --memory 8g
   ctl quota list

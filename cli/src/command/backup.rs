@@ -57,8 +57,8 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
     session.terminal.notes(files::privacy_warning(&file));
     let (revision, key) = (summary.revision, summary.sealing_key);
     session.terminal.say(&format!(
-        "saved revision {revision}; to restore this backup, you also need sealing key {key}, which is in each \
-             server's seal.key file"
+        "saved the cluster's state (revision {revision}); to restore this backup, you also need sealing key {key}, \
+             which is in each server's seal.key file"
     ));
     if let Some(command) = &args.exec {
         exec(command, &file).await.map_err(|e| Failure::refused(format!("the --exec command failed: {e}")))?;

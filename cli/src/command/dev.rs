@@ -198,7 +198,7 @@ async fn foreground(
     let exit = lived?;
     let again = async {
         end.next().await;
-        Err(Failure::new(Exit::Interrupted, "exited immediately: containers may still be running")
+        Err(Failure::new(Exit::Interrupted, "the shutdown was interrupted: containers may still be running")
             .hint(format!("run `{}` to manage these containers again", dev_line("", &config.name))))
     };
     tokio::select! {

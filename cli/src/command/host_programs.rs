@@ -243,7 +243,7 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
         Ok(snapshot) => snapshot.nodes,
         Err(error @ CallError::NoQuorum { .. }) => {
             return Err(format!(
-                "this server needs a second server to elect a leader, and {error}; start the other servers"
+                "electing a leader needs a majority of the servers, but {error}; start the other servers"
             ));
         }
         Err(error) => return Err(error.to_string()),

@@ -178,7 +178,7 @@ pub async fn urls(session: &mut Session, client: &Client, spec: &ProjectSpec) ->
     }
     // The project runs, whatever this answers.
     let routes = settled(client, spec.name.as_str()).await.unwrap_or_default();
-    session.terminal.notes(routes.is_empty().then_some("the servers did not confirm the routes; see `ctl get routes`"));
+    session.terminal.notes(routes.is_empty().then_some("the routes' status could not be read; see `ctl get routes`"));
     let troubled = routes.iter().filter(|route| matches!(route.state.as_str(), "degraded" | "unavailable"));
     session.terminal.notes(troubled.map(|route| format!("{}: {}", route.urls.join(", "), route.cause)));
     let served = routes.iter().filter(|route| matches!(route.state.as_str(), "ready" | "pending"));

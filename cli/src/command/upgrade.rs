@@ -106,7 +106,7 @@ fn addresses(book: &AddressBook, snapshot: &v1::Snapshot, args: &ClusterUpgradeA
     let members = members(snapshot);
     let unknown = Vec::from_iter(members.iter().filter(|(id, _)| !known.contains_key(*id)).map(|(_, name)| *name));
     if !unknown.is_empty() {
-        return Err(Failure::usage(format!("ctl does not know how to reach {}", unknown.join(", "))).hint(
+        return Err(Failure::usage(format!("ctl has no saved SSH address for {}", unknown.join(", "))).hint(
             "specify all hosts once with `ctl cluster upgrade USER@HOST...`; to upgrade only the host \
                  that you are logged in to, add --local",
         ));

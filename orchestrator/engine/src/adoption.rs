@@ -103,7 +103,7 @@ pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
     let adopted = |service: &Arc<Service>| {
         let of_service = match before.service(&service.key) {
             Some(known) => difference(known, service),
-            None => format!("found only on its nodes: {}", service.spec.container.image),
+            None => format!("not in the restored state: {}", service.spec.container.image),
         };
         let differences = [of_service].into_iter().filter(|text| !text.is_empty());
         let differences = differences

@@ -8,7 +8,8 @@ use std::net::IpAddr;
 use crate::state::State;
 
 pub const NOT_PUBLISHED: &str = "the console is not published; an admin can run `ctl console publish HOST`";
-pub const LINK_IS_OVER: &str = "this link was used already, has expired, or is incomplete; ask an admin for a new link";
+pub const LINK_IS_OVER: &str =
+    "this link has already been used, has expired, or is incomplete; ask an admin for a new link";
 
 /// For each client address. A page loads some dozens of files, and a terminal sends a request for each key.
 const RATE_LIMIT: RateLimit = RateLimit { average: 100, period_ms: 1_000, burst: 500 };

@@ -44,7 +44,8 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
     if state.is_bound(service, task) {
         let volumes = state.tying_volumes(task);
         if let Some(name) = volumes.iter().find(|v| v.is_path() || v.external).map(|volume| &volume.key.name) {
-            let hint = format!("if other nodes have the same data, set `x-wherry: {{shared_storage: [{name}]}}`");
+            let hint =
+                format!("if that is on shared storage, such as NFS, set `x-wherry: {{shared_storage: [{name}]}}`");
             return Some(format!("the task needs {} on this node; {hint}", describe(name)));
         }
         if let Some(volume) = volumes.iter().find(|v| v.key.slot().is_some() && !service.mounts(&v.docker_name)) {
@@ -60,7 +61,7 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
     let is_shared = matches!(service.spec.failover.on_lost, Some(OnLost::Replace | OnLost::Fence));
     let written = task.written().filter(|_| !is_shared && !state.has_inventories())?;
     Some(format!(
-        "the task writes to {written}; if other nodes have the same data, set `x-wherry: {{on_lost: replace}}`"
+        "the task writes to {written}; if that is on shared storage, such as NFS, set `x-wherry: {{on_lost: replace}}`"
     ))
 }
 

@@ -9,10 +9,10 @@ pub(super) fn problem(bytes: &[u8]) -> Option<&'static str> {
     // Values still to come. Each is a byte at least.
     let mut open: u64 = 1;
     while open > 0 {
-        let Some(step) = rest.step() else { return Some("the data ends in the middle of a value") };
+        let Some(step) = rest.step() else { return Some("the Raft record is truncated") };
         open = open - 1 + step;
         if open > rest.0.len() as u64 {
-            return Some("the data declares more values than there are bytes");
+            return Some("the Raft record is shorter than it declares");
         }
     }
     None

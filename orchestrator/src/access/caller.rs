@@ -45,16 +45,15 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
         // Its agent tries the next server, and this one again.
         Subject::Agent(node) if !state.is_node_revoked(*node) => Status::unavailable(format!(
             "this server has no record of {subject}, possibly because it lags behind the other servers; if the \
-             error persists, join again with a fresh token"
+             error persists, join again with a new token"
         )),
-        _ => Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token")),
+        _ => Status::unauthenticated(format!("{subject} was revoked; join again with a new token")),
     }
 }
 
 /// The error for a removed node's agent. It makes the agent stop its tasks, unless it has seen a later revision.
 pub fn removed(state: &State, node: NodeId) -> Status {
-    let mut status =
-        Status::unauthenticated(format!("{}; join again with a fresh token", Rejection::NodeRemoved(node)));
+    let mut status = Status::unauthenticated(format!("{}; join again with a new token", Rejection::NodeRemoved(node)));
     let at = format!("{} {}", state.epoch().0, state.revision());
     if let Ok(value) = MetadataValue::try_from(at) {
         status.metadata_mut().insert(proto::NODE_REMOVED, value);
@@ -85,7 +84,7 @@ impl Caller {
         }
         if now >= name.until {
             return Err(Status::unauthenticated(format!(
-                "the certificate of {subject} has expired; join again with a fresh token"
+                "the certificate of {subject} has expired; join again with a new token"
             )));
         }
         if let Subject::Server(id) = subject {
@@ -97,7 +96,7 @@ impl Caller {
         let known = state.identity(subject).ok_or_else(|| unknown(state, subject))?;
         if known.key != *key {
             return Err(Status::unauthenticated(format!(
-                "{subject} has a new key, and this certificate is for the old key; join again with a fresh token"
+                "{subject} has a new key, and this certificate is for the old key; join again with a new token"
             )));
         }
         Caller::known(subject, &known.grant)

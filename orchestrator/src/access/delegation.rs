@@ -45,7 +45,7 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
         return super::bearer::holder(token, state);
     }
     let subject: Subject = asker.who.parse().map_err(|e| Status::invalid_argument(format!("{WHO}: {e}")))?;
-    let revoked = || Status::unauthenticated(format!("{subject} was revoked; join again with a fresh token"));
+    let revoked = || Status::unauthenticated(format!("{subject} was revoked; join again with a new token"));
     match &subject {
         Subject::Server(id) if state.is_member(*id) => Ok(Caller::Server(*id)),
         Subject::Server(_) => Err(revoked()),

@@ -108,6 +108,6 @@ fn kept(paths: [Option<PathBuf>; 2]) -> Vec<String> {
     paths
         .into_iter()
         .flatten()
-        .map(|path| format!("kept the previous version as {}; delete that copy once the cluster works", path.display()))
+        .map(|path| format!("kept the previous data in {}; delete that copy once the cluster works", path.display()))
         .collect()
 }

@@ -357,7 +357,7 @@ fn in_words(error: &rustls::Error) -> String {
             "the server's certificate is not valid yet: compare the clocks of both hosts".to_owned()
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "the server reports that this client's certificate has expired: join again with a fresh token".to_owned()
+            "the server reports that this client's certificate has expired: join again with a new token".to_owned()
         }
         rustls::Error::AlertReceived(
             AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::DecryptError,
@@ -377,7 +377,7 @@ mod tests {
     fn a_cause_is_found_however_deep_it_lies() {
         let tls = rustls::Error::AlertReceived(AlertDescription::CertificateExpired);
         let deep = io::Error::other(io::Error::other(tls));
-        assert!(explain(&deep).contains("join again with a fresh token"), "{}", explain(&deep));
+        assert!(explain(&deep).contains("join again with a new token"), "{}", explain(&deep));
         assert_eq!(explain(&io::Error::other("plain")), "plain");
     }
 

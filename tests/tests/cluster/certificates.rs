@@ -111,7 +111,7 @@ async fn a_node_comes_back_under_its_name_with_its_own_key_only() {
     let remote = other.remote().expect("an identity");
     renew(&other, &remote).await.expect("is known");
     let remote = first.remote().expect("an identity");
-    says(&words(renew(&first, &remote).await), &["has a new key", "join again with a fresh token"]);
+    says(&words(renew(&first, &remote).await), &["has a new key", "join again with a new token"]);
     // A node that joined on the server's host, without a key, is not taken over by a token either.
     let local = site.run_agent("local", agent::link::ServerAddress::Unix(site.dir.path().join("agents.sock")));
     let id = until("it is registered", async || {
@@ -135,7 +135,7 @@ async fn a_certificate_that_does_not_hold_is_refused_with_what_to_do() {
     let refused =
         until("it expires", async || ask(&short, site.operators()).await.err().filter(|said| said.contains("expired")))
             .await;
-    says(&refused, &["expired", "join again with a fresh token"]);
+    says(&refused, &["expired", "join again with a new token"]);
 
     // Of another cluster, in both directions.
     let elsewhere = Site::new(LONG).await;
@@ -179,7 +179,7 @@ async fn a_node_whose_certificate_expired_while_it_was_off_comes_back_by_a_fresh
     let remote = kept.remote().expect("an identity");
     // The node counts from when it asked, so for the server the certificate lasts a moment longer.
     let refused = until("the server agrees", async || renew(&kept, &remote).await.err()).await;
-    says(&refused.to_string(), &["expired", "join again with a fresh token"]);
+    says(&refused.to_string(), &["expired", "join again with a new token"]);
 
     // The same line with the token it joined by: it runs, and is not let in.
     let guest = site.run_agent("node", site.api(&token));

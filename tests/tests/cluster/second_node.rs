@@ -109,7 +109,7 @@ async fn an_operator_on_another_host_uses_a_context() {
     assert_eq!(ctl(site.dir.path(), "operator revoke alice").await.0, 0);
     let (exit, _, notes) = ctl(laptop.path(), "ps").await;
     assert_eq!(exit, 1, "{notes}");
-    assert!(notes.contains("operator/alice was revoked; join again with a fresh token"), "{notes}");
+    assert!(notes.contains("operator/alice was revoked; join again with a new token"), "{notes}");
     // A fresh token: the same name, the same key, another role.
     let (_, token, _) = ctl(site.dir.path(), "token create operator --role admin --name alice").await;
     std::fs::write(laptop.path().join("token"), &token).expect("writes");
@@ -223,6 +223,6 @@ async fn a_stolen_certificate_speaks_for_its_own_node_only() {
     assert_eq!(ended.code(), Code::Unauthenticated, "{ended}");
     assert!(ended.message().contains("was revoked"), "{ended}");
     let refused = owner.fetch_blob(fetch(victim)).await.expect_err("on the connection that was open");
-    assert!(refused.message().contains("was revoked; join again with a fresh token"), "{refused}");
+    assert!(refused.message().contains("was revoked; join again with a new token"), "{refused}");
     site.shutdown().await;
 }

@@ -66,8 +66,9 @@ fn encrypted_remedy(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -> O
     let (host, port) = (called.address?, called.wireguard?.port);
     Some(if seen.had_handshake {
         format!(
-            "WireGuard has connected before: allow UDP port {UDP_PORT} on the ww-* devices of both hosts, allow \
-             ping on their bridges, and check UDP port {port} of {host}"
+            "an earlier WireGuard handshake succeeded, so a firewall may be blocking traffic inside the tunnel: \
+             allow UDP port {UDP_PORT} on the ww-* devices of both hosts, allow ping on their bridges, and check \
+             UDP port {port} of {host}"
         )
     } else if own.behind_nat && peer.behind_nat {
         format!(

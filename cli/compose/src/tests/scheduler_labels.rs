@@ -100,7 +100,7 @@ fn what_is_not_translated_says_why_and_still_applies() {
         (ofelia("job-exec", &["command=x", "magic=1"], ""), "`magic` is not supported"),
         (ofelia("job-exec", &["command=x", "container=other"], ""), "does not refer to this service"),
         (ofelia("job-run", &["image=a", "volume=/etc:/x"], ""), "host path"),
-        (ofelia("job-run", &["image=a", "volume=data:/x"], ""), "Docker's name for a volume"),
+        (ofelia("job-run", &["image=a", "volume=data:/x"], ""), "must name a volume"),
         (cron.replace("image: a", "image: crazymax/swarm-cronjob"), "runs its own swarm-cronjob"),
         (cron.replace("image: a", "image: a, depends_on: [app]"), "`other` depends on this service"),
         (cronjob(&["replicas=3"], "replicas: 0"), "one container"),

@@ -8,7 +8,7 @@ use crate::command::copy_progress::too_old;
 use crate::exit::{Exit, Failure};
 use crate::output::jobs::cron_text;
 use crate::output::json::{CopyStatus, Cron, List, to_json, to_yaml};
-use crate::output::size::bytes;
+use crate::output::size::with_unit;
 use crate::output::table::{Table, one_line};
 use crate::session::Session;
 use crate::time::{age_since, ago, now_ms, rfc3339};
@@ -54,7 +54,7 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
             backup.target.as_str().into(),
             rfc3339(backup.at_unix_ms).map(|time| format!("{time:.19}Z")).unwrap_or_default().into(),
             age_since(now_ms(), backup.at_unix_ms).into(),
-            bytes(backup.bytes).into(),
+            with_unit(backup.bytes).into(),
             if shows_cluster { backup.cluster.as_str() } else { "" }.into(),
             if backup.project.is_empty() { "the cluster's state".into() } else { volumes.join(", ").into() },
         ]);

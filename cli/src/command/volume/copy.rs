@@ -132,7 +132,7 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
             let (host, name) = (&to.hostname, &one.volume.docker_name);
             session
                 .terminal
-                .notes([format!("{host} has another copy of `{name}`; its content is kept under a new name")]);
+                .notes([format!("{host} already has a copy of `{name}`; that copy will be kept under a new name")]);
         }
         chosen.push(one);
     }

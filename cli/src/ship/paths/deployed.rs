@@ -51,7 +51,7 @@ pub fn host_path<'a>(
             Some(DirectoryMode::Host) => Ok(Some(old)),
             _ if leaves(old) => Ok(None),
             None if Path::new(old) == path.absolute => Ok(Some(old)),
-            _ => Err(Failure::refused(format!("{old} may contain the data of {key}; nothing was applied"))
+            _ => Err(Failure::refused(format!("host path {old} may contain the data of {key}; nothing was applied"))
                 .hint(format!("to keep using the existing data, add {}", flag("host")))
                 .hint(format!(
                     "to continue without the data, or if you have moved it yourself, add {}; nothing is deleted",

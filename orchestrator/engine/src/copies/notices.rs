@@ -83,8 +83,8 @@ pub fn uncopied_databases(state: &State, spec: &ProjectSpec) -> Vec<String> {
     );
     let notice = |key| {
         format!(
-            "volume `{key}` holds a database and has no copy; set `standby` or `backup` under the volume's \
-             `x-wherry` key"
+            "volume `{key}` holds a database and has no backup or standby copy; set `standby` or `backup` under \
+             the volume's `x-wherry` key"
         )
     };
     keys.into_iter().map(notice).collect()

@@ -196,8 +196,8 @@ pub fn ambiguity(state: &State, project: &ProjectName, need: &Need, nodes: &Node
     let choose =
         format!("compare the copies with `ctl volume list`, and choose one: `ctl volume use {title} --node NODE`");
     let or = match nodes.len() {
-        1 => "; with --empty and another node, the service starts without data".to_owned(),
-        _ => format!("; if all copies hold the same data, write `x-wherry: {{shared_storage: [{}]}}`", need.key),
+        1 => "; to start the service without data, specify another node and add --empty".to_owned(),
+        _ => format!("; if the nodes share this storage, set `x-wherry: {{shared_storage: [{}]}}`", need.key),
     };
     (problem, choose + &or)
 }

@@ -82,7 +82,7 @@ fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     } else if min > max {
         fault("scale.min", format!("`min` is {min}, which is above `max` ({max})"), "lower `min`, or raise `max`")
     } else if !(min.max(1)..=max).contains(&first) {
-        let message = format!("the service must start with {} to {max} replicas, not {first}", min.max(1));
+        let message = format!("the initial replica count must be between {} and {max}, not {first}", min.max(1));
         fault("scale", message, "remove `deploy.replicas`")
     } else {
         of_time("scale.idle", scale.idle_ms(), QUIET_MS)

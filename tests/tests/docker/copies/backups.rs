@@ -54,7 +54,7 @@ fn undo_a_restore_onto_another_node(cluster: &Cluster, primary: usize) {
     cluster.hosts[primary].ok(&format!(
         "ctl exec p/db touch /a/newer; ctl backup restore p --to h{other} --yes 2>&1 | tee said
         ctl exec p/db test ! -e /a/newer
-        eval \"$(sed -n 's/.*to return to it: //p' said)\"
+        eval \"$(sed -n 's/.*to switch back to that data, run: //p' said)\"
         ctl exec p/db rm /a/newer"
     ));
 }

@@ -114,7 +114,7 @@ fn every_copy_is_consistent_and_takes_over() {
     cluster.hosts[0].ok("sync -f .");
     let cluster = start_servers(cluster);
     let (first, scale) = (&cluster.hosts[0], amount("WHERRY_PGBENCH_SCALE", 1));
-    assert!(apply(first, "{}").contains("holds a database and has no copy"));
+    assert!(apply(first, "{}").contains("holds a database and has no backup or standby copy"));
     let primary = primary_of(&cluster);
     let (host, containers) = (&cluster.hosts[primary], cluster.hosts[primary].running_containers());
     host.ok(&format!("docker exec p-db-1 pgbench -qis {scale}"));

@@ -44,7 +44,7 @@ fn after_a_power_loss_the_first_server_says_whom_it_waits_for() {
     let [first, second, _] = &cluster.hosts[..] else { panic!("three hosts") };
     std::thread::scope(|scope| {
         scope.spawn(|| first.ok("wherry cluster init --dir w 2>said"));
-        eventually("it says why it waits", || first.sh("grep 'needs a second server.*(h1, h2)' said").exit == 0);
+        eventually("it says why it waits", || first.sh("grep 'needs a majority.*(h1, h2)' said").exit == 0);
         second.ok("wherry cluster join 10.88.0.1 --dir w");
     });
 }

@@ -118,7 +118,7 @@ fn hosts_that_were_set_up_by_hand_are_upgraded_and_can_go_back() {
     deploy(&site);
     site.says(0, "ctl cluster init root@h0 --from new --dir w");
     assert_eq!(agents_run(&site, "earlier/wherry"), [true; 3], "making a context upgrades nothing");
-    assert_says(&site.says(2, "ctl cluster upgrade --from new"), "how to reach h");
+    assert_says(&site.says(2, "ctl cluster upgrade --from new"), "no saved SSH address for h");
 
     under_load(&site, || drop(site.says(0, "ctl cluster upgrade root@h0 root@h1 root@h2 --from new --dir w")));
     assert_eq!(agents_run(&site, "new"), [true; 3]);

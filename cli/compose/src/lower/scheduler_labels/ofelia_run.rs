@@ -53,7 +53,7 @@ fn network<'a>(label: &Label, declared: &Declared<'a>) -> Result<&'a str, Refusa
     };
     let key = declared.networks.iter().copied().chain(["default"]).find(is_meant);
     key.filter(|_| !matches!(label.value.as_str(), "host" | "none"))
-        .ok_or_else(|| label.refusal("is not Docker's name for a network of this project"))
+        .ok_or_else(|| label.refusal("must name a network of this project, usually as PROJECT_NETWORK"))
 }
 
 fn mounts(label: &Label, owner: &Service, project: &Project<'_>) -> Result<Vec<Mount>, Refusal> {
@@ -80,8 +80,11 @@ fn mount(text: &str, owner: &Service, project: &Project<'_>) -> Result<Mount, &'
         same.ok_or("requests more access to a host path than this service has")?.source.clone()
     } else {
         let named = |name| project.volumes.iter().find(|(key, volume)| volume.name_in_docker(name, key) == source);
-        let (key, _) =
-            project.declared.project.and_then(named).ok_or("is not Docker's name for a volume of this project")?;
+        let (key, _) = project
+            .declared
+            .project
+            .and_then(named)
+            .ok_or("must name a volume of this project, usually as PROJECT_VOLUME")?;
         MountSource::Volume { name: key.clone(), nocopy: false, subpath: None }
     };
     Ok(Mount { source, target: target.to_owned(), read_only, selinux: None })

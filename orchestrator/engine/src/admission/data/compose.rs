@@ -179,8 +179,8 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
                 let (title, there) = (copy.key.title(), state.node_name(copy.key.node));
                 let how = match copy.is_path() || copy.external {
                     true => format!(
-                        "stop the services that use the data, copy the data back, and run `ctl volume use \
-                         {title} --node {host}`"
+                        "stop the services that use the data, copy its files from {there} to {host}, and run `ctl \
+                         volume use {title} --node {host}`"
                     ),
                     false => format!("first move the volume back with `ctl volume move {title} --to {host}`"),
                 };

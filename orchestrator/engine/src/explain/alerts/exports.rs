@@ -24,7 +24,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             found.insert(format!("export/{name}"), failing);
         }
         if let Some((_, cause)) = health.last_loss.filter(|(at, _)| moment.wall.0.abs_diff(at.0) < LOSS_SHOWN_MS) {
-            let next = "the data cannot be sent any more; this alert clears an hour after the last loss";
+            let next = "lost data cannot be sent again; this alert clears an hour after the last loss";
             let what = if health.lost_records > 0 { "has lost data" } else { "may have lost data" };
             let lost = condition((ExportLostData, Warning, AT_ONCE), what, cause, next);
             found.insert(format!("export-loss/{name}"), lost);
