@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use proto::states::{NodeState, ServerState, VolumeState};
+use proto::states::{NodeState, ServerState, TaskState, VolumeState};
 use proto::v1;
 use serde::Serialize;
 
@@ -78,6 +78,21 @@ fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
         .collect()
 }
 
+/// A completed task is the only record that its service has run, and it is removed with its node.
+fn reruns(snapshot: &v1::Snapshot, node: &str) -> BTreeSet<String> {
+    let is_replaced =
+        |task: &v1::Task| snapshot.services.iter().any(|s| s.key == task.service && !s.global && !s.one_off);
+    let completed = snapshot.tasks.iter().filter(|t| t.node == node && t.state() == Some(TaskState::Complete));
+    let keys = completed.filter(|t| !t.outdated && is_replaced(t)).filter_map(|t| t.service.as_ref());
+    keys.map(|key| {
+        format!(
+            "{}/{} has completed on this node, and runs again on another node after the removal",
+            key.project, key.service
+        )
+    })
+    .collect()
+}
+
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
@@ -109,6 +124,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         }));
     }
     session.terminal.notes(dropped_standby_copies(&snapshot, host));
+    session.terminal.notes(reruns(&snapshot, &info.id));
     if !args.yes && !confirm(session, &question, "nothing was removed")? {
         return Ok(Exit::Refused);
     }
@@ -416,6 +432,22 @@ alpha rack removed
         let json: serde_json::Value = serde_json::from_str(&json).expect("is JSON");
         assert_eq!(json["items"][0]["labels"], serde_json::json!({"disk": "ssd", "zone": "b"}));
         assert_eq!(json["items"][0]["labels_revision"], 41);
+    }
+
+    #[test]
+    fn a_completed_task_is_announced_to_run_again() {
+        let key = Some(v1::ServiceKey { project: "shop".to_owned(), service: "migrate".to_owned() });
+        let notes = |node: &str, state: TaskState, one_off: bool| {
+            let state = state.as_str().to_owned();
+            let tasks = vec![v1::Task { service: key.clone(), node: node.to_owned(), state, ..Default::default() }];
+            let services = vec![v1::Service { key: key.clone(), one_off, ..Default::default() }];
+            Vec::from_iter(reruns(&v1::Snapshot { services, tasks, ..Default::default() }, "lost"))
+        };
+        let want = "shop/migrate has completed on this node, and runs again on another node after the removal";
+        assert_eq!(notes("lost", TaskState::Complete, false), [want]);
+        assert!(notes("live", TaskState::Complete, false).is_empty());
+        assert!(notes("lost", TaskState::Lost, false).is_empty());
+        assert!(notes("lost", TaskState::Complete, true).is_empty());
     }
 
     #[test]

@@ -36,7 +36,9 @@ impl Api {
 
     pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
         let (state, host) = (self.present(), request.host.to_ascii_lowercase());
-        let all = AllRoutes::of(&state);
+        let mut all = AllRoutes::of(&state);
+        // The request of a caller who is restricted to a project always names that project.
+        all.hides_foreign_publishers = !request.project.is_empty();
         let owner_of =
             |name: String| routes(&state).find(|(_, route)| route.claims().contains(&name)).map(|(key, _)| key);
         let owner = wildcard_of(&host).and_then(|wildcard| owner_of(host.clone()).or_else(|| owner_of(wildcard)));

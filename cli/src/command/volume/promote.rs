@@ -22,8 +22,8 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
     };
     let age = age_since(before.at_unix_ms, at);
     session.terminal.say(&format!(
-        "the standby copy on {place} is {age} old. If you switch to it, {title} will not contain the data \
-         written since then. The old copy is kept"
+        "the standby copy on {place} is {age} old. If you switch to it, the data written since then will be \
+         missing. The old copy, {title}, is kept"
     ));
     agree(session, yes, "Switch to the standby copy?")?;
     let request = v1::PromoteVolumeRequest { project: volume.project.clone(), volume: chosen.api_name() };

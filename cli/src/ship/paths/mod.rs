@@ -70,7 +70,14 @@ impl Paths {
                     "{key} would become the volume `{volume}`, but the Compose file already has a \
                      volume with that name"
                 );
-                return Err(Failure::refused(why).hint("rename the path or the volume"));
+                let mut failure = Failure::refused(why);
+                if volume.starts_with("dir-") {
+                    failure = failure.hint(format!(
+                        "to configure the volume that an earlier apply created for {key}, replace {key} with \
+                         `{volume}` in the services' `volumes`; its data is kept"
+                    ));
+                }
+                return Err(failure.hint("if the two are unrelated, rename the path or the volume"));
             }
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }

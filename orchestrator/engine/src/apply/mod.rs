@@ -18,6 +18,8 @@ mod export_tests;
 mod exports;
 mod failover;
 mod gateway;
+#[cfg(test)]
+mod gateway_port_tests;
 mod identity;
 #[cfg(test)]
 mod identity_tests;

@@ -96,7 +96,7 @@ fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String
 /// The commands that bring the volumes of a lost node back elsewhere.
 pub(super) fn ways_off(state: &State, node: NodeId) -> String {
     const COMMANDS: [&str; 3] =
-        ["`ctl volume promote`", "`ctl backup restore`", "`ctl volume restore` from your backups"];
+        ["`ctl volume promote VOLUME`", "`ctl backup restore VOLUME`", "`ctl volume restore` from your backups"];
     let best =
         |volume: &Volume| [&volume.standby, &volume.backups].iter().take_while(|log| log.last_good.is_none()).count();
     let volumes = state.volumes().filter(|volume| volume.key.node == node && volume.is_live());

@@ -11,7 +11,17 @@ use crate::words::span;
 /// Whether a task is shown as lost: nothing can be expected of it until its node, or its node's engine, is back.
 pub(super) fn is_lost(state: &State, task: &Task) -> bool {
     let is_engine_down = state.node(task.node).is_some_and(|node| node.engine_down_since.is_some());
-    state.is_task_lost(task) || task.fenced_off || is_engine_down && task.status.has_lost_process()
+    let is_missed = state.is_task_lost(task) && !stays_complete(state, task);
+    is_missed || task.fenced_off || is_engine_down && task.status.has_lost_process()
+}
+
+/// Whether a task has completed its replica's work, so that the loss of its node does not affect the service.
+pub(super) fn stays_complete(state: &State, task: &Task) -> bool {
+    task.is_wanted()
+        && task.is_complete()
+        && state
+            .service(&task.service)
+            .is_some_and(|s| s.spec_hash == task.spec_hash && !s.is_global() && !s.is_one_off())
 }
 
 pub(super) fn start_docker(host: &str) -> String {

@@ -27,6 +27,7 @@ mod crashes;
 mod data;
 pub mod drain;
 pub mod export;
+pub mod gateway_ports;
 mod global;
 pub mod job;
 mod lost;
@@ -186,12 +187,12 @@ pub struct Counts {
     pub complete: u32,
 }
 
-/// Counts a service's tasks, excluding those that are stopping or on lost nodes.
+/// Counts a service's tasks, excluding those that are stopping or lost.
 pub fn counts(state: &State, service: &Service) -> Counts {
     let mut counts = Counts::default();
     let set = SlotSet::of(state, service);
     for task in state.tasks_of(&service.key) {
-        if state.is_task_lost(task) || !task.is_wanted() {
+        if state.is_task_lost(task) && !lost::stays_complete(state, task) || !task.is_wanted() {
             continue;
         }
         let is_current = task.spec_hash == service.spec_hash && (!set.is_global() || set.includes_task(task));
@@ -291,7 +292,7 @@ fn worst(state: &State, service: &Service, set: &SlotSet) -> Option<(bool, Strin
             .filter(|t| t.slot == slot && t.is_wanted() && t.spec_hash == service.spec_hash && set.includes_task(t))
             .last();
         let (is_failed, reason) = match current {
-            Some(t) if t.is_satisfied() && state.node(t.node).is_some_and(|n| n.is_up()) => continue,
+            Some(t) if t.is_satisfied() && state.is_node_up(t.node) || lost::stays_complete(state, t) => continue,
             Some(t) => {
                 let summary = task(state, t);
                 // A task that was never ready counts as starting, even if its health check fails.

@@ -173,6 +173,7 @@ fn is_bound(state: &State, task: &Task) -> bool {
 }
 
 fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
+    let tasks: Vec<&Task> = tasks.iter().copied().filter(|t| !super::lost::stays_complete(state, t)).collect();
     let is_global = |t: &Task| state.service(&t.service).is_some_and(|s| s.is_global());
     let is_held = |t: &Task| state.service(&t.service).is_some_and(|s| super::lost::held(state, s, t).is_some());
     let waits = tasks.iter().filter(|t| t.is_wanted() && (is_bound(state, t) || is_global(t))).count();

@@ -2,9 +2,10 @@
 
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
-use proto_model::route::{ForwardAuth, Route, wildcard_of};
+use proto_model::route::{ForwardAuth, Route, RouteScheme, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::gateway_ports::{REMEDY, blocked_challenge, name_within, needs_http, publisher};
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
 use crate::model::gateway::ManagedCertificate;
 use crate::routes::{Obstacles, routes};
@@ -25,6 +26,8 @@ pub struct AllRoutes<'a> {
     hosts_with_secret: BTreeSet<String>,
     /// Projects may share a host while another proxy reads their labels, and still do when it is gone.
     by_host: BTreeMap<String, BTreeSet<&'a ServiceKey>>,
+    /// Whether a service that publishes a gateway port is named only to routes of its own project.
+    pub hides_foreign_publishers: bool,
 }
 
 impl<'a> AllRoutes<'a> {
@@ -33,12 +36,38 @@ impl<'a> AllRoutes<'a> {
         for (key, route) in routes(state).filter(|(_, route)| obstacles.to(route).is_none()) {
             route.claims().into_iter().for_each(|host| _ = by_host.entry(host).or_default().insert(key));
         }
-        AllRoutes { obstacles, hosts_with_secret: hosts_with_secret(state), by_host }
+        AllRoutes { obstacles, hosts_with_secret: hosts_with_secret(state), by_host, hides_foreign_publishers: false }
     }
 
     /// The route's names whose certificates the cluster gets.
     pub fn managed_names(&self, route: &Route) -> Vec<String> {
         route.certificate_names().into_iter().filter(|name| !self.hosts_with_secret.contains(name)).collect()
+    }
+
+    fn publisher(&self, state: &State, key: &ServiceKey, port: u16) -> Option<String> {
+        Some(name_within(publisher(state, port)?, self.hides_foreign_publishers.then_some(&key.project)))
+    }
+
+    /// For an inactive route. One from labels may be meant for the proxy that publishes the port.
+    fn published_port(&self, state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
+        if route.from_labels && self.obstacles.labels.is_some() {
+            return None;
+        }
+        let settings = &state.gateway().settings;
+        let port = if route.scheme == RouteScheme::Http { settings.http_port? } else { settings.https_port? };
+        let cause = format!("port {port} is published by {}", self.publisher(state, key, port)?);
+        Some(verdict("inactive", &cause, &format!("to let the gateway serve the route, {REMEDY}")))
+    }
+
+    fn challenge_port(&self, state: &State, key: &ServiceKey, names: &[String]) -> Option<RouteVerdict> {
+        let port = state.gateway().settings.http_port.filter(|_| self.obstacles.http.is_some())?;
+        let name = names.iter().find(|name| needs_http(state, name))?;
+        let cause = blocked_challenge(&self.publisher(state, key, port)?, port, name);
+        let next = format!(
+            "{REMEDY}, wait 15 seconds, then run `ctl gateway retry`; to keep the port, an admin can run \
+             `ctl gateway settings acme-challenge=tls-alpn-01`"
+        );
+        Some(verdict("degraded", &cause, &next))
     }
 
     fn conflict(&self, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
@@ -74,11 +103,9 @@ pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertif
 /// The gravest thing that is wrong with it.
 pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
     if let Some(why) = all.obstacles.to(route) {
-        return verdict(
-            "inactive",
-            why,
-            "the route is not served until the cause is resolved; see `ctl gateway settings`",
-        );
+        return all.published_port(state, key, route).unwrap_or_else(|| {
+            verdict("inactive", why, "the route is not served until the cause is resolved; see `ctl gateway settings`")
+        });
     } else if let Some(why) = &route.refused {
         return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
     }
@@ -127,6 +154,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| of_image(state, key).filter(|_| route.port == 0 && route.port_from_image))
         .or_else(|| all.conflict(key, route))
         .or_else(|| of_port(state, key, route))
+        .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .or_else(|| {

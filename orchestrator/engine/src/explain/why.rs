@@ -184,6 +184,7 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
             Some(task) => {
                 format!("{}.{} was replaced: {}", service.key.service, task.slot, super::lost::reason(state, task))
             }
+            None if summary.state == ServiceState::Complete => "all of the service's tasks have completed".to_owned(),
             None => "all of the service's tasks started and none has exited".to_owned(),
         };
         let cause = if summary.reason.is_empty() { started } else { summary.reason };
@@ -240,7 +241,10 @@ fn cause(state: &State, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> 
     let ended = matches!(status.phase, Phase::Exited | Phase::Failed | Phase::Stopped);
     match (summary.reason.as_str(), status.finished_at) {
         ("", _) => describe_earlier_run(state, of, wall),
-        (reason, Some(at)) if status.phase == Phase::Exited => format!("{reason} ({})", ago(at, wall)),
+        // The time is that of the exit, not of the loss of the node.
+        (reason, Some(at)) if status.phase == Phase::Exited && summary.state != TaskState::Lost => {
+            format!("{reason} ({})", ago(at, wall))
+        }
         (reason, _) if !ended && has_earlier_run(state, of) => {
             format!("{reason}; previously: {}", describe_earlier_run(state, of, wall))
         }

@@ -124,8 +124,13 @@ impl Reader {
         loop {
             let state = self.states.borrow_and_update().clone();
             let task = state.task(self.id)?;
-            let explained = explain::task(&state, task);
-            let is_lost = explained.state == TaskState::Lost;
+            let mut explained = explain::task(&state, task);
+            // A completed task is not lost with its node, but its logs are.
+            let is_unreachable = explained.state == TaskState::Complete && !state.is_node_up(task.node);
+            if is_unreachable {
+                explained.reason = format!("{} cannot be reached", state.node_name(task.node));
+            }
+            let is_lost = is_unreachable || explained.state == TaskState::Lost;
             if task.status.phase == Phase::Stopped {
                 return None;
             }

@@ -11,6 +11,7 @@ mod values;
 
 use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
+use crate::engine::explain::gateway_ports;
 use crate::engine::model::Asker;
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
@@ -184,10 +185,10 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
     })
 }
 
-/// The notices about databases without a copy. Nobody wants those on a laptop.
+/// The notices about a port that the gateway needs, and about databases without a copy, except on a laptop.
 pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
-    match command {
-        Command::PutProject { spec, .. } if !is_dev => copies::notices::uncopied_databases(state, spec),
-        _ => Vec::new(),
-    }
+    let Command::PutProject { spec, .. } = command else { return Vec::new() };
+    let mut notices = if is_dev { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
+    notices.extend(gateway_ports::notice(state, spec));
+    notices
 }

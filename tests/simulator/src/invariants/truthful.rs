@@ -85,6 +85,7 @@ fn of_service(state: &State, service: &Service, alerts: &Conditions) -> Result<(
     let is_lost = |task: &&std::sync::Arc<Task>| state.is_task_lost(task) && task.spec_hash == service.spec_hash;
     if let [task] = Vec::from_iter(tasks())[..]
         && is_lost(&task)
+        && !task.is_complete()
         && is_idle
         && slots.keys().eq([&task.slot])
         && !service.is_global()

@@ -1,0 +1,64 @@
+//! Explains what a route loses when a service publishes one of the gateway's ports.
+//!
+//! The gateway releases such a port on purpose, because the service may be the user's own proxy. These texts are not
+//! part of a command's outcome, so they do not affect log replay.
+
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::route::{ChallengeKind, LabelRoutes, Route, is_label_proxy, wildcard_of};
+use proto_model::spec::ProjectSpec;
+
+use crate::certificates::directory;
+use crate::routes::{Obstacles, publishes};
+use crate::state::State;
+
+pub(super) const REMEDY: &str = "remove that port from the service's `ports` and run `ctl apply`";
+const FOREIGN: &str = "a service of another project";
+
+pub(super) fn publisher(state: &State, port: u16) -> Option<&ServiceKey> {
+    state.services().find(|service| publishes(&service.spec, port)).map(|service| &service.key)
+}
+
+/// The service's name, unless the answer is limited to another project.
+pub(super) fn name_within(key: &ServiceKey, project: Option<&ProjectName>) -> String {
+    if project.is_none_or(|project| *project == key.project) { key.to_string() } else { FOREIGN.to_owned() }
+}
+
+/// Whether the certificate for `name` is ordered and renewed through the HTTP port.
+pub(super) fn needs_http(state: &State, name: &str) -> bool {
+    let gateway = state.gateway();
+    let is_issued = |name: &str| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
+    let is_covered = !is_issued(name) && wildcard_of(name).is_some_and(|wildcard| is_issued(&wildcard));
+    gateway.settings.acme.challenge == ChallengeKind::Http
+        && directory(&gateway.settings.acme, name).is_some()
+        && !name.starts_with('*')
+        && !is_covered
+}
+
+pub(super) fn blocked_challenge(service: &str, port: u16, name: &str) -> String {
+    format!("{service} publishes port {port}, which the gateway needs for the certificate of {name}")
+}
+
+/// The warning for a project that is about to be applied. Admission already reports routes that are not served at all.
+pub fn notice(state: &State, spec: &ProjectSpec) -> Option<String> {
+    let settings = &state.gateway().settings;
+    let holder = |port: u16| {
+        let own = spec.services.iter().find(|(_, service)| publishes(service, port));
+        own.map(|(name, _)| format!("{}/{name}", spec.name)).or_else(|| {
+            state.services().any(|s| s.key.project != spec.name && publishes(&s.spec, port)).then(|| FOREIGN.to_owned())
+        })
+    };
+    let port = settings.http_port?;
+    let taken_by = holder(port)?;
+    if holder(settings.https_port?).is_some() {
+        return None;
+    }
+    let has_proxy = spec.services.values().any(|service| is_label_proxy(&service.container.image));
+    let reads_labels = settings.labels == LabelRoutes::On || (!has_proxy && Obstacles::of(state).labels.is_none());
+    let routes = || spec.services.values().flat_map(|service| &service.routes);
+    let with_secret = Vec::from_iter(routes().filter(|route| !route.certificate.is_empty()).flat_map(Route::claims));
+    let name = routes()
+        .filter(|route| reads_labels || !route.from_labels)
+        .flat_map(|route| route.on_ports(&settings.entrypoints).certificate_names())
+        .find(|name| needs_http(state, name) && !with_secret.contains(name))?;
+    Some(format!("{}; {REMEDY}", blocked_challenge(&taken_by, port, &name)))
+}
