@@ -76,14 +76,22 @@ pub fn leader(cluster: &Cluster) -> usize {
 /// Cuts a host off, and returns the time until the other two run so many containers. The rounds cut at different
 /// moments between two heartbeats.
 pub fn cut_until_replaced(cluster: &Cluster, at: usize, containers: usize, round: usize) -> Duration {
+    try_cut_until_replaced(cluster, at, containers, round)
+        .unwrap_or_else(|| panic!("the containers of host {at} are not replaced"))
+}
+
+/// Like `cut_until_replaced`, but gives up with `None` after `PATIENCE`.
+pub fn try_cut_until_replaced(cluster: &Cluster, at: usize, containers: usize, round: usize) -> Option<Duration> {
     std::thread::sleep(Duration::from_millis(round as u64 * 382 % 1_000));
     cluster.disconnect(at);
     let cut = Instant::now();
     while (1..3).map(|n| running(&cluster.hosts[(at + n) % 3]).len()).sum::<usize>() < containers {
-        assert!(cut.elapsed() < PATIENCE, "the containers of host {at} are not replaced");
+        if cut.elapsed() >= PATIENCE {
+            return None;
+        }
         std::thread::sleep(Duration::from_millis(20));
     }
-    cut.elapsed()
+    Some(cut.elapsed())
 }
 
 pub fn web(name: &str, port: u16, replicas: u32) -> String {

@@ -13,7 +13,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tests::docker::amount;
 use tests::docker::cluster::Cluster;
 use tests::docker::host::Host;
-use tests::docker::quorum::{cut_until_replaced, eventually, running};
+use tests::docker::quorum::{eventually, running, try_cut_until_replaced};
 
 use self::contender::{Contender, HOSTS, bare_hosts};
 use crate::report::{Report, Values};
@@ -54,10 +54,15 @@ fn measure(contender: &dyn Contender) -> Samples {
     for round in 0..2 * rounds {
         deploy(contender, HOSTS);
         std::thread::sleep(QUIET);
-        let at = (contender.settle() + round % 2) % HOSTS;
+        let (what, offset) = [("a follower's host is cut off", 1), ("the leader's host is cut off", 0)][round / rounds];
+        let at = (contender.settle() + offset) % HOSTS;
         assert_eq!(running(&cluster.hosts[at]).len(), 1, "the host that is cut off runs a replica");
-        let what = ["the leader's host is cut off", "a follower's host is cut off"][round % 2];
-        note(what, "s", cut_until_replaced(cluster, at, HOSTS, round).as_secs_f64());
+        let Some(took) = try_cut_until_replaced(cluster, at, HOSTS, round) else {
+            // A new leader of Nomad gives every node five minutes to report.
+            note(what, "s", f64::INFINITY);
+            break;
+        };
+        note(what, "s", took.as_secs_f64());
         cluster.reconnect(at);
         contender.settle();
         remove(contender);

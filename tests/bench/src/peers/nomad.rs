@@ -1,4 +1,6 @@
 //! Nomad with three agents that are both server and client. Its containers are on Docker's default bridge.
+//!
+//! Its empty control groups named `nomad` stay until the next boot, because another Nomad may share them.
 
 use serde_json::json;
 use tests::docker::cluster::Cluster;
