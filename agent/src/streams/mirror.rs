@@ -37,9 +37,8 @@ impl Streams {
     ) -> Result<(), StreamError> {
         let has_volume = |capture: &v1::CaptureStep| capture.volumes.iter().any(|check| check.name == copy.docker_name);
         let capture = copy.capture.filter(|capture| !copy.write && has_volume(capture));
-        let capture = capture.ok_or_else(|| {
-            problem("a live copy can only read from a volume, and the server must specify that volume in its request")
-        })?;
+        let capture = capture
+            .ok_or_else(|| problem("the server sent an invalid request to back up a running service's volume"))?;
         let step = tokio::spawn(self.copies.clone().capture_temporarily(self.step_context(outputs)?, capture));
         let captured = attend(step, None, inputs, outputs).await?;
         outputs.while_open(volume::read_copy(&captured.dir.join(&copy.docker_name), outputs)).await

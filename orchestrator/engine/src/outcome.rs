@@ -150,9 +150,7 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     #[error("this cluster already has a certificate authority")]
     AuthorityFounded,
     /// A key rotation was requested before the cluster's CA exists.
-    #[error(
-        "this cluster has no certificate authority yet, so the sealing key in use is unknown; try again in a moment"
-    )]
+    #[error("the cluster is still being set up, so its sealing key cannot be rotated yet; try again in a moment")]
     NotFounded,
     /// The content was encrypted with a retired sealing key.
     #[error("the secret was encrypted with key {0}, which has since been replaced; try again")]

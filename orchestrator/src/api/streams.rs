@@ -215,6 +215,9 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
     let best = tasks.max_by_key(|t| (is_usable(t), t.is_wanted(), t.status.is_ready(), Reverse(t.slot), t.id));
     let (word, reason) = match best {
         Some(task) if is_usable(task) => return Ok(task.clone()),
+        Some(task) if task.is_complete() && !state.is_node_up(task.node) => {
+            ("complete", format!("{} cannot be reached", state.node_name(task.node)))
+        }
         Some(task) => {
             let explained = explain::task(state, task);
             (explained.state.as_str(), explained.reason)

@@ -62,6 +62,7 @@ impl Paths {
         let mut paths = Paths { mappings, directories, trees: BTreeMap::new(), reports: Vec::new() };
         for mapping in paths.mappings.clone() {
             let key = &mapping.path.key;
+            let was_volume = paths.directories.get(key).is_some_and(|known| known.mode.is_volume());
             let (action, detail) = paths.prepare(session, shipment, &mapping)?;
             let volume =
                 paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
@@ -71,7 +72,7 @@ impl Paths {
                      volume with that name"
                 );
                 let mut failure = Failure::refused(why);
-                if volume.starts_with("dir-") {
+                if was_volume && volume.starts_with("dir-") {
                     failure = failure.hint(format!(
                         "to configure the volume that an earlier apply created for {key}, replace {key} with \
                          `{volume}` in the services' `volumes`; its data is kept"

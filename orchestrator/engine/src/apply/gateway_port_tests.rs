@@ -66,7 +66,8 @@ fn a_publisher_in_another_project_is_not_named_to_a_restricted_caller() {
     let world = published_by("edge", 80);
     assert_eq!(cause(&world, false), format!("edge/nginx {BLOCKED}"));
     assert_eq!(cause(&world, true), format!("a service of another project {BLOCKED}"));
-    assert!(notice(&world.0, &project("shop", 8080, vec![route()])).unwrap().starts_with(&cause(&world, true)));
+    let warning = notice(&world.0, &project("shop", 8080, vec![route()])).unwrap();
+    assert!(warning.starts_with(&format!("{}; ask an admin", cause(&world, true))), "{warning}");
     let world = published_by("edge", 443);
     assert_eq!(cause(&world, false), "port 443 is published by edge/nginx");
     assert_eq!(cause(&world, true), "port 443 is published by a service of another project");

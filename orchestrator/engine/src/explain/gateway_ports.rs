@@ -3,6 +3,8 @@
 //! The gateway releases such a port on purpose, because the service may be the user's own proxy. These texts are not
 //! part of a command's outcome, so they do not affect log replay.
 
+use std::collections::BTreeSet;
+
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::route::{ChallengeKind, LabelRoutes, Route, is_label_proxy, wildcard_of};
 use proto_model::spec::ProjectSpec;
@@ -11,7 +13,6 @@ use crate::certificates::directory;
 use crate::routes::{Obstacles, publishes};
 use crate::state::State;
 
-pub(super) const REMEDY: &str = "remove that port from the service's `ports` and run `ctl apply`";
 const FOREIGN: &str = "a service of another project";
 
 pub(super) fn publisher(state: &State, port: u16) -> Option<&ServiceKey> {
@@ -21,6 +22,14 @@ pub(super) fn publisher(state: &State, port: u16) -> Option<&ServiceKey> {
 /// The service's name, unless the answer is limited to another project.
 pub(super) fn name_within(key: &ServiceKey, project: Option<&ProjectName>) -> String {
     if project.is_none_or(|project| *project == key.project) { key.to_string() } else { FOREIGN.to_owned() }
+}
+
+/// How to free the port. `service` is a result of `name_within`.
+pub(super) fn remedy(service: &str) -> &'static str {
+    match service {
+        FOREIGN => "ask an admin to remove that port from the service's `ports`",
+        _ => "remove that port from the service's `ports` and run `ctl apply`",
+    }
 }
 
 /// Whether the certificate for `name` is ordered and renewed through the HTTP port.
@@ -55,10 +64,12 @@ pub fn notice(state: &State, spec: &ProjectSpec) -> Option<String> {
     let has_proxy = spec.services.values().any(|service| is_label_proxy(&service.container.image));
     let reads_labels = settings.labels == LabelRoutes::On || (!has_proxy && Obstacles::of(state).labels.is_none());
     let routes = || spec.services.values().flat_map(|service| &service.routes);
-    let with_secret = Vec::from_iter(routes().filter(|route| !route.certificate.is_empty()).flat_map(Route::claims));
+    let with_secret =
+        BTreeSet::from_iter(routes().filter(|route| !route.certificate.is_empty()).flat_map(Route::claims));
     let name = routes()
         .filter(|route| reads_labels || !route.from_labels)
         .flat_map(|route| route.on_ports(&settings.entrypoints).certificate_names())
         .find(|name| needs_http(state, name) && !with_secret.contains(name))?;
-    Some(format!("{}; {REMEDY}", blocked_challenge(&taken_by, port, &name)))
+    let (cause, remedy) = (blocked_challenge(&taken_by, port, &name), remedy(&taken_by));
+    Some(format!("{cause}; {remedy}. Until then, the gateway does not redirect HTTP to HTTPS"))
 }

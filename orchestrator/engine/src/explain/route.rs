@@ -5,7 +5,7 @@ use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, RouteScheme, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::gateway_ports::{REMEDY, blocked_challenge, name_within, needs_http, publisher};
+use super::gateway_ports::{blocked_challenge, name_within, needs_http, publisher, remedy};
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
 use crate::model::gateway::ManagedCertificate;
 use crate::routes::{Obstacles, routes};
@@ -26,6 +26,8 @@ pub struct AllRoutes<'a> {
     hosts_with_secret: BTreeSet<String>,
     /// Projects may share a host while another proxy reads their labels, and still do when it is gone.
     by_host: BTreeMap<String, BTreeSet<&'a ServiceKey>>,
+    /// The services that publish the gateway's ports.
+    publishers: BTreeMap<u16, &'a ServiceKey>,
     /// Whether a service that publishes a gateway port is named only to routes of its own project.
     pub hides_foreign_publishers: bool,
 }
@@ -36,7 +38,16 @@ impl<'a> AllRoutes<'a> {
         for (key, route) in routes(state).filter(|(_, route)| obstacles.to(route).is_none()) {
             route.claims().into_iter().for_each(|host| _ = by_host.entry(host).or_default().insert(key));
         }
-        AllRoutes { obstacles, hosts_with_secret: hosts_with_secret(state), by_host, hides_foreign_publishers: false }
+        let settings = &state.gateway().settings;
+        let ports = [settings.http_port, settings.https_port].into_iter().flatten();
+        let publishers = ports.filter_map(|port| Some((port, publisher(state, port)?))).collect();
+        AllRoutes {
+            obstacles,
+            hosts_with_secret: hosts_with_secret(state),
+            by_host,
+            publishers,
+            hides_foreign_publishers: false,
+        }
     }
 
     /// The route's names whose certificates the cluster gets.
@@ -44,8 +55,8 @@ impl<'a> AllRoutes<'a> {
         route.certificate_names().into_iter().filter(|name| !self.hosts_with_secret.contains(name)).collect()
     }
 
-    fn publisher(&self, state: &State, key: &ServiceKey, port: u16) -> Option<String> {
-        Some(name_within(publisher(state, port)?, self.hides_foreign_publishers.then_some(&key.project)))
+    fn publisher(&self, key: &ServiceKey, port: u16) -> Option<String> {
+        Some(name_within(self.publishers.get(&port)?, self.hides_foreign_publishers.then_some(&key.project)))
     }
 
     /// For an inactive route. One from labels may be meant for the proxy that publishes the port.
@@ -55,16 +66,18 @@ impl<'a> AllRoutes<'a> {
         }
         let settings = &state.gateway().settings;
         let port = if route.scheme == RouteScheme::Http { settings.http_port? } else { settings.https_port? };
-        let cause = format!("port {port} is published by {}", self.publisher(state, key, port)?);
-        Some(verdict("inactive", &cause, &format!("to let the gateway serve the route, {REMEDY}")))
+        let service = self.publisher(key, port)?;
+        let cause = format!("port {port} is published by {service}");
+        Some(verdict("inactive", &cause, &format!("to let the gateway serve the route, {}", remedy(&service))))
     }
 
     fn challenge_port(&self, state: &State, key: &ServiceKey, names: &[String]) -> Option<RouteVerdict> {
         let port = state.gateway().settings.http_port.filter(|_| self.obstacles.http.is_some())?;
         let name = names.iter().find(|name| needs_http(state, name))?;
-        let cause = blocked_challenge(&self.publisher(state, key, port)?, port, name);
+        let service = self.publisher(key, port)?;
+        let (cause, remedy) = (blocked_challenge(&service, port, name), remedy(&service));
         let next = format!(
-            "{REMEDY}, wait 15 seconds, then run `ctl gateway retry`; to keep the port, an admin can run \
+            "{remedy}, wait 15 seconds, then run `ctl gateway retry`; to keep the port, an admin can run \
              `ctl gateway settings acme-challenge=tls-alpn-01`"
         );
         Some(verdict("degraded", &cause, &next))
@@ -154,8 +167,8 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| of_image(state, key).filter(|_| route.port == 0 && route.port_from_image))
         .or_else(|| all.conflict(key, route))
         .or_else(|| of_port(state, key, route))
-        .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| of_nodes(state, key, route))
+        .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .or_else(|| {
             is_asleep(state, key).then(|| {

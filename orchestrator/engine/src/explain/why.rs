@@ -262,6 +262,7 @@ fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
     let status = &of.status;
     let Some(end) = last_exit(state, of) else {
         return match status.restarts_told() {
+            0 if of.is_complete() => "the container exited with code 0".to_owned(),
             0 => "the container started and has not exited since".to_owned(),
             restarts => {
                 format!("the container was started {} times; the earlier exits are no longer on record", restarts + 1)

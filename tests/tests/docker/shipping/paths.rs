@@ -47,6 +47,12 @@ fn files_follow_the_release_and_data_stays() {
     team.refuses(renamed, "--leave-data dir-certs");
     team.refuses(&format!("{renamed} --directory ./tls=empty"), "--leave-data dir-certs");
 
+    // To configure its volume, the file mounts it by name.
+    team.ok("echo 'volumes: {dir-data: {}}' >>compose.yaml");
+    team.refuses("ctl apply", "replace ./data with `dir-data`");
+    team.ok("sed -i 's|[.]/data|dir-data|' compose.yaml; ctl apply; ctl restart app/bot");
+    assert_eq!(read("bot", "/data/first"), "from users");
+
     team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
     team.refuses("ctl apply", "points outside the project");
 }
