@@ -82,7 +82,7 @@ pub async fn establish(
             Ok(stored) => Some(stored),
             Err(cause @ IdentityFileError::Newer(_)) => return Err(unusable(cause)),
             Err(cause) => {
-                tracing::error!(%cause, "the node's identity is damaged; a join token is needed");
+                tracing::error!(%cause, "the node's identity file is damaged; the agent needs a join token to rejoin");
                 None
             }
         },

@@ -221,7 +221,7 @@ impl Ledger {
             Parsed::Whole(value) => Ok(StoredFile::Whole(value)),
             Parsed::Newer(version) => Err(LedgerError::Newer { path, version }),
             Parsed::Damaged(cause) => {
-                tracing::error!(path = %path.display(), cause, "a state file is corrupt; moving it aside");
+                tracing::error!(path = %path.display(), cause, "a state file is corrupt; renaming it to *.damaged");
                 let aside = self.dir.join(format!("{name}.damaged"));
                 fs::rename(&path, &aside).map_err(disk("move aside", &path))?;
                 Ok(StoredFile::Lost)

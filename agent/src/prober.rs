@@ -89,7 +89,7 @@ pub async fn ask(
 }
 
 fn address(target: &Target, port: u16) -> Result<SocketAddr, String> {
-    target.address.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the task has no address".into())
+    target.address.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the task has no IP address to check".into())
 }
 
 async fn grpc(address: SocketAddr, service: &str) -> Result<(), String> {
@@ -101,7 +101,7 @@ async fn grpc(address: SocketAddr, service: &str) -> Result<(), String> {
         Ok(other) => Err(format!("the container's gRPC health status is {}", other.as_str_name())),
         Err(status) => Err(match status.code() {
             Code::NotFound => format!("the container's gRPC health service does not recognize the service `{service}`"),
-            Code::Unimplemented => "the container does not serve grpc.health.v1.Health".to_owned(),
+            Code::Unimplemented => "the container does not serve grpc.health.v1.Health (gRPC health checks)".to_owned(),
             _ => format!("gRPC on port {}: {}", address.port(), proto::peer::explain_status(&status)),
         }),
     }

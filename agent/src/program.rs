@@ -65,7 +65,7 @@ async fn tell_service_manager(watchdog: &Watchdog) {
     loop {
         let seen = watchdog.count();
         if let Err(error) = sd_notify::notify(&[NotifyState::Watchdog]) {
-            tracing::warn!(%error, "cannot notify the service manager");
+            tracing::warn!(%error, "cannot send a watchdog keep-alive to the service manager");
         }
         tokio::time::sleep(limit / 3).await;
         watchdog.beyond(seen).await;

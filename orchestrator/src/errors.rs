@@ -88,8 +88,8 @@ pub fn invalid(problems: Vec<v1::FieldProblem>) -> Status {
 
 /// For a bug: the details go to the server's log, not to the caller.
 pub fn unexpected(what: &dyn std::fmt::Debug) -> Status {
-    tracing::error!(?what, "a call had an unexpected result");
-    Status::internal("the call had an unexpected result; see the server's log")
+    tracing::error!(?what, "internal error while handling a request");
+    Status::internal("internal error in the server; see the server's log")
 }
 
 pub fn refusal_of(status: &Status) -> v1::Refusal {

@@ -25,7 +25,7 @@ pub async fn keep(raft: RaftHandle, file: PathBuf, stop: CancellationToken) {
         if let Err(error) = &written
             && !failed
         {
-            tracing::warn!(file = %file.display(), %error, "the metrics cannot be written");
+            tracing::warn!(file = %file.display(), %error, "cannot write the metrics file");
         }
         failed = written.is_err();
         tokio::select! {

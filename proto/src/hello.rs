@@ -28,7 +28,7 @@ pub enum HelloProblem {
         my_version: String,
         their_version: String,
     },
-    #[error("`{text}` is not a cluster id (16 hexadecimal digits)")]
+    #[error("the peer sent `{text}`, which is not a cluster id (16 hexadecimal digits)")]
     BadCluster { text: String },
     #[error(
         "this program belongs to cluster {mine}, but its peer belongs to cluster {theirs}; check the server \

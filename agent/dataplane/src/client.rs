@@ -39,7 +39,7 @@ pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Opti
                 // One that keeps closing at once must not be flooded.
                 let pause = sleep(START_AGAIN / 2);
                 let ended = exchange(stream, &program, &mut plans, &status).await;
-                tracing::info!(?ended, "the data plane closed its connection; connecting again");
+                tracing::info!(?ended, "the agent lost its connection to the data plane; reconnecting");
                 pause.await;
             }
             Err(error) => {

@@ -77,7 +77,7 @@ pub fn list(files: &LogFiles) -> io::Result<Vec<Segment>> {
             return opened;
         }
     }
-    Err(io::Error::other("the log rotates too fast; raise the logging option `max-size`"))
+    Err(io::Error::other("the log rotates too fast to be read; raise the logging option `max-size`"))
 }
 
 /// Path and inode by the number in the name.

@@ -16,7 +16,7 @@ pub fn certified_key(CertificatePem(pem): &CertificatePem) -> Result<CertifiedKe
     let key =
         PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|_| "the PEM data has no unencrypted private key")?;
     CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => "the key belongs to another certificate".to_owned(),
+        rustls::Error::InconsistentKeys(_) => "the private key does not match the certificate".to_owned(),
         rustls::Error::NoCertificatesPresented => "the PEM data has only a key and no certificate".to_owned(),
         other => other.to_string(),
     })

@@ -126,7 +126,7 @@ impl Step {
             Step::Allow(_) => {
                 return self
                     .denies(client)
-                    .then(|| ErrorPage(StatusCode::FORBIDDEN, "Your address is not allowed.").into());
+                    .then(|| ErrorPage(StatusCode::FORBIDDEN, "Access from your IP address is not allowed.").into());
             }
             Step::RateLimit(limiter) => return limiter.wait(client, Instant::now()).map(too_many_requests),
             Step::BasicAuth(check) => return Box::pin(check.run(&mut request.head.headers, client)).await,

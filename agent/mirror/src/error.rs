@@ -17,7 +17,7 @@ impl<T, E: Into<Error>> Context<T> for std::result::Result<T, E> {
 }
 
 pub fn invalid(what: &str) -> Error {
-    Error::new(ErrorKind::InvalidData, format!("the data of the volume copy is invalid: {what}"))
+    Error::new(ErrorKind::InvalidData, format!("Wherry found invalid internal data in a volume copy: {what}"))
 }
 
 pub fn ensure(holds: bool, otherwise: &str) -> Result<()> {

@@ -38,8 +38,7 @@ impl Budget {
             self.credit = spare_bytes(&self.dir)?.min(bytes.max(CREDIT_BYTES));
         }
         self.credit = self.credit.checked_sub(bytes).ok_or_else(|| {
-            let text =
-                format!("the disk of {} is too full for the copy; free some space on that disk", self.dir.display());
+            let text = format!("the disk that holds {} is too full for the copy; free some space", self.dir.display());
             Error::new(ErrorKind::StorageFull, text)
         })?;
         Ok(())

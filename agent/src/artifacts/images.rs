@@ -12,7 +12,7 @@ use super::store::Store;
 /// Leaves out the layers that the engine has from the project's earlier images. If that fails, it loads all of them.
 pub(super) async fn load(engine: &Engine, store: &Store, manifest: &Manifest) -> Result<(), String> {
     let arch = engine.facts().await.map_err(|error| error.to_string())?.arch;
-    let image = manifest.image_for(&arch).or(manifest.images.first()).ok_or("the stored data is not an image")?;
+    let image = manifest.image_for(&arch).or(manifest.images.first()).ok_or("the node's image copy is invalid")?;
     let name = local_name(&store.project, &manifest.id);
     let load = async |known| {
         let (image, tag, store) = (image.clone(), name.clone(), store.clone());

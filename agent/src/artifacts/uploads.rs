@@ -124,7 +124,7 @@ impl Artifacts {
             .await
             .map_err(|why| format!("the upload {}: {why}", proto::cause::NOT_SHIPPED))?;
         if !content.is_dir() {
-            return Err("the upload is not a directory".into());
+            return Err("the uploaded path is not a directory".into());
         }
         let markers = marker.parent().unwrap_or(marker);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(markers)?;

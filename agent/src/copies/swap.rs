@@ -110,7 +110,7 @@ pub async fn put_in_place(
     labels.insert(label::PREVIOUS_OF.to_owned(), name.to_owned());
     let kept = volumes.open_idle(previous, &labels).await?;
     if !is_empty(&kept)? {
-        return Err(problem(format!("volume `{previous}` already exists; try again")));
+        return Err(problem(format!("cannot keep the old data: volume `{previous}` already exists; try again")));
     }
     // In this order the previous content is never in the directory that gets removed.
     exchange(new, &kept)?;

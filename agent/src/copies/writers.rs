@@ -48,9 +48,7 @@ impl Sources {
             crate::engine::data::verify(&[&check], &inventory)
                 .map_err(|why| problem(why.trim_start_matches(proto::cause::DATA_BLOCKED)))?;
             let dir = context.runtime.find(&name).await?.ok_or_else(|| {
-                problem(format!(
-                    "volume `{name}` does not exist, or has a driver or driver options; it cannot be copied"
-                ))
+                problem(format!("cannot copy volume `{name}`: it does not exist, or has a driver or driver options"))
             })?;
             let id = DirectoryId::of(&dir).ok_or_else(|| problem(format!("{} is not a directory", dir.display())))?;
             dirs.push((dir, id));

@@ -47,7 +47,7 @@ impl OwnImages {
     pub fn note_new<E>(&self, id: &str, before: Result<BTreeSet<String>, E>) {
         let is_ours = before.is_ok_and(|before| !before.contains(id)) || self.path(id).exists();
         if let Err(error) = if is_ours { self.note(id) } else { Ok(()) } {
-            tracing::debug!(%error, image = id, "cannot track an image; it will not be garbage-collected");
+            tracing::debug!(%error, image = id, "cannot record an image for cleanup; it will not be removed");
         }
     }
 

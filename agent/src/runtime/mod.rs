@@ -205,7 +205,7 @@ pub enum RuntimeError {
     #[error("the Docker Engine refused `{call}`: {cause}")]
     Refused { call: &'static str, cause: String },
     /// Docker's response could not be parsed, so the outcome is unknown.
-    #[error("the Docker Engine's response to `{call}` cannot be parsed: {cause}")]
+    #[error("the Docker Engine sent an invalid response to the request `{call}`: {cause}")]
     Nonsense { call: &'static str, cause: String },
 }
 

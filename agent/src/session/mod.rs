@@ -236,7 +236,7 @@ impl Session {
     /// Instructions for the operator on how a removed node can rejoin.
     fn join_again(&self) -> String {
         match &self.link {
-            Link::Remote(_) => "join again with a new join token: `ctl token create agent`".to_owned(),
+            Link::Remote(_) => "join again with a new join token from `ctl token create agent`".to_owned(),
             Link::Unix(_) | Link::Host(_) => {
                 let dir = self.ledger.dir().display();
                 format!("stop this agent, remove {dir}, and start the agent again to join as a new node")

@@ -51,7 +51,7 @@ pub(super) async fn write(
                 (Input::Eof(_), _) => sender = None,
                 _ => {
                     return Err(problem(
-                        "unexpected message during a file copy: only data and an end-of-file message are allowed",
+                        "protocol error: the client sent the node an unexpected message during the file copy",
                     ));
                 }
             }

@@ -45,7 +45,7 @@ impl Streams {
     }
 
     fn step_context(&self, outputs: &Outputs) -> Result<StepContext, StreamError> {
-        let set = self.sets.borrow().clone().ok_or_else(|| problem("the node has only just joined; try again"))?;
+        let set = self.sets.borrow().clone().ok_or_else(|| problem("the node is not ready yet; try again"))?;
         Ok(StepContext {
             runtime: Arc::clone(&self.runtime),
             identity: Identity::of(&set),

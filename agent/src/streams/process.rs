@@ -122,7 +122,7 @@ async fn pass_input(
             Input::Eof(_) => drop(stdin.shutdown().await),
             Input::Resize(size) => drop(control.resize(size).await),
             Input::Signal(number) => drop(control.signal(number).await),
-            Input::Open(_) => return Err(problem("the stream is already open")),
+            Input::Open(_) => return Err(problem("protocol error: the client opened the same stream twice")),
         }
     }
 }

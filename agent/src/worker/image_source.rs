@@ -73,7 +73,7 @@ impl ImageSource {
         }
         let gone = || {
             StepFailure::Fetch(format!(
-                "image `{reference}` is missing after it was fetched, or is for another platform"
+                "image `{reference}` was fetched, but is now missing or is for another platform"
             ))
         };
         images::find(&*self.runtime, project, spec).await.map_err(failed)?.ok_or_else(gone)

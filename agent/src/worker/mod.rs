@@ -167,7 +167,7 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
     worker.making.close();
     if tokio::time::timeout(END_WITHIN, worker.making.wait()).await.is_err() {
         tracing::warn!(
-            "exiting while Docker API calls are still in progress; their results are checked at the next start"
+            "the agent is exiting with Docker requests in progress; it checks their results when it next starts"
         );
     }
     if halt.is_cancelled() {

@@ -211,7 +211,7 @@ impl StepRunner {
                 Err(error) => return Err(error.into()),
             }
         }
-        let none = || StepError::Failed(StepFailure::Refused("no name is available for the container".into()));
+        let none = || StepError::Failed(StepFailure::Refused("cannot find an unused name for the container".into()));
         Err(taken.map_or_else(none, StepError::from))
     }
 

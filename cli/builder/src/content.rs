@@ -79,7 +79,8 @@ impl StoredBlob {
     /// Another blob of the same store, by its OCI descriptor.
     fn described(&self, descriptor: &Value) -> io::Result<Arc<dyn Blob>> {
         let both = descriptor["digest"].as_str().zip(descriptor["size"].as_u64());
-        let (digest, size) = both.ok_or_else(|| io::Error::other("the image's manifest cannot be parsed"))?;
+        let (digest, size) =
+            both.ok_or_else(|| io::Error::other("the Docker Engine sent an invalid image manifest"))?;
         Ok(Arc::new(StoredBlob { digest: digest.to_owned(), size, ..self.clone() }))
     }
 

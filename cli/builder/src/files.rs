@@ -45,7 +45,7 @@ pub enum BuildFilesError {
     )]
     TooLarge { at: String },
     /// BuildKit closed the stream.
-    #[error("the Docker Engine closed the file transfer")]
+    #[error("the Docker Engine stopped accepting the build context files")]
     Gone,
 }
 

@@ -78,7 +78,7 @@ impl FileSync for FileService {
     type TarStreamStream = Packets;
 
     async fn tar_stream(&self, _: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
-        Err(Status::unimplemented("files can only be transferred individually"))
+        Err(Status::unimplemented("the Docker Engine asked for a tar stream, which Wherry does not support"))
     }
 }
 

@@ -164,7 +164,7 @@ impl Expander<'_> {
             return Err(refusal(start, "`${` is not closed by `}`", FORMS));
         };
         if depth >= NESTING_MAX {
-            let message = format!("substitutions are nested deeper than {NESTING_MAX} levels");
+            let message = format!("variable substitutions are nested deeper than {NESTING_MAX} levels");
             return Err(refusal(start, message, ""));
         }
         let value = (self.variables)(name).filter(|v| !(empty_counts && v.is_empty()));

@@ -74,7 +74,7 @@ impl Client {
                 return Ok(progress.message);
             }
         }
-        Err(Status::unavailable("the stream ended without a result"))
+        Err(Status::unavailable("the server ended its response without reporting a result"))
     }
 
     /// `None` if the server is too old for backups, standby copies and jobs.

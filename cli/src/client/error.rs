@@ -47,7 +47,7 @@ impl From<CallError> for Failure {
             }
             CallError::Forbidden { .. } => Failure::new(Exit::Unreachable, message).hint("use `sudo ctl`"),
             CallError::OutcomeUnknown { .. } => {
-                Failure::new(Exit::TimedOut, message).hint("check with `ctl ps`; it is safe to retry")
+                Failure::new(Exit::TimedOut, message).hint("see `ctl ps` for the current state; it is safe to retry")
             }
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
                 .hint("the server is slow, or too few servers are reachable; check with `ctl get servers`"),

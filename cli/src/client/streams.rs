@@ -87,7 +87,7 @@ impl Client {
         let mut output = TaskOutput(answer.into_inner());
         match output.next().await? {
             Output::Ready(ready) => Ok(TaskStream { ready, input, output }),
-            _ => Err(Failure::refused("the node's response cannot be parsed")
+            _ => Err(Failure::refused("the node sent an unexpected response to ctl")
                 .hint("check for a version mismatch with `ctl version`")),
         }
     }

@@ -42,8 +42,8 @@ pub(super) async fn with(
             format!("{missing}; the cluster stays paused, and containers keep running"),
         )
         .hint(format!(
-            "create a token with `{ctl} token create agent`, run `wherry cluster join \
-                 THIS-SERVER` with it on those nodes, and then run `{ctl} cluster adopt`"
+            "to reconnect those nodes, save a new token from `{ctl} token create agent` in FILE on each, run \
+                 `wherry cluster join SERVER --token-file FILE` there, and then run `{ctl} cluster adopt` here"
         ))
         .hint(format!("if those nodes are permanently lost, run `{ctl} cluster adopt --force`")));
     }

@@ -34,7 +34,7 @@ pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, 
 
 async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> {
     if args.name.contains("://") {
-        return Err(Failure::usage("the channel's name must come before its URL").hint("ctl alert add NAME URL"));
+        return Err(Failure::usage("the channel's name must come before its URL").hint("use `ctl alert add NAME URL`"));
     }
     let url = match args.url.clone().filter(|url| url != "-") {
         Some(url) => url,

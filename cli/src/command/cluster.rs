@@ -50,7 +50,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     if is_only_node || layout.server.join(JOINED_AS_SERVER).exists() {
         let dir = dir_flag(&args.host);
         let again = format!(
-            "to upgrade this host, run `{} cluster upgrade --local{dir}`; to start it, run `wherry cluster \
+            "to upgrade this host, run `{} cluster upgrade --local{dir}`; to start its agent, run `wherry cluster \
              join SERVER{dir}`",
             called(&processes::program()?)
         );
@@ -210,7 +210,7 @@ async fn join_as_node(
     };
     let outcome = steps.await.map_err(|failure| match failure.exit {
         Exit::TimedOut if is_accepted() => failure.hint(
-            "the agent keeps trying to connect; if the servers' addresses have changed, specify the new addresses",
+            "the agent keeps trying to connect; if the servers' addresses have changed, join with the new addresses",
         ),
         _ => failure,
     });

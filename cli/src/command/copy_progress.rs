@@ -55,7 +55,7 @@ fn after_unknown_outcome(ctl: &str, call: &CopyCall) -> String {
         CopyCall::Backup(_) => "backup list",
         CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => "volume list",
     };
-    format!("see `{ctl} {look}` and `{ctl} events` before you run the command again")
+    format!("see `{ctl} {look}` and `{ctl} events` for the outcome before you run the command again")
 }
 
 pub fn warn(session: &mut Session, text: &str) {

@@ -26,10 +26,8 @@ pub async fn run(session: &mut Session, args: &CpArgs) -> Result<Exit, Failure> 
         _ if args.source.is_empty() || args.destination.is_empty() => Err(Failure::usage("a path is empty")),
         (Some((name, path)), None) => download(session, args, name, path).await,
         (None, Some((name, path))) => upload(session, args, name, path).await,
-        (Some(_), Some(_)) => {
-            Err(Failure::usage("both paths are in containers")
-                .hint("use a pipe: `ctl cp A:PATH - | ctl cp - B:DIRECTORY`"))
-        }
+        (Some(_), Some(_)) => Err(Failure::usage("both paths are in containers, but one must be on this machine")
+            .hint("use a pipe: `ctl cp A:PATH - | ctl cp - B:DIRECTORY`")),
         (None, None) => Err(Failure::usage("neither path is in a container")
             .hint("write either the source or the destination as SERVICE:PATH")),
     }
@@ -143,7 +141,7 @@ async fn download(session: &mut Session, args: &CpArgs, name: &str, path: &str) 
     if lacks_directory && !root.is_dir() {
         return Err(unwritable(io::Error::other("there is no such directory")));
     }
-    archive::merge(&root, &target).map_err(|error| unwritable(error).hint("other files may have been copied"))?;
+    archive::merge(&root, &target).map_err(|error| unwritable(error).hint("some files may already be copied"))?;
     session.terminal.say(&format!("copied from {}:{path}", stream.ready.task));
     Ok(Exit::Done)
 }

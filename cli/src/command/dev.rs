@@ -428,7 +428,7 @@ async fn delete_kept(client: &Client) -> Result<(), Failure> {
     let end = tokio::time::Instant::now() + DOWN_TIMEOUT;
     while client.snapshot("", 0).await?.volumes.iter().any(|v| v.state() == Some(VolumeState::Removing)) {
         if tokio::time::Instant::now() >= end {
-            return Err(Failure::new(Exit::TimedOut, "volumes of deleted projects still exist")
+            return Err(Failure::new(Exit::TimedOut, "timed out waiting for the cluster's volumes to be deleted")
                 .hint("list the volumes with `ctl get volumes`, then run `ctl dev down --volumes` again"));
         }
         tokio::time::sleep(VOLUME_POLL).await;

@@ -48,7 +48,7 @@ fn resolver(snapshot: &v1::Snapshot, asked: Option<&str>) -> Result<(String, Soc
         Some(name) => name::not_found("node", name).hint("see `ctl get nodes`"),
         None => Failure::refused("no node is ready, so there is no DNS resolver to query").hint("see `ctl get nodes`"),
     })?;
-    let bad = || Failure::refused(format!("node {} has no gateway address", info(node).hostname));
+    let bad = || Failure::refused(format!("the DNS resolver address of node {} is unknown", info(node).hostname));
     let gateway: IpAddr = node.gateway.parse().map_err(|_| bad())?;
     Ok((info(node).hostname, SocketAddr::new(gateway, PORT)))
 }
@@ -227,7 +227,7 @@ fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, 
 fn absent(kind: RecordType) -> &'static str {
     match kind {
         RecordType::SRV => {
-            "SRV records are named after ports: add `- name: http` next to `target:` in the Compose file"
+            "SRV records are named after ports: in the Compose file, give the port a `name:` next to its `target:`"
         }
         _ => "see `ctl get services` for the existing names",
     }

@@ -58,7 +58,7 @@ pub async fn run(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failu
 
 #[cfg(target_os = "linux")]
 async fn local(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failure> {
-    crate::dev::checks::root("a host's agent", "check the host with sudo, or as root")?;
+    crate::dev::checks::root("a host's agent", "run this command again with sudo, or as root")?;
     let host = super::host_programs::supervisor(session, args.host.dir.as_deref()).with_configured_dirs()?;
     let report = Box::pin(crate::host::survey::report(&host, &args.host)).await?;
     let format = if args.output.format == Format::Table { Format::Wide } else { args.output.format };
@@ -183,7 +183,7 @@ fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
         vec![Finding::new("agent", Level::Warning, format!("the agent was not checked: {why}")).remedy(remedy)]
     };
     match check {
-        None => unchecked("the leader does not support host checks"),
+        None => unchecked("the leading server is too old to run host checks"),
         Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
         Some(check) => {
             let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");

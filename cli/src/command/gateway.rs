@@ -17,7 +17,7 @@ pub async fn run(session: &mut Session, command: &GatewayCommand) -> Result<Exit
         GatewayCommand::Settings { changes, output } => settings(session, changes, *output).await?,
         GatewayCommand::Root => match session.client().await?.gateway("", "").await?.root_certificate.as_str() {
             "" => {
-                return Err(Failure::refused("there is no local CA yet")
+                return Err(Failure::refused("the gateway has no local CA (certificate authority) yet")
                     .hint("the local CA is created when you add the first HTTPS route"));
             }
             pem => session.terminal.print(pem)?,

@@ -204,7 +204,7 @@ impl UnitChange {
                      wherry binary"
                     .to_owned()])
             }
-            Err(second) => failure.lines([format!("the systemd units could not be restored: {second}")]),
+            Err(second) => failure.lines([format!("the previous systemd setup could not be restored: {second}")]),
         })
     }
 }

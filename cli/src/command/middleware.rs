@@ -39,7 +39,7 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
     let names = Vec::from_iter(middlewares.keys().cloned());
     let client = session.client().await?;
     let has_changed = client.put_middlewares(middlewares, args.replace).await?.changed;
-    let left_out = format!("only middlewares are imported, not {:.200}", others.join(", "));
+    let left_out = format!("only middlewares are imported; these sections were skipped: {:.200}", others.join(", "));
     session.terminal.notes((!others.is_empty()).then_some(left_out));
     session.terminal.say(if has_changed { "imported" } else { "no change" });
     let mut all = client.gateway("", "").await?.middlewares;

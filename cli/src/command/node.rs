@@ -86,7 +86,7 @@ fn reruns(snapshot: &v1::Snapshot, node: &str) -> BTreeSet<String> {
     let keys = completed.filter(|t| !t.outdated && is_replaced(t)).filter_map(|t| t.service.as_ref());
     keys.map(|key| {
         format!(
-            "{}/{} has completed on this node, and runs again on another node after the removal",
+            "{}/{} has completed on this node; removing the node makes it run again on another node",
             key.project, key.service
         )
     })
@@ -443,7 +443,7 @@ alpha rack removed
             let services = vec![v1::Service { key: key.clone(), one_off, ..Default::default() }];
             Vec::from_iter(reruns(&v1::Snapshot { services, tasks, ..Default::default() }, "lost"))
         };
-        let want = "shop/migrate has completed on this node, and runs again on another node after the removal";
+        let want = "shop/migrate has completed on this node; removing the node makes it run again on another node";
         assert_eq!(notes("lost", TaskState::Complete, false), [want]);
         assert!(notes("live", TaskState::Complete, false).is_empty());
         assert!(notes("lost", TaskState::Lost, false).is_empty());

@@ -119,7 +119,7 @@ pub(super) async fn reset(session: &mut Session, host: &Supervisor, token: Optio
             .hint("create the token with `ctl token create server`"));
     }
     if has_quorum(&host.layout).await {
-        return Err(Failure::refused("this host's server is still working")
+        return Err(Failure::refused("cannot reset the server: this host's server is still working")
             .hint("first remove the server from the cluster with `ctl server remove`"));
     }
     prepare_server(session, host, &["reset".as_ref()]).await

@@ -92,7 +92,7 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
 fn one_off_name(of: &ResolvedName, chosen: Option<String>) -> Result<ResolvedName, Failure> {
     if of.slot.is_some() {
         return Err(
-            Failure::usage(format!("`{of}` is a single replica")).hint("specify the service, or use `ctl exec`")
+            Failure::usage(format!("`{of}` is a single replica")).hint("omit the replica number, or use `ctl exec`")
         );
     }
     let random = getrandom::u32().unwrap_or_else(|_| std::process::id()) & 0xff_ffff;
@@ -154,7 +154,7 @@ impl RunWatch<'_> {
     }
 
     fn removed(&self) -> Failure {
-        Failure::refused(format!("{} was removed in the meantime", self.name))
+        Failure::refused(format!("{} was removed while ctl was waiting for it", self.name))
     }
 
     fn check_service(&self, snapshot: &v1::Snapshot) -> Result<(), Failure> {

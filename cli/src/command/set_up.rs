@@ -43,7 +43,7 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     }
     if host.report.is_member() && host.report.server.is_none() {
         return Err(Failure::refused(format!("{destination} is already a node of a cluster"))
-            .hint("to get a context for that cluster, specify one of its servers"));
+            .hint("to connect ctl to that cluster, run this command again with a host that is one of its servers"));
     }
     host.repair(session, args.yes)?;
     let mut flags = host_flags(&args.host);

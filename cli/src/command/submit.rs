@@ -72,7 +72,7 @@ pub async fn prepare(
     let stored = stored_secrets(session, cluster, loaded)?;
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
         return Err(Failure::refused(
-            "this cluster does not support uploads, and Windows paths are not valid on its nodes",
+            "this cluster is too old to receive uploaded files, and its nodes cannot mount Windows paths",
         )
         .hint("upgrade the cluster, or replace the relative paths in `volumes` with absolute paths on the nodes"));
     }

@@ -17,6 +17,6 @@ pub(super) async fn save(client: Result<Client, Failure>, dir: &Path) -> Result<
     };
     saved.await.map_err(|cause: Failure| {
         Failure::new(cause.exit, format!("nothing was upgraded, because the backup failed: {cause}"))
-            .hint("use --no-backup to upgrade without a backup; wherry 0.1.0 cannot create backups")
+            .hint("use --no-backup to upgrade without a backup (required if the cluster runs wherry 0.1.0)")
     })
 }

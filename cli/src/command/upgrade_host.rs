@@ -50,7 +50,7 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     lock.try_lock().map_err(|_| Failure::refused("another upgrade is running on this host"))?;
     let new = if args.undo { layout.previous_program() } else { processes::program()? };
     if !new.is_file() {
-        return Err(Failure::refused(format!("there is no previous wherry binary at {}", new.display())));
+        return Err(Failure::refused(format!("cannot undo: there is no previous wherry binary at {}", new.display())));
     }
     // The installed file may be this very program, and be replaced by the old one on the way.
     let new = if is_this_program(&new) { format!("/proc/{}/exe", std::process::id()).into() } else { new };
@@ -75,7 +75,7 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
         let Err(failure) = restart(session, &host, program).await else { continue };
         if !args.force {
             let failure = put_back(session, &host, &outdated[..=at], [&replaced, &new], failure).await;
-            let hint = "if the data format has changed, add --force, and restore the backup from before the upgrade \
+            let hint = "if the old version cannot read the data, add --force, then restore the pre-upgrade backup \
                         with `wherry server restore`";
             return Err(if args.undo && program.role == Role::Server { failure.hint(hint) } else { failure });
         }

@@ -54,7 +54,7 @@ impl Watch {
 
     /// The next snapshot. Fails if no server is reachable for the read timeout. Cancel-safe.
     pub async fn next(&mut self) -> Result<v1::Snapshot, CallError> {
-        let ended = CallError::Failed { what: WATCHING, message: "the stream of updates stopped".to_owned() };
+        let ended = CallError::Failed { what: WATCHING, message: "ctl stopped receiving status updates".to_owned() };
         self.snapshots.recv().await.unwrap_or(Err(ended))
     }
 }

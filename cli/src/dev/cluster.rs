@@ -89,7 +89,7 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
         join: None,
         dev: true,
         range: config.range.as_deref().map(str::parse).transpose()?,
-        used: proto::host_routes::used().context("the host's routes cannot be read")?,
+        used: proto::host_routes::used().context("the host's IP routing table cannot be read")?,
         snapshots: Default::default(),
         tcp: None,
     })

@@ -29,9 +29,9 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
         OpenOptions::new().create(true).write(true).truncate(truncate).append(!truncate).mode(0o600).open(home.log())
     };
     // Truncate the previous run's log, then reopen it in append mode for stdout and stderr.
-    open(true).map_err(|e| trouble("the log cannot be written", &e))?;
-    let log = open(false).map_err(|e| trouble("the log cannot be written", &e))?;
-    let log_too = log.try_clone().map_err(|e| trouble("the log cannot be written", &e))?;
+    open(true).map_err(|e| trouble("cannot write the dev cluster's log file", &e))?;
+    let log = open(false).map_err(|e| trouble("cannot write the dev cluster's log file", &e))?;
+    let log_too = log.try_clone().map_err(|e| trouble("cannot write the dev cluster's log file", &e))?;
     let mut command = Command::new(program);
     command.args(["dev", "--foreground-daemon", "--name", &config.name, "--docker", &config.docker]);
     if let Some(range) = &config.range {
@@ -50,7 +50,7 @@ pub fn spawn(home: &Home, config: &DevConfig) -> Result<Child, Failure> {
     std::os::unix::process::CommandExt::arg0(&mut command, "ctl");
     command.stdin(Stdio::null()).stdout(log).stderr(log_too).current_dir("/");
     crate::process::bound_log(&mut command);
-    command.spawn().map_err(|e| trouble("cannot start the background process", &e))
+    command.spawn().map_err(|e| trouble("cannot start the dev cluster's background process", &e))
 }
 
 /// Detaches the background process from the terminal, so that Ctrl-C does not reach it.
@@ -86,7 +86,7 @@ pub fn build_of(process: i32) -> Option<Build> {
 /// Waits until the cluster's node is ready. `child`: the daemon, if we spawned it, to detect an early exit.
 pub async fn ready(home: &Home, config: &DevConfig, mut child: Option<&mut Child>) -> Result<Client, Failure> {
     let end = Instant::now() + READY_DEADLINE;
-    let mut last = "the server's socket does not exist".to_owned();
+    let mut last = "its server has not started listening".to_owned();
     while Instant::now() < end {
         if let Some(status) = child.as_mut().and_then(|child| child.try_wait().ok().flatten()) {
             let message = format!("the dev cluster `{}` did not start ({status})", config.name);

@@ -44,7 +44,7 @@ impl AddressBook {
         };
         entries.map_err(|error| {
             Failure::refused(format!("cannot read {}: {error}", self.path.display()))
-                .hint("delete the file, and list the hosts when you next run `ctl cluster upgrade`")
+                .hint("delete this file of saved SSH addresses; next time, use `ctl cluster upgrade USER@HOST...`")
         })
     }
 

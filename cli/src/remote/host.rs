@@ -54,7 +54,7 @@ impl RemoteHost {
             "umask 022 && mkdir -p {dir} && rm -f {copy} && cat >{copy} && chmod 755 {copy} && sha256sum <{copy}"
         );
         if !host.ssh.ok("copying wherry", &script, file)?.out.starts_with(&program.sha256) {
-            return Err(Failure::refused(format!("{}: the copy of wherry is damaged", host.name())).hint("try again"));
+            return Err(Failure::refused(format!("{}: the uploaded wherry is damaged", host.name())).hint("try again"));
         }
         host.look()?;
         Ok(host)

@@ -64,7 +64,7 @@ impl LocalEngine {
     }
 
     async fn built(&self, name: &str) -> Result<LocalImage, Failure> {
-        self.image(name).await?.ok_or_else(|| Failure::refused(format!("image `{name}` is missing after its build")))
+        self.image(name).await?.ok_or_else(|| Failure::refused(format!("Docker built `{name}`, but cannot find it")))
     }
 
     pub async fn save(&self, session: &Session, name: &str, id: &str) -> Result<SavedImage, Failure> {
@@ -247,7 +247,7 @@ async fn on_node(
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
-    image.ok_or_else(|| Failure::refused("the server's response cannot be parsed"))
+    image.ok_or_else(|| Failure::refused("the build finished, but the server sent an invalid image description"))
 }
 
 #[cfg(target_os = "linux")]
@@ -300,7 +300,7 @@ async fn run(
         let first = lines.next().unwrap_or_default();
         let hint = match proto::login::is_refusal(&first) {
             true => "if the base image is private, run `docker login`, or run `ctl registry login` with -p PROJECT",
-            false => "the running release is untouched",
+            false => "nothing was deployed; the running release is untouched",
         };
         Failure::refused(format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)
     })

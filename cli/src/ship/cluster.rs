@@ -57,7 +57,7 @@ impl Deployment {
         let settings = answer.settings.unwrap_or_default();
         // To take a release for absent would turn its host paths into empty volumes.
         let unreadable = |error| {
-            Failure::refused(format!("the project's release cannot be read: {error}"))
+            Failure::refused(format!("the server sent a release that ctl cannot read: {error}"))
                 .hint("check for a version mismatch with `ctl version`")
         };
         Ok(Deployment {

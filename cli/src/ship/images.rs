@@ -221,7 +221,7 @@ impl Pinning<'_> {
             if let Some((image, words)) = first {
                 let failure = match offered.insert(registry(image)) {
                     false => Failure::refused(format!(
-                        "{} also denied access to image `{image}` with this login: {words}",
+                        "{} denied access to image `{image}` even with your login: {words}",
                         registry(image)
                     )),
                     true => match logins::offer(session, self.shipment, image, words).await {

@@ -109,7 +109,7 @@ async fn send(
         Err(error) = upload => Err(Failure::refused(error.to_string())),
         end = stream.output.next() => match end? {
             Output::End(_) => Ok(layers.clone()),
-            _ => Err(Failure::refused("the server's response cannot be parsed")),
+            _ => Err(Failure::refused("the server sent an unexpected response to the upload")),
         }
     }
 }

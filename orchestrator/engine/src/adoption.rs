@@ -161,7 +161,7 @@ fn undecided(state: &State, service: &Service) -> Vec<String> {
 fn missing_content(state: &State, service: &Service) -> Option<String> {
     let missing = service.spec.blobs().filter(|(.., digest)| state.blob(digest).is_none());
     let names = Vec::from_iter(missing.map(|(_, name, _)| format!("`{name}`")));
-    (!names.is_empty()).then(|| format!("the cluster lacks the content of {}", names.join(", ")))
+    (!names.is_empty()).then(|| format!("the restored cluster lacks the content of {}", names.join(", ")))
 }
 
 fn difference(old: &Service, new: &Service) -> String {

@@ -80,7 +80,7 @@ pub fn needed_on<'a>(state: &'a State, key: &ArtifactKey, node: NodeId) -> Optio
 pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest) -> Result<(), String> {
     match state.artifact(&ArtifactKey::of(project, &manifest.id)) {
         Some(known) if known.manifest.layers() != manifest.layers() && state.live_holders(known).next().is_some() => {
-            Err(format!("the project already has different layers with the id {}", manifest.id))
+            Err(format!("the project already has a different image or upload with the id {}", manifest.id))
         }
         None if state.artifacts_of(project).count() >= ARTIFACTS_PER_PROJECT_MAX => Err(format!(
             "the project has reached its limit of {ARTIFACTS_PER_PROJECT_MAX} images and uploads; any that no \

@@ -153,16 +153,16 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     #[error("the cluster is still being set up, so its sealing key cannot be rotated yet; try again in a moment")]
     NotFounded,
     /// The content was encrypted with a retired sealing key.
-    #[error("the secret was encrypted with key {0}, which has since been replaced; try again")]
+    #[error("the cluster's sealing key {0} was replaced while the secret was being stored; try again")]
     KeyRetired(String),
     /// The command does not match the current rotation's key or phase.
-    #[error("no rotation to sealing key {0} is running, or it is in another phase")]
+    #[error("the rotation to sealing key {0} is not running, or is not at the step that the server expected")]
     NoKeyRotation(String),
     /// The new sealing key cannot be used yet, because this server could not decrypt with it.
     #[error("server {0} has not confirmed the new sealing key yet")]
     KeyNotSpread(ServerId),
     /// The old sealing key cannot be retired yet, because data is still encrypted with it.
-    #[error("some data is still encrypted with key {0}")]
+    #[error("the old sealing key {0} cannot be retired yet: some data is still encrypted with it")]
     StillSealed(String),
     /// The State is older than the command needs.
     #[error(

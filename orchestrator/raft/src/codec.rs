@@ -37,7 +37,7 @@ pub enum CodecError {
     )]
     Newer { found: u32 },
     /// The checksum and version are valid, but the content cannot be decoded.
-    #[error("not understood ({cause}), so it was written by a newer version of wherry; upgrade this server")]
+    #[error("cannot be decoded ({cause}), probably written by a newer version of wherry; upgrade this server")]
     Unknown { cause: String },
     #[error("cannot be encoded: {cause}")]
     Encode { cause: String },

@@ -130,7 +130,7 @@ async fn pass(
             }
         }
         Ok(became) => {
-            let cause = format!("the leader responded to {} of {} commands", became.each.len(), commands);
+            let cause = format!("protocol error: the leader answered {} of {} commands", became.each.len(), commands);
             answer_all(waiting, &ProposeError::Unknown { cause });
         }
         Err(error) => unanswered(waiting, &error),

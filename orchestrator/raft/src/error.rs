@@ -127,7 +127,7 @@ pub enum ProposeError {
     #[error("the outcome is unknown ({cause}); retry with the same request id")]
     Unknown { cause: String },
     /// Nothing was written: the command does not fit into one log entry.
-    #[error("the command has {bytes} bytes, but at most {max} fit into a log entry; split it")]
+    #[error("the change is {bytes} bytes, but the limit is {max}; split it into smaller changes")]
     TooLarge { bytes: usize, max: usize },
     /// Nothing was written: the leader found that the caller lacks permission.
     #[error("{why}")]

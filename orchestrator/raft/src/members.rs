@@ -159,7 +159,7 @@ impl RaftHandle {
         self.core().runtime_config().heartbeat(false);
         let within = self.timing().lease() + ELECTED_WITHIN;
         if let Err(error) = self.transport().take_lead(next, within).await {
-            tracing::warn!(%error, "leadership was not handed over");
+            tracing::warn!(%error, "cannot hand over leadership to another server");
             return false;
         }
         tracing::info!(to = %next.id, "leadership was handed over");

@@ -109,7 +109,7 @@ impl PeerReceiver {
                 return Ok(());
             }
         }
-        Err(TransportError::Unreachable { to: self.id, cause: "the voting servers did not agree".to_owned() })
+        Err(TransportError::Unreachable { to: self.id, cause: "it did not win the leader election".to_owned() })
     }
 
     /// This server's current Raft vote, which names its candidate or leader.

@@ -198,7 +198,7 @@ fn parts(described: v1::PeerMessage, file: SnapshotFile) -> ReceiverStream<v1::S
                 }
                 // The receiver rejects the truncated snapshot by its checksum.
                 Err(error) => {
-                    tracing::error!(%error, "a snapshot that is being sent cannot be read");
+                    tracing::error!(%error, "cannot read the Raft snapshot to send it to another server");
                     None
                 }
             };

@@ -104,7 +104,7 @@ impl Snapshots {
         let frame = sent.read_all()?;
         let record = record::open_snapshot(&frame).map_err(io::Error::other)?;
         if record.meta() != *meta {
-            let text = format!("received snapshot {}, but its header announced {meta}", record.meta());
+            let text = format!("protocol error: the leader sent snapshot {}, but announced {meta}", record.meta());
             return Err(io::Error::other(text));
         }
         self.store(&record, &frame)?;

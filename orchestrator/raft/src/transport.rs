@@ -59,7 +59,7 @@ pub trait Transport: Debug + Send + Sync + 'static {
 
     /// Forwards commands to the leader.
     async fn propose(&self, to: &Peer, _: ForwardedCommands, _: Duration) -> Result<ForwardedOutcomes, TransportError> {
-        Err(TransportError::Unreachable { to: to.id, cause: "this transport cannot forward commands".to_owned() })
+        Err(TransportError::Unreachable { to: to.id, cause: "this server cannot forward changes".to_owned() })
     }
 }
 

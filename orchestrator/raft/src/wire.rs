@@ -102,9 +102,9 @@ pub enum ForwardError {
 pub enum WireError {
     #[error("this is server {found}, but the message is for {wanted}: the address now belongs to another server")]
     Astray { found: ServerId, wanted: ServerId },
-    #[error("the message has format {0}, but this server supports {FORMAT}; upgrade this server")]
+    #[error("another server sent a message in format {0}, but this server supports {FORMAT}; upgrade this server")]
     Newer(u32),
-    #[error("the message cannot be read: {0}")]
+    #[error("another server's message cannot be read: {0}")]
     Unreadable(#[from] CodecError),
 }
 

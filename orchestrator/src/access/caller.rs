@@ -63,7 +63,7 @@ pub fn removed(state: &State, node: NodeId) -> Status {
 
 /// The error for a server from before a restore. It makes that server stop for good.
 fn replaced(server: &Subject) -> Status {
-    let mut status = Status::unauthenticated(format!("{server} joined before the cluster was restored"));
+    let mut status = Status::unauthenticated(format!("{server} is no longer a member: the cluster was restored"));
     status.metadata_mut().insert(proto::SERVER_REPLACED, MetadataValue::from_static("1"));
     status
 }

@@ -84,7 +84,7 @@ impl Caller {
             (Subject::Operator(name), Grant::Operator { role, project, .. }) => {
                 Ok(Caller::Operator { name: name.clone(), role: *role, project: project.clone() })
             }
-            _ => Err(Status::unauthenticated(format!("{subject} is enrolled as a different kind of identity"))),
+            _ => Err(Status::unauthenticated(format!("{subject} has not joined the cluster as a node or operator"))),
         }
     }
 

@@ -50,7 +50,7 @@ pub fn request(
     let body = match channel_type {
         ChannelType::Heartbeat => return Ok(Request::get(url.as_str()).body(Bytes::new())?),
         ChannelType::Ntfy => return ntfy(&url, cluster, batch),
-        ChannelType::Email => return Err("email is not sent over HTTP".into()),
+        ChannelType::Email => return Err("internal error: an email alert was passed to the HTTP sender".into()),
         ChannelType::Webhook => webhook(cluster, batch),
         ChannelType::Alertmanager => batch.iter().map(|one| posted_alert(cluster, one)).collect(),
         ChannelType::Slack => {

@@ -38,7 +38,7 @@ impl Api {
         let project: ProjectName = parsed("project", &put.project).map_err(invalid)?;
         let manifest = checked_manifest(put.manifest.clone()).map_err(invalid)?;
         if self.present().is_paused() {
-            return Err(Status::failed_precondition("the cluster was restored; run `ctl cluster adopt` first"));
+            return Err(Status::failed_precondition("the cluster is paused after a restore; run `ctl cluster adopt`"));
         }
         artifacts::admit(&self.present(), &project, &manifest).map_err(Status::failed_precondition)?;
         let note = call.note(project.as_str(), format!("artifact/{}", manifest.name), manifest.id.clone());
@@ -136,7 +136,7 @@ impl Api {
         }
         let node = named(&self.present(), &request.node)?;
         let manifest = self.artifacts.import(&project, node, &request.built_as, &request.name).await?;
-        let manifest = manifest.ok_or_else(|| Status::not_found("the node has no such image"))?;
+        let manifest = manifest.ok_or_else(|| Status::not_found("the built image was not found on the node"))?;
         let key = ArtifactKey::of(&project, &manifest.id);
         self.replicate(&key).await?;
         self.artifact(&key)

@@ -118,7 +118,7 @@ fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
 fn check_lifetime(request: &v1::CreateTokenRequest) -> Result<(), Status> {
     let (max_ms, hint) = match request.kind.as_str() {
         "program" => (PROGRAM_VALID_MAX_MS, ""),
-        _ => (VALID_MAX_MS, "nodes and operators that joined keep their access after the token expires"),
+        _ => (VALID_MAX_MS, "a shorter time is enough: nodes and operators keep their access after the token expires"),
     };
     if (1..=max_ms).contains(&request.valid_ms) {
         return Ok(());

@@ -99,12 +99,12 @@ impl Api {
     async fn open_in_task(&self, request: Inputs, detail: fn(&Action) -> Option<String>) -> Answer<Outputs> {
         let (metadata, extensions, mut inputs) = request.into_parts();
         let Some(Input::Open(open)) = inputs.message().await?.and_then(|first| first.input) else {
-            return Err(Status::invalid_argument("the first message of a stream must be `open`"));
+            return Err(Status::invalid_argument("protocol error: the client's first message must be `open`"));
         };
         let (call, open) = admit_change(Request::from_parts(metadata, extensions, open))?;
         let Some((action, detail)) = open.action.as_ref().and_then(|action| Some((action, detail(action)?))) else {
             return Err(Status::invalid_argument(
-                "the action in the `open` message must match the API method that was called",
+                "protocol error: the action in the client's `open` message does not match the API method",
             ));
         };
         let (node, _, host) = self.open_audited(&call, &open, action, detail).await?;

@@ -47,7 +47,7 @@ pub(super) async fn opening(
 }
 
 pub(super) fn wrong_opening(expected: &str) -> Status {
-    Status::invalid_argument(format!("the first message must be `open`, with {expected}"))
+    Status::invalid_argument(format!("invalid client request: the first message must be `open`, with {expected}"))
 }
 
 /// Checks the request, and returns the node to ask and what to tell it.

@@ -107,7 +107,7 @@ impl<'a> Delivery<'a> {
     }
 
     pub async fn send_from_holder(&mut self, layer: &str) -> Result<(), Status> {
-        let mut failure = Status::not_found(format!("no available node has layer {layer}"));
+        let mut failure = Status::not_found(format!("no available node has layer {layer} of the image or upload"));
         for (source, id) in self.sources(layer) {
             // Until the first byte is passed on, another holder can take over.
             let first = async {

@@ -177,7 +177,7 @@ impl AcmeClient {
         record: &mut Option<String>,
     ) -> Result<(), Failure> {
         let mut authorizations = order.authorizations();
-        let mut authorization = authorizations.next().await.ok_or("the certificate order has no authorization")??;
+        let mut authorization = authorizations.next().await.ok_or("the certificate authority sent no challenge")??;
         if authorization.status == AuthorizationStatus::Pending {
             let challenge = authorization.challenge(match kind {
                 ChallengeKind::Http => ChallengeType::Http01,
@@ -185,7 +185,7 @@ impl AcmeClient {
                 ChallengeKind::Dns => ChallengeType::Dns01,
             });
             let mut challenge = challenge
-                .ok_or("the certificate authority does not offer this challenge; set another `acme-challenge`")?;
+                .ok_or("the certificate authority does not offer this challenge type; set another `acme-challenge`")?;
             let answer = challenge.key_authorization();
             if kind == ChallengeKind::Dns {
                 dns_hook::run(&self.store.data_dir, "present", name, record.insert(answer.dns_value())).await?;
@@ -207,7 +207,7 @@ impl AcmeClient {
             other => Err(objection(order)
                 .await
                 .or(other.err())
-                .unwrap_or(Error::Str("the certificate order is invalid"))
+                .unwrap_or(Error::Str("the certificate authority rejected the request without a reason"))
                 .into()),
         }
     }

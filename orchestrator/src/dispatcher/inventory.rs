@@ -49,7 +49,7 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
     let statuses: BTreeMap<_, _> = statuses.collect::<Result<_, _>>().map_err(invalid)?;
     let state = raft.state().borrow().clone();
     if !is_awaited(&state, info.id) || Some(set.cluster) != state.cluster() || set.epoch >= state.epoch() {
-        return Err(Status::failed_precondition("the cluster did not request this node's list of tasks"));
+        return Err(Status::failed_precondition("the cluster is not waiting to adopt this node's containers"));
     }
     let earlier = state.recovery().into_iter().flat_map(|recovery| recovery.found_on(info.id));
     if set.tasks.len() + earlier.filter(|task| !set.tasks.contains_key(&task.assignment.task)).count() > TASKS_MAX {

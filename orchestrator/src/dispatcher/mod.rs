@@ -219,7 +219,7 @@ impl Agents for Dispatcher {
         let state = self.inner.state.borrow().clone();
         let note = mounted(&call, &state, node, &digest).or_else(|| served(&call, &self.table(), node, &digest));
         let Some(note) = note else {
-            let why = Status::permission_denied(format!("no task of node {node} mounts content {digest}"));
+            let why = Status::permission_denied(format!("no task of node {node} mounts config or secret {digest}"));
             return Err(call.refused("", format!("content/{digest}"), why));
         };
         let blob = state

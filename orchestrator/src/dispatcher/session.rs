@@ -80,7 +80,7 @@ pub(super) async fn open(
         .await
         .ok_or_else(|| Status::invalid_argument("the stream closed before the agent sent its `hello` message"))??;
     let Some(FromAgent::Hello(hello)) = first.message else {
-        return Err(Status::invalid_argument("the first message of a session must be `hello`"));
+        return Err(Status::invalid_argument("protocol error: the agent's first message was not `hello`"));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
     let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);

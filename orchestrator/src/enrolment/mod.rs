@@ -179,5 +179,5 @@ impl Enrolment for EnrolmentService {
 
 fn node(text: &str) -> Result<NodeId, Status> {
     let parsed = text.parse::<NodeId>().ok().filter(|node| node.to_string() == text && node.0 != 0);
-    parsed.ok_or_else(|| Status::invalid_argument("node: must be 16 hexadecimal digits"))
+    parsed.ok_or_else(|| Status::invalid_argument("the join request's node ID must be 16 hexadecimal digits"))
 }

@@ -149,7 +149,7 @@ async fn propose(raft: &RaftHandle, plan: Plan) -> PlanOutcome {
             if accepted > 0 { PlanOutcome::Made } else { PlanOutcome::Pause }
         }
         Ok(Applied { outcome, .. }) => {
-            tracing::error!(?outcome, "saving the scheduling decisions had an unexpected result");
+            tracing::error!(?outcome, "internal error while saving the scheduling decisions");
             PlanOutcome::Pause
         }
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => PlanOutcome::Lost,

@@ -20,13 +20,13 @@ pub fn is_user_name(name: &str) -> bool {
 pub(super) fn of_id_token(token: &str, issuer: &str, client: &str, nonce: &str, now: Wall) -> Result<Claims, String> {
     let payload = token.split('.').nth(1).and_then(|part| BASE64_URL_SAFE_NO_PAD.decode(part).ok());
     let claims: Claims =
-        payload.and_then(|json| serde_json::from_slice(&json).ok()).ok_or("the provider's ID token cannot be read")?;
+        payload.and_then(|json| serde_json::from_slice(&json).ok()).ok_or("the provider sent a malformed ID token")?;
     let expires_s = claims.get("exp").and_then(Value::as_f64).unwrap_or(0.0);
     let is_ours = texts(&claims, "aud").contains(&client) && texts(&claims, "azp").iter().all(|party| *party == client);
     let faults = [
         (texts(&claims, "iss") != [issuer], "is from another issuer"),
         (!is_ours, "is for another client"),
-        (expires_s + CLOCK_SKEW_S < now.0 as f64 / 1e3, "has expired; check the clocks"),
+        (expires_s + CLOCK_SKEW_S < now.0 as f64 / 1e3, "has expired; check the server's clock"),
         (texts(&claims, "nonce") != [nonce], "belongs to another sign-in; sign in again"),
         (texts(&claims, "sub").len() != 1, "does not identify a user"),
     ];

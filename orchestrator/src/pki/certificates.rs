@@ -118,7 +118,7 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
             changed = held.changed() => if changed.is_err() { break },
         }
     }
-    Err(AuthorityError::Tls("the Raft log was closed".to_owned()))
+    Err(AuthorityError::Tls("the server is stopping".to_owned()))
 }
 
 /// Issues and renews this server's own certificate.

@@ -20,7 +20,7 @@ pub fn of_running_cluster(state: &State) -> Result<Vec<u8>, Status> {
     // Neither the key file from before a rotation nor the one from after it would open this backup.
     if state.sealing().rotation.as_ref().is_some_and(|rotation| rotation.phase == RotationPhase::Resealing) {
         return Err(Status::failed_precondition(
-            "secrets are being re-encrypted with a new key; try again in a moment",
+            "cannot create a backup while secrets are being re-encrypted with a new key; try again in a moment",
         ));
     }
     encode(state).map_err(|e| Status::internal(e.to_string()))

@@ -68,8 +68,8 @@ impl Keys {
             }
         }
         Err(match problems.is_empty() {
-            true => format!("key {id} is missing on this server, and no other server is known to have it"),
-            false => format!("key {id} is missing on this server and cannot be fetched: {}", problems.join("; ")),
+            true => format!("sealing key {id} is missing on this server, and no other server is known to have it"),
+            false => format!("this server lacks sealing key {id}, which cannot be fetched: {}", problems.join("; ")),
         })
     }
 

@@ -82,7 +82,7 @@ async fn propose(raft: &RaftHandle, command: Command) -> Result<(), String> {
     match raft.propose(None, command).await {
         Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(why.to_string()),
         Ok(Applied { outcome: Outcome::Done { changed: true, .. }, .. }) => Ok(()),
-        Ok(_) => Err("the key rotation step did not change anything".to_owned()),
+        Ok(_) => Err("the key rotation made no progress".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -128,7 +128,7 @@ pub enum ServerError {
     JoinsUnreached,
     #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Port { address: SocketAddr, source: std::io::Error },
-    #[error("the permission table does not match the gRPC methods: {0}; this build must not run")]
+    #[error("this build of Wherry has a bug: the permission table does not match the gRPC methods: {0}")]
     Rights(String),
     #[error("this server did not become leader within {LEAD_WITHIN_S} s; see the server's log")]
     NotLeading,
@@ -408,7 +408,7 @@ fn with_neighbour(containers: Cidr, used: &[Cidr]) -> Result<ranges::Ranges, Ser
     }
     let behind = u32::from(containers.last())
         .checked_add(1)
-        .ok_or_else(|| wrong("there is no room after this range for the range of service addresses".to_owned()))?;
+        .ok_or_else(|| wrong("service addresses need an equally large range after it, but none fits".to_owned()))?;
     let services = Cidr::containing(behind.into(), containers.prefix()).map_err(|e| wrong(e.to_string()))?;
     match used.iter().find(|net| net.overlaps(containers) || net.overlaps(services)) {
         Some(net) => Err(wrong(format!(

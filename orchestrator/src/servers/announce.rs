@@ -35,7 +35,7 @@ pub(super) async fn take(
     }
     let texts = [&request.hostname, &request.peers, &request.operators, &request.program];
     if texts.into_iter().chain(&request.sealing_keys).any(|text| text.len() > TEXT_MAX) {
-        return Err(Status::invalid_argument(format!("a field is longer than {TEXT_MAX} bytes")));
+        return Err(Status::invalid_argument(format!("the server reported a value longer than {TEXT_MAX} bytes")));
     }
     if request.sealing_keys.len() > KEYS_MAX {
         return Err(Status::invalid_argument(format!("the server reported more than {KEYS_MAX} sealing keys")));

@@ -68,7 +68,7 @@ impl Servers for ServersService {
 
     async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Result<Response<v1::TakeLeadResponse>, Status> {
         if ServerId(request.get_ref().server) != self.receiver.id() {
-            return Err(Status::failed_precondition("the leadership transfer is meant for another server"));
+            return Err(Status::failed_precondition("the request to become leader reached the wrong server"));
         }
         let call = CallContext::of(request.extensions())?;
         let Caller::Server(from) = call.caller() else {

@@ -28,7 +28,7 @@ pub enum StreamError {
     TooOld,
     #[error(
         "cannot accept more streams (such as exec sessions or volume copies): the limit is {PER_NODE_MAX} per \
-         node and {STREAMS_MAX} in total; close some streams"
+         node and {STREAMS_MAX} in total; try again when some have ended"
     )]
     TooMany,
 }

@@ -86,7 +86,7 @@ impl OverlayNode {
         }
         let Some(wireguard) = self.wireguard.and(peer.wireguard) else {
             return Err(format!(
-                "the tunnel between {name} and {other} must be encrypted; upgrade all servers and agents"
+                "the tunnel between {name} and {other} needs WireGuard on both nodes; upgrade all servers and agents"
             ));
         };
         let endpoint = (is_private(own) || !is_private(host)).then_some((host, wireguard.port).into());

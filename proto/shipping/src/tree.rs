@@ -243,7 +243,7 @@ pub fn unpack(archive: &mut dyn Read, into: &Path) -> io::Result<PathBuf> {
     let content = into.join(ROOT);
     match fs::symlink_metadata(&content).is_ok_and(|found| !found.is_symlink()) {
         true => Ok(content),
-        false => Err(refused("the archive has no file or directory `content`")),
+        false => Err(refused("the upload is malformed: the archive has no file or directory `content`")),
     }
 }
 

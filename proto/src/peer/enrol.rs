@@ -107,7 +107,7 @@ async fn enrolled(
         std::iter::once(first).chain(others).filter(|key| !key.is_empty()).map(Zeroizing::new).collect();
     let pinned: [u8; 32] = Sha256::digest(&answer.authority).into();
     if pinned != token.pin {
-        return Err(EnrolError::Answer("the server's CA certificate does not match the token".to_owned()));
+        return Err(EnrolError::Answer("the server's CA certificate does not match the join token".to_owned()));
     }
     let issued = issued(answer, token.cluster, token.id, began)?;
     Ok((StoredIdentity::new(servers, key, &issued), sealing_keys))

@@ -136,7 +136,7 @@ impl StoredIdentity {
             return damaged("the private key does not match the certificate");
         }
         if (signed.name.cluster, signed.name.subject) != (self.cluster()?, self.subject()?) {
-            return damaged("the cluster or subject does not match the certificate");
+            return damaged("the cluster or identity named in the file does not match the certificate");
         }
         Ok(())
     }

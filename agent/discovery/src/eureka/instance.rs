@@ -23,7 +23,7 @@ const URLS: [&str; 4] = ["homePageUrl", "statusPageUrl", "healthCheckUrl", "secu
 pub fn checked_status(word: &str) -> Result<String, Refusal> {
     let known = ["UP", "DOWN", "STARTING", "OUT_OF_SERVICE", "UNKNOWN"];
     let found = known.into_iter().find(|status| status.eq_ignore_ascii_case(word)).map(str::to_owned);
-    found.ok_or_else(|| Refusal::invalid(format!("a status must be one of {}", known.join(", "))))
+    found.ok_or_else(|| Refusal::invalid(format!("the instance status must be one of {}", known.join(", "))))
 }
 
 /// Drops the time stamps, so that registering again changes nothing.
@@ -69,7 +69,7 @@ fn text(value: &Value) -> Option<String> {
 
 fn port(value: &Value) -> Result<u16, Refusal> {
     let number = text(value.get("$").unwrap_or(value)).map_or(Ok(0), |digits| digits.parse());
-    number.map_err(|_| Refusal::invalid("a port must be a number up to 65535"))
+    number.map_err(|_| Refusal::invalid("the instance's port must be a number up to 65535"))
 }
 
 fn without_host(url: &str) -> Option<String> {

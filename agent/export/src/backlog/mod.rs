@@ -304,7 +304,7 @@ impl Log {
                      `max-size`, or set `max-file` to 2 or more",
                     self.origin
                 ),
-                Gap::Damaged => format!("a log file of {} was damaged", self.origin),
+                Gap::Damaged => format!("a log file of {} was damaged, so lines may be missing", self.origin),
             };
             health.count_loss(None, what);
         }

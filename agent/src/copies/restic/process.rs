@@ -204,7 +204,7 @@ impl Restic {
                 ));
             }
             if progress_at.elapsed() > STALLED_AFTER {
-                return "has made no progress for minutes; check that the node can reach the storage";
+                return "was stopped because it made no progress; check that the node can reach the storage";
             }
             sleep(LOOK_EVERY).await;
         }

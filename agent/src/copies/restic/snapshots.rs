@@ -71,7 +71,7 @@ pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Resul
     restic.run(&["unlock", "--cleanup-cache"], quick()).await?;
     let summary = save(restic, dir, backup).await?;
     let snapshots = find(restic, &summary.snapshot_id, Options::default()).await?;
-    let [made] = &snapshots[..] else { return Err(problem("the new snapshot is not in the repository; try again")) };
+    let [made] = &snapshots[..] else { return Err(problem("restic cannot find the snapshot it saved; try again")) };
     let removed = remove_old(restic, backup, &made.id).await;
     let warnings = Vec::from_iter(removed.err().map(|why| format!("cannot remove old snapshots: {why}")));
     let (bytes, sent_bytes) = (summary.total_bytes_processed, summary.data_added);

@@ -222,7 +222,7 @@ impl ProcessControl for ContainerControl {
     }
 
     async fn exit_code(&self) -> Result<Option<i32>, RuntimeError> {
-        let unknown = || RuntimeError::Nonsense { call: ATTACH, cause: "Docker reported no exit code".to_owned() };
+        let unknown = || RuntimeError::Nonsense { call: ATTACH, cause: "the exit code is missing".to_owned() };
         // Only to be held up, like an exec's inspect, while Docker handles the exit.
         let _ = self.runtime.look_at(&self.container, self.runtime.deadlines().look).await;
         self.exit.clone().now_or_never().map(|code| code.ok_or_else(unknown)).transpose()

@@ -16,7 +16,7 @@ use super::super::{ContainerRuntime, RuntimeError};
 use super::DockerRuntime;
 use super::failure::Object;
 
-const CHANGE: &str = "change a container of Docker Compose";
+const CHANGE: &str = "change a container created by Docker Compose";
 /// The longest that a container waits for one that it depends on to be healthy.
 const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 const HEALTH_POLL: Duration = Duration::from_millis(200);

@@ -165,7 +165,7 @@ pub fn pull_cause(words: &str) -> String {
     let lower = words.to_lowercase();
     let remedies: [(&[&str], &str); 7] = [
         (&["no space left"], "free disk space on this node"),
-        (&["toomanyrequests", "rate limit"], "wait, or pull through a mirror"),
+        (&["toomanyrequests", "rate limit"], "wait for the registry's rate limit to reset, or pull through a mirror"),
         (&["no matching manifest"], "the image is not built for this node's platform"),
         (&["x509", "server gave http response"], "configure Docker to trust this registry"),
         (&["manifest unknown", "not found: manifest", "manifest for"], "check the tag"),

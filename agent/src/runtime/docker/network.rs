@@ -218,7 +218,7 @@ fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> 
     for (key, value) in ours {
         let there = labels.get(key).map_or("", String::as_str);
         if there != value {
-            return conflict(format!("the network's label {key} is `{there}` instead of `{value}`"));
+            return conflict(format!("the existing network's label {key} is `{there}` instead of `{value}`"));
         }
     }
     let subnet = format!("{}/{}", wanted.subnet, wanted.prefix);
@@ -226,7 +226,7 @@ fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> 
     let there = (config.subnet.unwrap_or_default(), config.gateway.unwrap_or_default());
     if there != (subnet.clone(), wanted.gateway.to_string()) {
         return conflict(format!(
-            "the network has subnet {} with gateway {} instead of {subnet} with gateway {}",
+            "the existing network has subnet {} with gateway {} instead of {subnet} with gateway {}",
             there.0, there.1, wanted.gateway
         ));
     }

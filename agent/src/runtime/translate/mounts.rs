@@ -138,7 +138,7 @@ fn volume_of<'a>(assignment: &'a Assignment, name: &str) -> Result<&'a VolumeSpe
 fn not_here(name: &str, target: &str) -> RuntimeError {
     RuntimeError::Refused {
         call: CREATE,
-        cause: format!("the content of `{name}` for {target} is not on this node yet"),
+        cause: format!("`{name}`, to be mounted at {target}, is not on this node yet"),
     }
 }
 

@@ -313,7 +313,7 @@ fn over(outer: &Environment, mut below: BTreeMap<String, String>) -> Environment
 fn unread_hint(error: &ReadError) -> &'static str {
     match error {
         ReadError::NotFound => "specify the Compose file with `-f FILE`",
-        ReadError::NotAFile => "specify the path of the Compose file itself",
+        ReadError::NotAFile => "specify the path of the Compose file, not of its directory",
         ReadError::TooLarge { .. } => {
             "move long text values into separate files, and list those files under `configs:`"
         }

@@ -199,7 +199,7 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         } else {
             let (name, alias) = (shorten(name), shorten(alias));
             let message = format!("`{}`: `{name}` cannot be given the alias `{alias}`", field.path);
-            cx.problem(at, message, &format!("refer to `{name}` as `SERVICE.PROJECT` instead of `{alias}`"));
+            cx.problem(at, message, &format!("remove the alias `{alias}`, and reach `{name}` as `SERVICE.PROJECT`"));
         }
     }
 }

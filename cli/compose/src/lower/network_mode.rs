@@ -78,7 +78,7 @@ fn of_builtin_network(cx: &mut Context<'_>, service: &mut Service) {
 
 fn of_host(cx: &mut Context<'_>, at: Mark, service: &mut Service) {
     if !service.ports.is_empty() {
-        cx.notice(at, "`ports` has no effect on the host's network: the program binds the host's ports itself");
+        cx.notice(at, "`ports` has no effect with host networking: the program binds the host's ports itself");
         service.ports.clear();
         service.spec.ports.clear();
     }

@@ -94,7 +94,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
             ),
             "macvlan" | "ipvlan" => cx.problem(
                 driver.node.at,
-                format!("`{}: {text}` is not supported: a container has no address on the LAN", driver.path),
+                format!("`{}: {text}` is not supported: containers cannot get their own LAN address", driver.path),
                 "publish the service's ports on one address of a node, as in `192.168.1.53:53:53/udp`; \
                  for broadcast, multicast or DHCP on the LAN, use `network_mode: host`",
             ),

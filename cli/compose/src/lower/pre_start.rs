@@ -39,7 +39,7 @@ pub fn add(cx: &mut Context<'_>, services: &mut Vec<Service>) {
             let Ok(name) = written.parse::<ServiceName>() else {
                 cx.problem(
                     step.at,
-                    format!("the generated name `{written}` is too long"),
+                    format!("the name `{written}`, which is generated for this `pre_start` step, is too long"),
                     "give the service a shorter name",
                 );
                 continue;

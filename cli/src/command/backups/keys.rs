@@ -72,7 +72,7 @@ pub(super) fn environment(session: &Session, args: &TargetAddArgs) -> Result<BTr
             return Err(Failure::usage(
                 "--env accepts only a variable name, because other users can read values on the command line",
             )
-            .hint("export the variable, or put it in a file for --env-file"));
+            .hint("export the variable and pass `--env NAME`, or put NAME=VALUE in a file for --env-file"));
         }
         let unset =
             || Failure::usage(format!("--env: {name} is not set")).hint("export the variable, or use --env-file");

@@ -92,7 +92,7 @@ impl Proxy {
             request = request.header(name, value);
         }
         let Ok(request) = request.body(Body::new(body)) else {
-            return error(StatusCode::BAD_REQUEST, Code::InvalidArgument, "the path is not valid");
+            return error(StatusCode::BAD_REQUEST, Code::InvalidArgument, "the request has an invalid URL path");
         };
         match self.server.send(request).await {
             // It is ctl that was refused, so another link would not help.

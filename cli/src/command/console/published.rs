@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Failure> {
     if args.host.is_empty() {
-        return Err(Failure::usage("the host name is empty"));
+        return Err(Failure::usage("cannot publish the console: the host name is empty"));
     }
     let provider = args.issuer.as_ref().map(|issuer| provider(session, args, issuer)).transpose()?;
     let client = session.client().await?;

@@ -82,7 +82,7 @@ fn service(name: &str, project: Option<&str>) -> Result<v1::ServiceKey, Failure>
     let key: ServiceKey =
         full.parse().map_err(|_| Failure::usage(format!("--exclude {name} must have the form PROJECT/SERVICE")))?;
     match project.filter(|project| *project != key.project.as_str()) {
-        Some(project) => Err(Failure::usage(format!("--exclude {name} is not in the project {project}"))),
+        Some(project) => Err(Failure::usage(format!("--exclude {name}: that service is not in the project {project}"))),
         None => Ok((&key).into()),
     }
 }

@@ -24,7 +24,7 @@ pub(super) async fn run(
         return Err(Failure::refused("some output may be missing").lines(answer.problems));
     }
     if answer.cut {
-        return Err(Failure::refused("the logs of older containers were omitted")
+        return Err(Failure::refused("there is too much output, so the logs of older containers were omitted")
             .hint("specify fewer services or a shorter time range"));
     }
     if answer.logs.is_empty() {

@@ -349,7 +349,7 @@ async fn prolong(volumes: &[ChosenVolume]) -> Result<(), Failure> {
         let asked = now_ms();
         change_all(volumes, VolumeAction::Lock).await?;
         if now_ms().saturating_sub(std::mem::replace(&mut last, asked)) > LOCK_TRUSTED_MS {
-            return Err(Failure::refused("the lock on the volume expired during the copy").hint("try again"));
+            return Err(Failure::refused("copy failed: ctl renewed its lock on the volume too late").hint("try again"));
         }
     }
 }

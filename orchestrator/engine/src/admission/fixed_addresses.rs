@@ -53,7 +53,7 @@ fn overlap(state: &State, spec: &ProjectSpec, name: &ServiceName, address: Ipv4A
         return None;
     }
     if address.is_loopback() || address.is_link_local() || address.is_multicast() || address.octets()[0] == 0 {
-        return Some("cannot be the address of a service".to_owned());
+        return Some("is a reserved address, which a service cannot use".to_owned());
     }
     let containers = state.ranges().and_then(|ranges| ranges.nets()).map(|nets| nets.containers);
     if let Some(range) = containers.filter(|range| range.contains(address)) {

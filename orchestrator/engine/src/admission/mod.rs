@@ -184,7 +184,7 @@ fn aliases(spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
                     problems.push(problem(&field, &message, "choose another alias"));
                 }
                 if let Some(owner) = owners.insert(alias, name).filter(|owner| *owner != name) {
-                    let message = format!("alias `{alias}` is an alias of `{owner}`, too");
+                    let message = format!("alias `{alias}` is already used by service `{owner}`");
                     problems.push(problem(
                         &field,
                         &message,

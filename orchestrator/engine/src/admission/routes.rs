@@ -83,7 +83,7 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
 fn taken_by_console(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
     let console = state.gateway().console.as_ref()?;
     if spec.name == console.service.project {
-        return Some(problem("name", "the published console uses this name", "choose another name for the project"));
+        return Some(problem("name", "the web console uses this project name", "choose another name for the project"));
     }
     let (service, route) = routes_of(spec).find(|(_, route)| route.claims().contains(&console.host))?;
     let message = format!("host {} belongs to the console", console.host);

@@ -52,7 +52,7 @@ fn put_channel(state: &mut State, name: &str, channel: &AlertChannel, replace: b
     } else if earlier.is_none() && alerts.channels.len() >= ALERT_CHANNELS_MAX {
         return Err(format!("at most {ALERT_CHANNELS_MAX} channels are allowed; remove a channel first"));
     } else if !state.blobs.contains_key(&channel.url) {
-        return Err("the channel's URL was not stored; try again".to_owned());
+        return Err("the server failed to store the channel's URL; try again".to_owned());
     }
     // A corrected URL gets what the wrong one has missed.
     let is_same = |earlier: &Arc<AlertChannel>| {

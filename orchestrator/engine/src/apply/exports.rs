@@ -32,15 +32,13 @@ fn put(state: &mut State, name: &str, settings: &Export, origin: &str, replace: 
         Some(earlier) if earlier.settings.project != settings.project => {
             let scope = earlier.settings.project.as_ref();
             let option = scope.map_or("without --project".to_owned(), |project| format!("with --project {project}"));
-            return Err(format!(
-                "export `{name}` was added {option}; you can only replace it {option}; otherwise, use another name"
-            ));
+            return Err(format!("export `{name}` was added {option}; replace it {option} too, or use another name"));
         }
         None if state.exports.len() >= EXPORTS_MAX => {
             return Err(format!("at most {EXPORTS_MAX} exports are allowed; remove an export first"));
         }
         _ if state.blob(&settings.receiver).is_none() => {
-            return Err("the export's URL was not stored; try again".to_owned());
+            return Err("the server failed to store the export's URL; try again".to_owned());
         }
         _ => {}
     }

@@ -74,7 +74,7 @@ fn define(
     check_named(name, steps).map_err(|why| problem(name, why, ""))?;
     let present = state.gateway.middlewares.get(name);
     if present.is_some_and(|present| present.steps != steps) && !replace {
-        let message = format!("the cluster has another middleware named `{name}`");
+        let message = format!("the cluster already has a different middleware named `{name}`");
         return Err(problem(name, message, "add `--replace` to change the middleware for all routes that use it"));
     }
     let mut auth_services = BTreeMap::new();

@@ -67,7 +67,7 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
         ));
     }
     if settings.blobs().any(|digest| state.blob(digest).is_none()) {
-        return Err("the content was not stored; try again".to_owned());
+        return Err("the server failed to store the secret or password; try again".to_owned());
     }
     Ok(settings)
 }

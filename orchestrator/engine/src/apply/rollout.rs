@@ -139,7 +139,7 @@ pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Re
         wanted().next().is_none() || wanted().any(|t| t.spec_hash == service.spec_hash && t.is_satisfied())
     };
     if !SlotSet::of(state, &service).iter().all(is_done) {
-        return Err("an updated replica no longer counts as done");
+        return Err("a replica is not ready with the new version");
     }
     let wall = state.wall;
     let service = edit(state, key, |rollout| {
@@ -235,7 +235,7 @@ fn volume_conflict(state: &State, spec: &proto_model::spec::ProjectSpec, changed
         let volumes = from.map_or(&service.volumes, |from| &from.volumes);
         let (key, _) = volumes.iter().find(|(key, volume)| spec.volumes.get(*key) != Some(volume))?;
         Some(format!(
-            "volume `{key}` was defined differently in that release, and `{}` needs another definition",
+            "volume `{key}` was defined differently in that release, and `{}` conflicts with that definition",
             service.key.service
         ))
     })

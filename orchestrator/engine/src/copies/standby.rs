@@ -52,7 +52,7 @@ pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
     let turn = failures.checked_rem(others.len()).unwrap_or(0);
     others.rotate_left(turn);
     let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
-    best.copied().ok_or_else(|| "no other node is ready to store a copy".to_owned())
+    best.copied().ok_or_else(|| "no other node is ready to store a standby copy".to_owned())
 }
 
 pub fn is_wanted(state: &State, volume: &Volume) -> bool {

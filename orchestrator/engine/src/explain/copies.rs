@@ -70,7 +70,7 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     };
     let late = match &last_good {
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
-            .then(|| format!("the copy is older than {}", span(max_age_ms))),
+            .then(|| format!("the standby copy is older than its `max_age` of {}", span(max_age_ms))),
         None if is_used_up => Some("an interrupted promotion or move has left the standby copy unusable".to_owned()),
         None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
             .then(|| "the first standby copy has not finished".to_owned()),
@@ -90,7 +90,7 @@ pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopySta
 fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {
     let late = due.filter(|due| wall.0.saturating_sub(due.0) > PATIENCE_MS);
     let failure = log.failure.as_ref().map(|failure| failure.cause.clone());
-    failure.or(late.map(|due| format!("the backup scheduled for {} has not finished", utc(due.0))))
+    failure.or(late.map(|due| format!("the backup scheduled for {} is overdue (waiting or still running)", utc(due.0))))
 }
 
 /// The commands that bring the volumes of a lost node back elsewhere.

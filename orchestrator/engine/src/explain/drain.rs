@@ -56,7 +56,7 @@ fn destination(
         return Err(why);
     }
     if task.spec_hash != service.spec_hash && service.rollout.as_ref().is_some_and(|r| !r.is_running()) {
-        return Err("the service's update stopped before it finished; see `ctl rollout`".to_owned());
+        return Err("the service's update stopped before it finished; see `ctl rollout status SERVICE`".to_owned());
     }
     if let Some(owner) = &task.container.isolation.network_of {
         return Ok((None, format!("moves with `{owner}`, whose network it uses")));

@@ -102,7 +102,7 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
             (format!("{host} is not eligible: {refusal}"), "the node gets a task as soon as it is eligible")
         }
         Ok(()) if node.draining => {
-            (format!("{host} is drained"), "the node gets a task after you run `ctl node activate`")
+            (format!("{host} is drained"), "the node gets a task after you run `ctl node activate NODE`")
         }
         Ok(()) => (format!("{host} is lost"), "the node gets a task as soon as it is back online"),
     };

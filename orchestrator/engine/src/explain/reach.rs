@@ -54,7 +54,7 @@ fn link(state: &State, caller: &Service, callee: &Service) -> Result<String, Obs
     if let Some(alone) = [caller, callee].into_iter().find(|s| s.spec.container.isolation.no_network) {
         return Err((
             format!("{} has `network_mode: none`", alone.key),
-            "remove that setting and apply again".to_owned(),
+            "remove `network_mode: none` and apply again".to_owned(),
         ));
     }
     if caller.spec.container.isolation.host_network {

@@ -120,7 +120,11 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             verdict("inactive", why, "the route is not served until the cause is resolved; see `ctl gateway settings`")
         });
     } else if let Some(why) = &route.refused {
-        return verdict("refused", why, "requests get 503 until the labels are corrected and applied");
+        return verdict(
+            "refused",
+            why,
+            "requests get 503 until the service's routing labels are corrected and applied",
+        );
     }
     let (written, route) = (route, &*state.gateway().resolve(route));
     if let Some(why) = &route.refused {
@@ -209,7 +213,7 @@ fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
         return Some(verdict(
             "pending",
             "the image's port is not known yet",
-            "the leader will query a node for the image's port",
+            "the port will be read from the image automatically",
         ));
     };
     let cause = "the image exposes no TCP port; set the port in the route, or under `expose:`";
@@ -239,7 +243,7 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
         return Some(verdict(
             "pending",
             &format!("{name} has no certificate yet"),
-            "the leader will issue a certificate",
+            "a certificate will be issued automatically",
         ));
     };
     let wanted = directory(&state.gateway().settings.acme, name)?;

@@ -321,7 +321,7 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         }
         (TaskState::Failed, _) => "nothing happens automatically; fix the cause and apply again".to_owned(),
         (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => {
-            "the container keeps running; fix the command and apply again".to_owned()
+            "the container keeps running; fix its `post_start` command and apply again".to_owned()
         }
         (TaskState::Unhealthy, _) => of_unhealthy(service, of),
         (TaskState::Lost, _) if super::data::keeps_slot_empty(state, of) => super::data::waits_for_node(state, of),

@@ -119,7 +119,7 @@ fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -
             end(RunState::Failed, format!("the run could not start: {}", task.status.message))
         }
         Phase::Starting if is_attached && now.since_ms(task.phase_since) >= ATTACH_AWAITED_MS => {
-            end(RunState::Cancelled, "the `ctl run` command that started the run has not attached to it".to_owned())
+            end(RunState::Cancelled, "the `ctl run` command that started the run did not connect in time".to_owned())
         }
         Phase::Running if run.state == RunState::Starting => Some(Transition::Running),
         Phase::Running => {

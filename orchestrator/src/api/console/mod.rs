@@ -80,9 +80,7 @@ impl Console for Api {
     async fn sign_out(&self, request: Request<v1::SignOutRequest>) -> Answer<v1::ChangeResponse> {
         let (call, _) = admit_change(request)?;
         let Caller::Console { token, .. } = call.caller() else {
-            return Err(Status::failed_precondition(
-                "signing out requires a session of the published console, and this request has no such session",
-            ));
+            return Err(Status::failed_precondition("cannot sign out: you are not signed in to the published console"));
         };
         let outcome = self.change(&call, None, ConsoleChange::SignOut { session: *token }.into()).await?;
         changes::changed(&outcome).map(Response::new)

@@ -113,7 +113,7 @@ impl Api {
                 Err(Status::unimplemented("some servers are too old for this feature; upgrade those servers"))
             }
             state if state.is_paused() => {
-                Err(Status::failed_precondition("the cluster was restored; run `ctl cluster adopt` first"))
+                Err(Status::failed_precondition("the cluster is paused after a restore; run `ctl cluster adopt`"))
             }
             state => Ok(state),
         }

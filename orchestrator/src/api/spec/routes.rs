@@ -33,7 +33,7 @@ fn of_others(state: &State, is_other: impl Fn(&ProjectName) -> bool) -> usize {
 }
 
 fn too_much() -> String {
-    format!("the cluster's routes would need more than {} MiB on each node", CLUSTER_MEMORY_MAX >> 20)
+    format!("the cluster's routes would exceed their memory limit of {} MiB on each node", CLUSTER_MEMORY_MAX >> 20)
 }
 
 /// A change that needs no more than before always fits the cluster.

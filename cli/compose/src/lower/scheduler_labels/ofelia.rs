@@ -35,7 +35,7 @@ pub fn definitions<'a>(cx: &mut Context<'_>, labels: &'a [Label]) -> Vec<Definit
             [kind, name, option] => _ = jobs.entry((kind, name)).or_default().insert(option, label),
             _ => cx.notice(
                 label.at,
-                format!("`ofelia.{}` has no effect: the label does not belong to a job", shorten(&label.key)),
+                format!("`ofelia.{}` has no effect: expected `ofelia.TYPE.JOB.OPTION`", shorten(&label.key)),
             ),
         }
     }
@@ -53,7 +53,7 @@ pub fn translate(
     let is_report =
         |option: &str| ["smtp-", "email-", "mail-", "slack-", "save-"].iter().any(|p| option.starts_with(p));
     options.ignore(cx, is_report, "a failed run raises an alert, and `ctl logs` shows its output");
-    options.ignore(cx, |option| option == "delete", "the containers of old runs are removed");
+    options.ignore(cx, |option| option == "delete", "Wherry removes the containers of old runs itself");
     options.ignore(cx, |option| option == "pull", "`ctl apply` determines which image is used");
     let free = free_name(cx, owner, name, project.services).map_err(|why| options.refusal(why));
     let read = free.and_then(|name| read(&mut options, kind, name, owner, project));

@@ -25,7 +25,7 @@ pub fn spec(
     project: &Project<'_>,
 ) -> Result<ServiceSpec, Refusal> {
     if let Some(label) = options.take("container") {
-        return Err(label.refusal("would start an existing container"));
+        return Err(label.refusal("would start an existing container, which a Wherry job cannot do"));
     }
     let container = ContainerSpec {
         image: options.require("image")?.text_of_form(is_image)?,

@@ -196,7 +196,7 @@ fn keep_mixed_versions(state: &State, service: &mut Service, tasks: &[&Task]) {
     }
     let runs =
         others.any(|task| task.status.is_ready() && state.recovery().is_some_and(|r| r.reported.contains(&task.node)));
-    let cause = "containers of several versions were adopted".to_owned();
+    let cause = "after the cluster was restored, its nodes ran several versions of this service".to_owned();
     service.rollout = Some(Rollout {
         from: None,
         to: service.generation,

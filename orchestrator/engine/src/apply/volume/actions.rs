@@ -74,7 +74,7 @@ fn record(state: &State, key: &VolumeKey, action: VolumeAction) -> Result<Volume
     match state.found(key.node, name) {
         _ if chooses && (is_meant || state.found_on(name).next().is_some()) => {}
         Some(found) if found.project == key.project.as_str() => {}
-        Some(_) => return Err("was not created for this project and is not used by it; use Docker's commands".into()),
+        Some(_) => return Err("was not created or used by this project; manage it with `docker volume`".into()),
         None => return Err(UNKNOWN.into()),
     }
     let external = copies.iter().any(|copy| copy.external);

@@ -66,7 +66,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
-                let message = format!("the copy that {} had before is kept in volume {name}", state.node_name(to.node));
+                let message = format!("the previous data on {} is kept in volume {name}", state.node_name(to.node));
                 state.record(set.project.to_string(), "volume-set-aside", message);
             }
         }
@@ -117,7 +117,7 @@ fn lock(state: &mut State, set: &VolumeSet, prolong: bool) -> Result<(), String>
     let (volumes, until) = (records(state, set)?, state.clock.after_ms(LOCK_MS));
     check_each(&volumes, |volume| match (volume.locked_until, prolong) {
         (Some(_), false) => Err("is being copied already; wait for the copy to finish".to_owned()),
-        (None, true) => Err("is no longer locked for copying; try again".to_owned()),
+        (None, true) => Err("lost its lock before the copy finished; try again".to_owned()),
         _ => check(state, volume, VolumeAction::Lock),
     })?;
     volumes.iter().for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = Some(until)));

@@ -75,7 +75,7 @@ fn certificate(node: &Node) -> Option<Condition> {
     let words = Words {
         summary: format!("the certificate of node {host} has not been renewed"),
         cause: cause.clone(),
-        next: "once the certificate has expired, the node must join again".to_owned(),
+        next: "if the certificate expires, the node must join the cluster again".to_owned(),
         command: command(host),
     };
     Some(Condition::new((Certificate, Warning, PATIENT_MS), host.clone(), None, words))

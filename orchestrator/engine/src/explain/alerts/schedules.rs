@@ -43,7 +43,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             continue;
         };
         let (summary, next) = (
-            format!("the cluster's state was not saved to {name}"),
+            format!("the cluster's state was not saved to backup target {name}"),
             "fix the cause, and run `ctl backup run`".to_owned(),
         );
         let words = Words { summary, cause, next, command: "ctl backup target list".to_owned() };
