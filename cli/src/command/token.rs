@@ -55,7 +55,8 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         (_, 1) => "once".to_owned(),
         (_, uses) => format!("{uses} times"),
     };
-    let mut notes = vec![format!("token {}: can be used {times}, expires in {valid}; it is not shown again", made.id)];
+    let mut notes =
+        vec![format!("token {}: can be used {times}, expires in {valid}; its secret is printed only once", made.id)];
     notes.push(match (made.address.as_str(), args.kind) {
         ("", Joining::Program) => "API clients cannot connect yet: start this server with --listen IP".to_owned(),
         (address, Joining::Program) if role.is_empty() => {

@@ -197,7 +197,9 @@ impl Group {
                     "volume {title} is anonymous: mount it as a named volume with `name: {name}`, which keeps its data"
                 ));
             } else if volume.abandoned && state.copies(self.project(), name).iter().any(|copy| copy.is_live()) {
-                return Err(format!("volume {title} is an abandoned copy, so it cannot be moved"));
+                return Err(format!(
+                    "this copy of volume {title} is abandoned; `ctl volume list` shows the current copy"
+                ));
             } else if let Some(user) = users.find(|user| user.running) {
                 return Err(format!(
                     "the container `{}` is using volume `{name}`; stop that container first",

@@ -138,7 +138,7 @@ fn drop_sealed(state: &mut State) {
 fn report_task(mut recovery: Recovery, node: NodeId, task: &Arc<FoundTask>) -> Result<Recovery, String> {
     let id = task.assignment.task;
     if id.0.max(task.assignment.generation) > COUNTER_MAX || task.assignment.addresses.is_empty() {
-        return Err(format!("the node's agent sent an invalid report of task {id}"));
+        return Err(format!("the agent's record of task {id} is invalid"));
     }
     if !recovery.reported.contains(&node) {
         recovery.found.insert((node, id), task.clone());
