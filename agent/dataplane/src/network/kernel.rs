@@ -10,6 +10,7 @@ use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
 
 use super::conntrack;
+use super::entry_zones::EntryZones;
 use super::nftables::{self, Table};
 use super::overlay::{Overlay, Tunnel, smallest_mtu};
 use super::plan::{NetworkPlan, link_local};
@@ -34,6 +35,7 @@ static HAS_TIMEOUTS: LazyLock<bool> = LazyLock::new(|| {
 #[derive(Debug)]
 pub struct Kernel {
     elements: ServiceElements,
+    entry_zones: EntryZones,
     loaded: Option<(RuleInputs, Ruleset)>,
     overlay: Overlay,
     /// Why the tunnels could not be set up. The node works without them.
@@ -62,7 +64,14 @@ pub struct Reconciled {
 impl Kernel {
     pub fn new(wireguard: Launcher) -> Kernel {
         let (elements, overlay) = (ServiceElements::default(), Overlay::new(wireguard));
-        Kernel { elements, loaded: None, overlay, overlay_failure: None, verified: 0 }
+        Kernel {
+            elements,
+            entry_zones: EntryZones::default(),
+            loaded: None,
+            overlay,
+            overlay_failure: None,
+            verified: 0,
+        }
     }
 
     /// Returns `None` while the bridge does not exist. Runs no program unless the plan or the host's ruleset changed.
@@ -78,6 +87,9 @@ impl Kernel {
         }
         if add_routes(plan, &bridge)? && had_routes {
             repaired.push("routes");
+        }
+        if !self.overlay.tunnels.is_empty() && self.entry_zones.disable_early_demux()? {
+            repaired.push("sysctls");
         }
         // After the rules, which keep strangers out of the tunnels.
         if has_overlay_work {
@@ -117,6 +129,10 @@ impl Kernel {
         let lost_endpoint = self.elements.update(plan, zone, tunnels);
         let mut wanted = ruleset(plan, zone, &self.elements, [&format!("\"{}\"", bridge.name), &bridge.mac], tunnels);
         super::dial_log::add_rules(&mut wanted[0], plan, zone);
+        if old.is_none() {
+            self.entry_zones = EntryZones::read();
+        }
+        self.entry_zones.add_rules(&mut wanted[0], plan, &bridge.name);
         if *HAS_TIMEOUTS {
             expire_closed_connections(&mut wanted[0]);
             keep_udp_clients(&mut wanted[0], plan);
@@ -180,8 +196,9 @@ pub fn overlap(plan: &NetworkPlan, bridge_index: u32) -> Option<String> {
         others.find_map(|(net, link)| Some((net, link, ours.into_iter().flatten().find(|r| r.overlaps(net))?)))?;
     let link = routes::link_at(link).ok()??.name;
     Some(format!(
-        "this host routes {net} over {link}, which overlaps the cluster's {range}, so some addresses in the \
-         overlap cannot be reached; remove that route, or create the cluster with another --range"
+        "this host routes {net} over {link}, which overlaps the cluster's {range}. Some of these addresses \
+        are unreachable until you remove that route. If you need the route, you must create a new cluster with \
+        another --range"
     ))
 }
 
@@ -200,8 +217,8 @@ pub fn advice(error: &io::Error) -> String {
         io::ErrorKind::NotFound => ("`nft` is not installed".to_owned(), "install the package nftables"),
         io::ErrorKind::PermissionDenied => (
             error.to_string(),
-            "run as root with CAP_NET_ADMIN; after an upgrade, run the installer again to update the systemd \
-             units",
+            "Wherry must run as root with CAP_NET_ADMIN. If this began with an upgrade, run the installer again to \
+             update the systemd units",
         ),
         _ => (
             error.to_string(),

@@ -7,6 +7,7 @@
 pub mod connections;
 mod conntrack;
 pub mod dial_log;
+mod entry_zones;
 pub mod forwarder;
 pub mod kernel;
 pub mod namespace;

@@ -24,6 +24,20 @@ pub(super) fn exchange<M>(protocol: Option<Protocol>, messages: Vec<(M, u16)>) -
 where
     M: NetlinkSerializable + NetlinkDeserializable,
 {
+    let mut replies = Vec::new();
+    for_each_reply(protocol, messages, |reply| replies.push(reply))?;
+    Ok(replies)
+}
+
+/// Like `exchange`, for dumps that are too long to keep.
+pub(super) fn for_each_reply<M>(
+    protocol: Option<Protocol>,
+    messages: Vec<(M, u16)>,
+    mut take: impl FnMut(M),
+) -> io::Result<()>
+where
+    M: NetlinkSerializable + NetlinkDeserializable,
+{
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, protocol)?;
     let mut bytes = Vec::new();
     for (message, flags) in messages {
@@ -36,15 +50,15 @@ where
     }
     rustix::net::send(&socket, &bytes, SendFlags::empty())?;
 
-    let (mut buffer, mut replies) = (vec![0; DATAGRAM_MAX_BYTES], Vec::new());
+    let mut buffer = vec![0; DATAGRAM_MAX_BYTES];
     loop {
         let (received, _) = retry_on_intr(|| rustix::net::recv(&socket, &mut buffer[..], RecvFlags::empty()))?;
         let mut rest = &buffer[..received];
         while let Some(length) = rest.first_chunk().map(|length| u32::from_ne_bytes(*length).max(4) as usize) {
             match NetlinkMessage::<M>::deserialize(rest).map(|reply| reply.payload) {
-                Ok(NetlinkPayload::InnerMessage(reply)) => replies.push(reply),
+                Ok(NetlinkPayload::InnerMessage(reply)) => take(reply),
                 Ok(NetlinkPayload::Error(error)) if error.code.is_some() => return Err(error.to_io()),
-                Ok(NetlinkPayload::Error(_) | NetlinkPayload::Done(_)) => return Ok(replies),
+                Ok(NetlinkPayload::Error(_) | NetlinkPayload::Done(_)) => return Ok(()),
                 Ok(_) => {}
                 // A dump also lists other programs' objects, which may be of kinds that the library does not know.
                 Err(error) => tracing::debug!(%error, "skipped a netlink message"),

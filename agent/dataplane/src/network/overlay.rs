@@ -263,7 +263,7 @@ fn route_back_to_entry(
     mtu: u32,
 ) -> io::Result<bool> {
     // Such a client's packets arrive by the bridge, which strict reverse path filtering would refuse.
-    routes::set_sysctl(&format!("ipv4/conf/{}/rp_filter", bridge.name), "2")?;
+    let has_set_filter = routes::set_sysctl(&format!("ipv4/conf/{}/rp_filter", bridge.name), "2")?;
     // With the interface in the rule, the tunnel's outer packet, which has the same mark, is not routed into the tunnel.
     let marked = vec![
         RuleAttribute::Iifname(bridge.name.clone()),
@@ -271,6 +271,7 @@ fn route_back_to_entry(
         RuleAttribute::FwMask(ENTRY_MASK),
     ];
     let table = u32::from(gateway);
-    Ok(vxlan.put_default(table, placeholder, vxlan::node_mac(gateway), mtu)?
+    Ok(has_set_filter
+        | vxlan.put_default(table, placeholder, vxlan::node_mac(gateway), mtu)?
         | routes::add_rule(AddressFamily::Inet, marked, table)?)
 }

@@ -12,6 +12,7 @@ use tests::docker::netns::{Netns, SILENCE, echo, exchange};
 use tests::docker::{until, until_true};
 
 use crate::network::docker_rules::under_each;
+use crate::network::one_client_port;
 use crate::network::setup::{PORT, idle, resolve, serving};
 
 pub fn on(node: &str, name: &str, keys: &str) -> String {
@@ -64,6 +65,7 @@ fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
             }
             transfers(outside, (Cluster::address(at).into(), 8000), SWITCH.into());
         }
+        one_client_port::is_answered_through_every_node(&cluster, 8000);
         transfers(&hosts[0].net, (db_vip, PORT), gateway);
         let balanced: BTreeSet<String> = (0..60).map(|_| db.net.tcp((web_vip, PORT)).server).collect();
         assert_eq!(balanced.len(), 3);
@@ -72,6 +74,7 @@ fn three_hosts_are_one_network_under_the_rules_of_every_docker() {
         assert_eq!(other.net.tcp((gateway, PORT)).client, other.address);
         assert!(db.net.is_cut_from((gateway, PORT)), "internal, and another node's host");
     });
+    one_client_port::connections_outlive_the_loading_of_zones(&cluster, 8000);
 
     // Only nodes may send into a tunnel: neither a neighbour of theirs, nor a container behind a node's address.
     let device = hosts[1].net.sh("ip -details link show type vxlan");
@@ -109,15 +112,20 @@ fn a_tunnel_is_repaired_its_faults_are_named_and_it_goes_with_its_node() {
         until_true("the tunnel works", || !client.net.is_cut_from((web.address, PORT)) && reasons().is_empty());
         transfers(&client.net, (web.address, PORT), client.address);
     };
-    for (count, fault) in
-        (1..).zip(["ip route del 10.210.1.0/24", "ip link del $(ip -br link show type vxlan | cut -d' ' -f1)"])
-    {
+    for (count, fault) in (1..).zip([
+        "ip route del 10.210.1.0/24",
+        "ip link del $(ip -br link show type vxlan | cut -d' ' -f1)",
+        "echo 1 >/proc/sys/net/ipv4/conf/$(ip -o link show type vxlan | sed 's/.* master //; s/ .*//')/rp_filter",
+    ]) {
         first.net.sh(fault);
         until_true(fault, || {
-            first.ctl(&["events"]).out.contains(&format!("tunnels; Wherry restored them (repair {count})"))
+            first.ctl(&["events"]).out.contains(&format!("tunnels; Wherry restored them (repairs so far: {count})"))
         });
         works();
     }
+    first.net.sh("echo 1 >/proc/sys/net/ipv4/ip_early_demux");
+    until_true("a sysctl is repaired", || first.ctl(&["events"]).out.contains("sysctls; Wherry restored them"));
+    assert_eq!(first.net.sh("cat /proc/sys/net/ipv4/ip_early_demux").trim(), "0");
 
     second.net.sh("iptables -A INPUT -p udp --dport 4789 -j DROP");
     until_true("a closed port is named", || reasons().contains("allow UDP port 4789 from 10.88.0.1 to 10.88.0.2"));

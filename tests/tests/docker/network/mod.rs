@@ -12,6 +12,7 @@ mod encryption;
 mod home_lab;
 mod many_services;
 mod modes;
+mod one_client_port;
 mod port_matrix;
 mod port_reuse;
 mod published_ports;
