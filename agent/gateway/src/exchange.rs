@@ -13,6 +13,7 @@ use hyper_util::rt::TokioIo;
 use proto_route::RouteScheme;
 use proto_route::rule::RuleInput;
 
+use crate::client_body::ClientBody;
 use crate::clients::ClientConnection;
 use crate::config::Entrypoint;
 use crate::content::Content;
@@ -33,6 +34,7 @@ pub async fn answer(
     request: Request<Incoming>,
 ) -> Response<ResponseBody> {
     let (mut head, body) = request.into_parts();
+    let body = ClientBody::new(body, head.version);
     let mut record = Record::begin(client, &head, &table);
     let (is_http1, is_head) = (head.version < Version::HTTP_2, head.method == Method::HEAD);
     let mut response = respond(&table, &mut head, body, &mut record).await.unwrap_or_else(Response::from);
@@ -51,7 +53,7 @@ pub async fn answer(
 async fn respond(
     table: &RouteTable,
     head: &mut Parts,
-    body: Incoming,
+    body: ClientBody,
     record: &mut Record,
 ) -> Result<Response<Content>, ErrorPage> {
     let (host, client) = (&request::normalize(head)?, &record.client);
@@ -132,7 +134,7 @@ pub fn choose_route<'t>(
     if origin.is_https && route.config.route.scheme == RouteScheme::Passthrough {
         return Err(ErrorPage(
             StatusCode::MISDIRECTED_REQUEST,
-            "Requests for this hostname must use a separate connection.",
+            "Your browser reused a connection that cannot serve this site. Retry on a new connection.",
         ));
     }
     Ok(route)
@@ -141,7 +143,7 @@ pub fn choose_route<'t>(
 async fn to_service(
     route: &ServedRoute,
     request: &mut RoutedRequest<'_>,
-    body: Incoming,
+    body: ClientBody,
     record: &mut Record,
 ) -> Result<Response<Content>, ErrorPage> {
     let (head, config) = (&mut *request.head, &route.config.route);

@@ -10,7 +10,7 @@
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
 //!    `own_response`.
-//! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`.
+//! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
 //! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
 //! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
@@ -23,6 +23,7 @@ mod access_log;
 mod backend_tls;
 mod basic_auth;
 mod certificate;
+mod client_body;
 mod client_stream;
 mod clients;
 mod compress;

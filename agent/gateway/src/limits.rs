@@ -26,6 +26,9 @@ pub const STREAMS_MAX: u32 = 128;
 pub const ROUTING_STEPS_MAX: usize = 32 << 20;
 /// The same for the patterns of all of a route's middlewares together.
 pub const REWRITE_STEPS_MAX: usize = 8 << 20;
+/// How much of an unneeded HTTP/2 request body is discarded, and for how long, before its stream is reset.
+pub const DISCARD_MAX_BYTES: usize = 256 << 10;
+pub const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 /// For the TLS handshake, and again for the first request's headers.
 pub const HEAD_WITHIN: Duration = Duration::from_secs(10);
 /// From the end of a response until the next request's headers are complete.

@@ -8,10 +8,11 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::body::{Body, Frame, Incoming, SizeHint};
+use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::{Timeout, timeout};
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
+use crate::client_body::ClientBody;
 use crate::clients::ClientConnection;
 use crate::error_page::ErrorPage;
 
@@ -31,12 +32,12 @@ pub struct Upload {
 }
 
 #[derive(Debug, Default)]
-pub struct RequestBody(Option<(Incoming, Arc<Upload>)>, Option<HeldBack>);
+pub struct RequestBody(Option<(ClientBody, Arc<Upload>)>, Option<HeldBack>);
 
 type HeldBack = Pin<Box<Timeout<WaitForCancellationFutureOwned>>>;
 
 impl RequestBody {
-    pub fn new(body: Incoming, max_bytes: u64, client: &Arc<ClientConnection>) -> RequestBody {
+    pub fn new(body: ClientBody, max_bytes: u64, client: &Arc<ClientConnection>) -> RequestBody {
         let body = (!body.is_end_stream()).then(|| {
             let (bytes, waits_for_client, failure) = Default::default();
             (body, Arc::new(Upload { bytes, waits_for_client, failure, max_bytes, client: Arc::clone(client) }))

@@ -135,7 +135,7 @@ async fn accept(
     loop {
         let accepted = listener.accept().await;
         if let Err(error) = accepted.and_then(|(stream, peer)| assign(&frontend, &workers, entrypoint, stream, peer)) {
-            tracing::warn!(%error, "the gateway cannot accept a connection");
+            tracing::warn!(%error, "the gateway cannot accept a connection; retrying");
             sleep(ERROR_PAUSE).await;
         }
     }

@@ -7,8 +7,9 @@ use super::frames::{ACK, DATA, END_STREAM, GOAWAY, HEADERS, PING, RST_STREAM, SE
 use super::frames::{PING_PAYLOAD, PROTOCOL, frame, settings};
 use crate::gateway::site::Site;
 
-/// Entry 8 of HPACK's static table.
+/// Entries 8 and 13 of HPACK's static table.
 const STATUS_200: u8 = 0x88;
+const STATUS_404: u8 = 0x8d;
 
 #[derive(Debug, Clone, Copy)]
 pub enum Outcome {
@@ -16,10 +17,14 @@ pub enum Outcome {
     Fatal(u8),
     /// RST_STREAM with this code. 5.4.1 allows `Fatal` in its place.
     Reset(u8),
+    /// RST_STREAM without an error, on this stream.
+    Stopped(u32),
     /// A whole response of status 200, with this in its body.
     Served(&'static str),
     /// A response of status 200 without a body.
     Empty,
+    /// A whole response of status 404.
+    NotFound,
     /// Exactly so many more bytes of a body.
     Bytes(usize),
     Pong,
@@ -37,6 +42,7 @@ pub enum Step {
 struct Frame {
     kind: u8,
     flags: u8,
+    stream: u32,
     payload: Vec<u8>,
 }
 
@@ -80,12 +86,13 @@ impl Client {
                 (Settings, SETTINGS, _) if frame.flags == 0 => return Ok(()),
                 (SettingsAck, SETTINGS, []) | (Pong, PING, PING_PAYLOAD) if frame.flags == ACK => return Ok(()),
                 (Reset(code), RST_STREAM, &[0, 0, 0, got]) if is(got, code) => return Ok(()),
+                (Stopped(stream), RST_STREAM, [0, 0, 0, 0]) if frame.stream == stream => return Ok(()),
                 (Fatal(code) | Reset(code), GOAWAY, &[_, _, _, _, 0, 0, 0, got, ..]) if is(got, code) => {
                     return self.wait_for_close();
                 }
                 (_, WINDOW_UPDATE, _) if !matches!(outcome, Settings) => continue,
-                (Served(_) | Empty | Bytes(_), HEADERS, [STATUS_200, ..]) => {}
-                (Served(_) | Empty | Bytes(_), DATA, bytes) => body.extend(bytes),
+                (Served(_) | Empty | Bytes(_), HEADERS, [STATUS_200, ..]) | (NotFound, HEADERS, [STATUS_404, ..]) => {}
+                (Served(_) | Empty | Bytes(_) | NotFound, DATA, bytes) => body.extend(bytes),
                 _ => return Err(io::Error::other(format!("{frame:?}"))),
             }
             let text = String::from_utf8_lossy(&body);
@@ -93,6 +100,7 @@ impl Client {
                 Bytes(count) if ends || body.len() >= count => body.len() == count,
                 Served(part) if ends => text.contains(part),
                 Empty if ends => body.is_empty(),
+                NotFound if ends => true,
                 _ => continue,
             };
             return if is_right { Ok(()) } else { Err(io::Error::other(format!("the body {text:?}"))) };
@@ -111,6 +119,7 @@ impl Client {
         self.0.read_exact(&mut head)?;
         let mut payload = vec![0; u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize];
         self.0.read_exact(&mut payload)?;
-        Ok(Frame { kind: head[3], flags: head[4], payload })
+        let stream = u32::from_be_bytes([head[5], head[6], head[7], head[8]]);
+        Ok(Frame { kind: head[3], flags: head[4], stream, payload })
     }
 }

@@ -68,3 +68,17 @@ fn responses_stay_within_windows() {
         ("6.9.2 window below 0", Bytes(2), stalled(5, &[initial_window(1), ack(), increment(1, 6)])),
     ]);
 }
+
+/// 8.1 allows a reset at once, but some clients then lose the response.
+#[test]
+fn a_client_can_finish_a_small_request_after_its_response() {
+    let unrouted = POST.replace("a.test", "unknown.test");
+    let answered = |stream| vec![headers(END_HEADERS, stream, &unrouted), Await(NotFound), ping(), Await(Pong)];
+    let large = vec![frame(DATA, 0, 3, &[0; 16_384]); 17];
+    check([
+        ("8.1 late body", Pong, [answered(1), vec![last_data("x"), ping()]].concat()),
+        ("8.1 late body that never comes", Stopped(1), answered(1)),
+        // The time limit alone would stop stream 1 first.
+        ("8.1 late body that is too large", Stopped(3), [answered(1), answered(3), large].concat()),
+    ]);
+}
