@@ -19,6 +19,10 @@ pub use proto_model::*;
 
 /// Request metadata for `Control.GetSnapshot`: answer from the local State, even if stale, instead of the leader's.
 pub const STALE: &str = "wherry-stale";
+/// Request metadata: the client can ask other servers, so this one should wait only briefly for a leader.
+pub const CAN_FAIL_OVER: &str = "wherry-can-fail-over";
+/// Metadata of an UNAVAILABLE status: this server reaches no leader, but another server may.
+pub const NO_LEADER: &str = "wherry-no-leader";
 
 /// Error metadata telling an agent that its node was removed. The value is State's epoch and revision, as `1 4711`.
 pub const NODE_REMOVED: &str = "wherry-node-removed";

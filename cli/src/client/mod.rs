@@ -50,6 +50,8 @@ pub const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 const REFUSAL_TRAILER: &str = "wherry-refusal-bin";
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+/// Time left for the last server that is asked for a stream, so that the error is its answer and not a timeout.
+const LAST_ATTEMPT: Duration = Duration::from_secs(4);
 
 /// One connection to one server.
 #[derive(Debug, Clone)]
@@ -358,23 +360,29 @@ impl Client {
         let end = Instant::now() + within;
         let mut pause = RETRY_FIRST;
         let mut was_undecided = false;
-        let mut strangers = 0;
+        let (mut refusals, mut no_leader) = (0, None);
         loop {
             let (turn, servers) = self.transport.turn();
-            let mut request = Request::new(message.clone());
+            let mut request = self.transport.request(message.clone());
             request.set_timeout(end.saturating_duration_since(Instant::now()));
             let status = match timeout_at(end, call(self.control(), request)).await {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) => transport::server_gone(status),
                 Err(_) => Status::deadline_exceeded(format!("no response within {} s", within.as_secs())),
             };
-            strangers += usize::from(status.code() == Code::Unauthenticated);
+            refusals += usize::from(status.code() == Code::Unauthenticated);
+            if status.metadata().contains_key(proto::NO_LEADER) {
+                // This server accepts the client, so the refusals came from a server that was removed.
+                (refusals, no_leader) = (0, Some(status.clone()));
+            }
             // A leader that lost its majority during a change cannot tell the outcome; the next one can.
             let is_undecided =
                 changes && status.code() == Code::DeadlineExceeded && !std::mem::replace(&mut was_undecided, true);
             let may_go_better =
-                is_undecided || self.transport.pass_over(turn, &status) && (strangers == 0 || strangers < servers);
+                is_undecided || self.transport.pass_over(turn, &status) && (refusals == 0 || refusals < servers);
             if !may_go_better || Instant::now() + pause >= end {
+                let status =
+                    no_leader.filter(|_| may_go_better && status.code() == Code::Unauthenticated).unwrap_or(status);
                 return Err(self.call_error(what, within, changes, &status));
             }
             sleep(pause).await;
@@ -395,18 +403,25 @@ impl Client {
         Fut: Future<Output = Result<Response<Streaming<A>>, Status>>,
     {
         let end = Instant::now() + self.read_deadline;
-        let mut strangers = 0;
+        let search_end = Instant::now() + self.read_deadline.min(READ_DEADLINE).saturating_sub(LAST_ATTEMPT);
+        let (mut refusals, mut pause) = (0, RETRY_FIRST);
         loop {
             let (turn, servers) = self.transport.turn();
             let shown = if is_endless { self.transport.shown() } else { None };
-            let status = match timeout_at(end, call(self.control(), Request::new(message.clone()))).await {
+            let status = match timeout_at(end, call(self.control(), self.transport.request(message.clone()))).await {
                 Ok(Ok(response)) => return Ok(Incoming::new(response.into_inner(), shown)),
                 Ok(Err(status)) => transport::server_gone(status),
                 Err(_) => return Err(CallError::Deadline { what, after_s: self.read_deadline.as_secs() }),
             };
-            strangers += 1;
+            if servers > 1 && status.metadata().contains_key(proto::NO_LEADER) && Instant::now() + pause < search_end {
+                self.transport.pass_over(turn, &status);
+                sleep(pause).await;
+                (refusals, pause) = (0, (pause * 2).min(RETRY_MAX));
+                continue;
+            }
+            refusals += 1;
             let is_passed_over = self.transport.pass_over(turn, &status) && status.code() == Code::Unauthenticated;
-            if !is_passed_over || strangers >= servers {
+            if !is_passed_over || refusals >= servers {
                 return Err(self.call_error(what, self.read_deadline, false, &status));
             }
         }
@@ -436,7 +451,9 @@ impl Client {
             Code::NotFound => CallError::NotFound { message },
             Code::Unimplemented => CallError::Failed {
                 what,
-                message: "the server is older than this ctl and does not support the request".to_owned(),
+                message: "the server is older than this ctl and does not support the request. Upgrade the cluster \
+                     with `ctl cluster upgrade`"
+                    .to_owned(),
             },
             _ => CallError::Failed { what, message },
         }

@@ -13,7 +13,7 @@ use super::{Client, transport};
 use crate::exit::{Exit, Failure};
 use crate::name::ResolvedName;
 
-const OPENING: &str = "opening a stream to a node";
+const OPENING: &str = "connecting to the node through a server";
 /// Above the server's own limit, so that its message arrives.
 const OPEN_WITHIN: Duration = Duration::from_secs(35);
 

@@ -124,6 +124,15 @@ impl Transport {
         }
     }
 
+    /// A request for one attempt. With several servers, it asks the server to give up soon if it reaches no leader.
+    pub(super) fn request<Q>(&self, message: Q) -> tonic::Request<Q> {
+        let (mut request, (_, servers)) = (tonic::Request::new(message), self.turn());
+        if servers > 1 {
+            request.metadata_mut().insert(proto::CAN_FAIL_OVER, AsciiMetadataValue::from_static("1"));
+        }
+        request
+    }
+
     /// If the error is specific to the contacted server, fails over to the next and returns true. That includes
     /// `Unauthenticated`, which a removed server relays when its peers reject it.
     pub(super) fn pass_over(&self, turn: u64, status: &Status) -> bool {

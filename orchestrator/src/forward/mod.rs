@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
+use tonic::metadata::MetadataValue;
 use tower::{Layer, Service};
 
 use crate::access::rights::{CallRoute, route};
@@ -29,6 +30,8 @@ use crate::raft::{Leadership, Peers, RaftTerm};
 
 /// How long a call waits for a reachable leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(8);
+/// The same for a client that can ask other servers. This server may be the only one that is cut off, or was removed.
+const LEADER_BRIEFLY_WITHIN: Duration = Duration::from_secs(1);
 /// Delay between forwarding attempts.
 const AGAIN: Duration = Duration::from_millis(50);
 /// Answered locally if the client asks for a stale read.
@@ -60,7 +63,7 @@ impl Forward {
                 }
             }),
             Ok(Err(_)) => Err(Status::unavailable("this server is shutting down; try another server")),
-            Err(_) => Err(Status::unavailable(
+            Err(_) => Err(no_leader(
                 "the cluster has no leader, because a majority of the servers cannot reach each other; bring the \
                  unreachable servers back online (`ctl get servers --stale` shows their last known state)",
             )),
@@ -90,6 +93,18 @@ impl Forward {
         let _ = leadership.wait_for(|l| l.leading().is_none_or(|t| t.term != term.term)).await;
         Status::unavailable("this server is no longer the leader; ask again")
     }
+}
+
+/// Until when a call that arrives now may wait for a leader.
+fn wait_until(request: &Request<Body>) -> Instant {
+    let can_fail_over = request.headers().contains_key(proto::CAN_FAIL_OVER);
+    Instant::now() + if can_fail_over { LEADER_BRIEFLY_WITHIN } else { LEADER_WITHIN }
+}
+
+fn no_leader(message: impl Into<String>) -> Status {
+    let mut status = Status::unavailable(message);
+    status.metadata_mut().insert(proto::NO_LEADER, MetadataValue::from_static("1"));
+    status
 }
 
 #[derive(Debug)]
@@ -176,7 +191,7 @@ async fn once<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone,
 {
-    let end = Instant::now() + LEADER_WITHIN;
+    let end = wait_until(&request);
     let kept = match relay::BufferedRequest::of(request).await {
         Ok(kept) => kept,
         Err(status) => return Ok(status.into_http()),
@@ -196,7 +211,7 @@ where
                 Ok(response) => response,
                 Err(problem) => {
                     if Instant::now() + AGAIN >= end {
-                        return Ok(Status::unavailable(format!("the leader cannot be reached: {problem}")).into_http());
+                        return Ok(no_leader(format!("the leader cannot be reached: {problem}")).into_http());
                     }
                     tokio::time::sleep(AGAIN).await;
                     continue;
@@ -237,7 +252,7 @@ async fn stream<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>> + Clone,
 {
-    match forward.leader(Instant::now() + LEADER_WITHIN).await {
+    match forward.leader(wait_until(&request)).await {
         Err(status) => Ok(status.into_http()),
         Ok(Leader::Here(term)) => match CallContext::of(request.extensions()).and_then(|call| call.still()) {
             Err(status) => Ok(status.into_http()),
@@ -253,7 +268,7 @@ where
             };
             match passed {
                 Ok(response) => Ok(response.map(|body| RevocableBody::response(body, forward.replaced(address)))),
-                Err(problem) => Ok(Status::unavailable(format!("the leader cannot be reached: {problem}")).into_http()),
+                Err(problem) => Ok(no_leader(format!("the leader cannot be reached: {problem}")).into_http()),
             }
         }
     }

@@ -233,6 +233,39 @@ async fn a_server_that_was_away_hears_a_leader_that_it_does_not_know() {
     council.shutdown().await;
 }
 
+/// The second server is removed while it is away, so it never hears of the later leader. The context lists it twice,
+/// as it does a server that it knows by name and by address.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_reaches_no_leader_does_not_lock_a_context_out() {
+    let mut council = Council::of(2).await;
+    let (away, address) = (council.id(1), council.operators(1).to_string());
+    let contexts = context(&council, 1, vec![address.clone(), address]).await;
+    let connect = async || {
+        let remote = contexts.open("prod").await.expect("opens");
+        Client::remote("prod", &remote, contexts.clone()).await.expect("somebody answers")
+    };
+    until("it knows the operator", async || connect().await.snapshot("", 0).await.ok()).await;
+    council.stop(1).await;
+    until("it is missed", async || (council.server(&away).await?.state != "ready").then_some(())).await;
+    let newcomers = [council.add().await, council.add().await];
+    until("three vote", async || council.voters().await.filter(|(voters, _)| *voters == 3)).await;
+    let asked = v1::RemoveServerRequest { request: request(1), server: away.clone() };
+    council.control(0).remove_server(asked).await.expect("three stay");
+    until("it is no member", async || council.snapshot(0).await.ok().filter(|seen| seen.servers.len() == 3)).await;
+    connect().await.snapshot("", 0).await.expect("the context learns of the newcomers");
+    council.stop(0).await;
+    assert!(newcomers.contains(&council.leader().await));
+
+    council.start(1).await;
+    let mut asked = tonic::Request::new(v1::GetSnapshotRequest::default());
+    asked.metadata_mut().insert(proto::CAN_FAIL_OVER, "1".parse().expect("ASCII"));
+    let told = council.control(1).get_snapshot(asked).await.expect_err("it reaches no leader");
+    assert!(told.metadata().contains_key(proto::NO_LEADER), "{told:?}");
+    connect().await.snapshot("", 0).await.expect("a call goes on to another server");
+    connect().await.watch("", 0).await.expect("so does a stream");
+    council.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_context_that_was_told_of_one_server_learns_of_the_others() {
     let mut council = Council::of(3).await;
