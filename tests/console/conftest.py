@@ -13,6 +13,8 @@ from projects import application
 from publication import Publication
 from tab import Tab
 
+# The full browser would also render its own toolbar for every test.
+CHROMIUM = "/usr/bin/chromium-headless-shell"
 CHROMIUM_OPTIONS = [
     "--disable-background-networking",
     "--disable-component-update",
@@ -62,7 +64,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     home = str(tmp_path_factory.mktemp("browser"))
     with sync_playwright() as playwright:
         chromium = playwright.chromium.launch(
-            executable_path="/usr/bin/chromium", args=CHROMIUM_OPTIONS, env={"HOME": home, "PATH": os.defpath}
+            executable_path=CHROMIUM, args=CHROMIUM_OPTIONS, env={"HOME": home, "PATH": os.defpath}
         )
         yield chromium
         chromium.close()

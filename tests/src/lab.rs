@@ -38,9 +38,9 @@ fn ip(words: &[&str]) {
     assert!(output.status.success(), "ip {words:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// The program under test: WHERRY_ORCHESTRATOR, else the one beside this program.
+/// The program under test.
 pub fn orchestrator() -> PathBuf {
-    std::env::var_os("WHERRY_ORCHESTRATOR").map_or_else(|| crate::programs::path("orchestrator"), PathBuf::from)
+    crate::programs::path("orchestrator")
 }
 
 // === impl Lab ===

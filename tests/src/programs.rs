@@ -13,6 +13,11 @@ pub fn profile_directory() -> PathBuf {
     own.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("it is in a directory").to_owned()
 }
 
+/// Whether the programs under test are release builds, as in `make figures` and `make chaos`.
+pub fn are_release_builds() -> bool {
+    !cfg!(debug_assertions) || std::env::var_os("WHERRY_PROGRAM").is_some()
+}
+
 /// The path of `wherry`, `ctl`, `orchestrator` or `agent`.
 #[track_caller]
 pub fn path(name: &str) -> PathBuf {

@@ -2,8 +2,8 @@
 //!
 //! `dev` starts and removes clusters, `engine` looks at Docker from outside Wherry, `traces` lists what a cluster has on
 //! this machine, `wire` asks published ports and the resolver, `load` does so all the time, `private_engine` and `proxy` are an
-//! engine to break and what stands before it, `node` a host of several servers' cluster, `servers` lends PostgreSQL and others the
-//! names that people write, `figures` keeps what was measured.
+//! engine to break and what stands before it, `node` a host of several servers' cluster,
+//! `figures` keeps what was measured.
 //! `engine_kind` says which Docker a private engine is. `quorum` is three hosts that are all servers.
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
@@ -23,7 +23,6 @@ pub mod private_engine;
 pub mod proxy;
 pub mod quorum;
 pub mod registry;
-pub mod servers;
 pub mod sshd;
 pub mod team;
 pub mod traces;
@@ -37,7 +36,9 @@ use std::time::{Duration, Instant};
 pub const IMAGE: &str = "wherry/shop:dev";
 /// Longest wait for something that must happen.
 pub const PATIENCE: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
+/// A question that starts a program is asked less often, so that waiting does not keep a core busy.
+const POLL_MIN: Duration = Duration::from_millis(20);
+const POLL_MAX: Duration = Duration::from_millis(200);
 
 /// Asks until there is an answer.
 ///
@@ -47,11 +48,12 @@ const POLL: Duration = Duration::from_millis(20);
 pub fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     let end = Instant::now() + PATIENCE;
     loop {
+        let asked = Instant::now();
         if let Some(answer) = ask() {
             return answer;
         }
         assert!(Instant::now() < end, "not within {} s: {what}", PATIENCE.as_secs());
-        std::thread::sleep(POLL);
+        std::thread::sleep((asked.elapsed() * 4).clamp(POLL_MIN, POLL_MAX));
     }
 }
 

@@ -70,18 +70,27 @@ impl PrivateEngine {
         let dir = tempfile::Builder::new().prefix("wherry-engine-").tempdir().expect("a temporary directory");
         let mut private =
             PrivateEngine { options, name, dir, child: None, companions: Vec::new(), has_default_bridge: false };
-        std::fs::create_dir(private.data()).expect("a directory");
-        let size = format!("size={}m,mode=711", private.options.data_mb);
-        let data = private.data().display().to_string();
-        if private.options.data_mb != ON_DISK {
-            sh(&["mount", "-t", "tmpfs", "-o", &size, "wherry-test", &data]);
-        }
+        private.mount_disks();
         sh(&["ip", "netns", "add", &private.name]);
         sh(&["ip", "-n", &private.name, "link", "set", "lo", "up"]);
         private.start_containerd();
         private.begin();
         private.load_image(IMAGE);
         private
+    }
+
+    /// Real hosts do not share a disk. On a shared one, a server's sync waits for the writes of all other tests, and
+    /// its cluster loses the leader. So a host's files are in memory, but runs on release builds want real syncs.
+    fn mount_disks(&self) {
+        let mount = |options: &str, below| sh(&["mount", "-t", "tmpfs", "-o", options, "wherry-test", &self.at(below)]);
+        let is_in_memory = self.options.data_mb != ON_DISK;
+        if is_in_memory && !crate::programs::are_release_builds() {
+            mount("mode=755", "");
+        }
+        std::fs::create_dir(self.data()).expect("a directory");
+        if is_in_memory {
+            mount(&format!("size={}m,mode=711", self.options.data_mb), "data");
+        }
     }
 
     /// Starts its process, again, and waits until it answers.
@@ -169,6 +178,13 @@ impl PrivateEngine {
     /// Copies an image from the machine's engine.
     pub fn load_image(&self, name: &str) {
         self.docker(&["load", "--quiet", "--input", &engine::archive(name).display().to_string()]);
+    }
+
+    /// Copies an image of `tests/servers/build`, and gives it the official name, such as `redis:7`.
+    pub fn load_server(&self, name: &str) {
+        let built = format!("wherry-test/{name}");
+        self.load_image(&built);
+        self.docker(&["tag", &built, name]);
     }
 
     /// Makes room for larger images.

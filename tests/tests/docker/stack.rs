@@ -14,10 +14,14 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tests::docker::dev::Dev;
-use tests::docker::engine::{attempt, docker, inspect};
-use tests::docker::servers::Servers;
-use tests::docker::wire::{Load, free_port, request};
+use tests::docker::engine::get_at;
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::private_engine::{Options, PrivateEngine};
+use tests::docker::wire::{Load, request};
 use tests::docker::{figures, until, until_true};
+
+/// Not the example's default, so that its variable is tested too.
+const PORT: u16 = 9000;
 
 /// What runs the example.
 trait Runner {
@@ -32,28 +36,23 @@ trait Runner {
 
 struct Compose {
     file: String,
-    project: String,
-    port: String,
+    docker_host: String,
 }
 
 struct Ctl {
     dev: Dev,
     file: String,
-    port: String,
-    project: Project,
 }
-
-/// The name of a project whose images were built here; they go when it is dropped.
-struct Project(String);
 
 // === impl Compose ===
 
 impl Compose {
     fn call(&self, arguments: &[&str], shop_name: &str) -> Result<String, String> {
         let mut command = Command::new("docker-compose");
-        command.args(["--project-name", &self.project, "--file", &self.file]).args(arguments);
+        command.args(["--project-name", "composed", "--file", &self.file]).args(arguments);
+        command.env("DOCKER_HOST", &self.docker_host);
         // Its own builder needs a plugin that Debian does not have.
-        command.env("STACK_PORT", &self.port).env("SHOP_NAME", shop_name).env_remove("DOCKER_BUILDKIT");
+        command.env("STACK_PORT", PORT.to_string()).env("SHOP_NAME", shop_name).env_remove("DOCKER_BUILDKIT");
         let output = command.output().map_err(|e| format!("{e}; packaging/test installs docker-compose"))?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
@@ -85,14 +84,6 @@ impl Runner for Compose {
     }
 }
 
-impl Drop for Compose {
-    fn drop(&mut self) {
-        if let Err(why) = self.call(&["down", "--volumes", "--rmi", "local"], "") {
-            eprintln!("left by docker-compose: {why}");
-        }
-    }
-}
-
 // === impl Ctl ===
 
 impl Runner for Ctl {
@@ -101,27 +92,17 @@ impl Runner for Ctl {
     }
 
     fn up(&self, shop_name: &str) {
-        let variables = [("STACK_PORT", self.port.as_str()), ("SHOP_NAME", shop_name)];
-        self.dev.ctl_with(&["apply", "--project", &self.project.0, "--file", &self.file], &variables).expect(0);
+        let port = PORT.to_string();
+        let variables = [("STACK_PORT", port.as_str()), ("SHOP_NAME", shop_name)];
+        self.dev.ctl_with(&["apply", "--project", "stack", "--file", &self.file], &variables).expect(0);
     }
 
     fn down(&self) {
-        self.dev.ctl(&["delete", "project", &self.project.0, "--yes"]).expect(0);
+        self.dev.ctl(&["delete", "project", "stack", "--yes"]).expect(0);
     }
 
     fn container(&self, service: &str) -> String {
-        self.dev.container(&format!("{}/{service}.1", self.project.0))
-    }
-}
-
-impl Drop for Project {
-    fn drop(&mut self) {
-        let images = attempt(&["image", "ls", "--format", "{{.Repository}}:{{.Tag}}"]).unwrap_or_default();
-        for image in images.lines().filter(|image| image.contains(&self.0)) {
-            if let Err(why) = attempt(&["rmi", image]) {
-                eprintln!("{image} is left: {why}");
-            }
-        }
+        self.dev.container(&format!("stack/{service}.1"))
     }
 }
 
@@ -181,10 +162,10 @@ fn conversation(port: u16) -> Vec<(u16, String)> {
 }
 
 /// The orders in the database that have their invoice.
-fn invoiced(runner: &dyn Runner) -> BTreeMap<u64, String> {
+fn invoiced(engine: &PrivateEngine, runner: &dyn Runner) -> BTreeMap<u64, String> {
     let query = "SELECT id, item FROM orders JOIN invoices ON order_id = id";
     let psql = ["exec", &runner.container("db"), "psql", "-U", "shop", "--no-align", "--tuples-only", "-c", query];
-    let rows = docker(&psql);
+    let rows = engine.docker(&psql);
     let row = |line: &str| {
         let (id, item) = line.split_once('|')?;
         Some((id.parse::<u64>().ok()?, item.to_owned()))
@@ -193,9 +174,9 @@ fn invoiced(runner: &dyn Runner) -> BTreeMap<u64, String> {
 }
 
 /// Kills the database's process as the kernel does when memory is short: the engine takes it for a crash.
-fn kill_database(runner: &dyn Runner) {
+fn kill_database(engine: &PrivateEngine, runner: &dyn Runner) {
     let container = runner.container("db");
-    let state = || inspect(&container)["State"].clone();
+    let state = || get_at(&engine.socket(), &format!("/containers/{container}/json"))["State"].clone();
     let before = state();
     let pid = before["Pid"].as_i64().and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?)).expect("it runs");
     kill_process(pid, Signal::KILL).expect("it runs until it is killed");
@@ -205,13 +186,13 @@ fn kill_database(runner: &dyn Runner) {
 }
 
 /// The same life under either; returns what was answered at its beginning, and what failed at nginx during the update.
-fn live(runner: &dyn Runner, port: u16) -> (Vec<(u16, String)>, Vec<String>) {
+fn live(engine: &PrivateEngine, runner: &dyn Runner, port: u16) -> (Vec<(u16, String)>, Vec<String>) {
     runner.up("Corner shop");
     let answers = conversation(port);
 
     let (pages, orders) = (Load::on(port, "/healthz"), Orders::on(port, "killed"));
     std::thread::sleep(Duration::from_secs(1));
-    kill_database(runner);
+    kill_database(engine, runner);
     until_true("orders are taken again", || {
         request((Ipv4Addr::LOCALHOST, port), "GET", "/", "").is_ok_and(|a| a.0 == 200)
     });
@@ -250,7 +231,7 @@ fn live(runner: &dyn Runner, port: u16) -> (Vec<(u16, String)>, Vec<String>) {
     assert!(taken.len() > 20, "too few orders to prove anything: {}", taken.len());
     let mut missing = taken.clone();
     until_true("every order is there, with its invoice", || {
-        let rows = invoiced(runner);
+        let rows = invoiced(engine, runner);
         missing.retain(|id, item| rows.get(id) != Some(&*item));
         missing.is_empty()
     });
@@ -259,29 +240,26 @@ fn live(runner: &dyn Runner, port: u16) -> (Vec<(u16, String)>, Vec<String>) {
 
 #[test]
 fn the_stack_answers_as_under_docker_compose_and_loses_no_row() {
-    let servers = Servers::lend();
-    let dev = Dev::start("stack");
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/stack/compose.yaml").canonicalize();
-    let source = source.expect("the example is there");
-    let directory = source.parent().expect("a file is in a directory");
-    let directory = servers.project(directory, &["compose.yaml", "app/Dockerfile"], &dev.dir);
-    let file = directory.join("compose.yaml").display().to_string();
-    let port = free_port();
-    let compose = Compose { file: file.clone(), project: format!("composed{}", dev.unique), port: port.to_string() };
-    let (expected, _) = live(&compose, port);
-    // Its images stay for now: ctl need not do again what they hold.
+    let mut engine = PrivateEngine::start(Options { data_mb: 2048, ..EngineKind::Installed.into() });
+    // For the Dockerfile's `RUN`.
+    engine.add_default_bridge();
+    for image in ["postgres:15", "redis:7", "nginx:1.25", "python:3.11-slim"] {
+        engine.load_server(image);
+    }
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/stack/compose.yaml").canonicalize();
+    let file = file.expect("the example is there").display().to_string();
+    let compose = Compose { docker_host: engine.host(), file: file.clone() };
+    let (expected, _) = engine.there(|| live(&engine, &compose, PORT));
+    // Its images stay: ctl need not build their layers again.
     compose.down();
 
-    let port = free_port();
-    let project = Project(format!("stack{}", dev.unique));
-    let ctl = Ctl { dev, file, port: port.to_string(), project };
-    let (answers, unanswered) = live(&ctl, port);
+    let mut ctl = Ctl { dev: Dev::within("stack", &engine, &engine.host()), file };
+    ctl.dev.begin();
+    let (answers, unanswered) = engine.there(|| live(&engine, &ctl, PORT));
     assert_eq!(answers, expected, "as under docker-compose");
     if let [first, ..] = &unanswered[..] {
         let events = ctl.dev.ctl(&["events"]).out;
         panic!("{} requests failed while web was updated, the first with {first}\n{events}", unanswered.len());
     }
-    let Ctl { mut dev, project, .. } = ctl;
-    dev.down();
-    drop(project);
+    ctl.dev.down();
 }
