@@ -16,9 +16,9 @@ use crate::watchdog::Watchdog;
     name = "agent",
     version,
     after_help = "Examples:
-  agent --data-dir /var/lib/wherry/agent --server-socket /run/wherry/agents.sock
-  agent --join 10.0.0.1:7421 --token-file /root/token    on another host
-  agent --data-dir ./node --server-socket ./agents.sock --label disk=ssd
+  wherry agent --data-dir /var/lib/wherry/agent --server-socket /run/wherry/agents.sock
+  wherry agent --join 10.0.0.1:7421 --token-file /root/token    # if the server is on another host
+  wherry agent --data-dir ./node --server-socket ./agents.sock --label disk=ssd
 
 Containers keep running when the agent exits, and the agent manages them again when it restarts.
 When systemd shuts the host down, or on SIGUSR1, the agent first moves its tasks to other nodes."

@@ -89,7 +89,8 @@ impl Watcher {
             if let Some(began) = self.began.take()
                 && let Err(error) = self.runtime.clear_unfinished_copies(&request.identity, began).await
             {
-                tracing::warn!(%error, "cannot remove the unfinished copies of volumes");
+                tracing::warn!(%error, "cannot remove the unfinished copies of volumes, \
+                    so they still take up disk space");
             }
             if !self.until_due(&request, &mut hints, Instant::now() + pause).await {
                 return Ok(());
@@ -101,9 +102,10 @@ impl Watcher {
         if self.has_holders || !request.hold.is_empty() {
             let held = self.runtime.hold_volumes(&request.identity, &request.hold).await;
             self.has_holders = held.is_err() || !request.hold.is_empty();
-            held.unwrap_or_else(
-                |error| tracing::warn!(%error, "unused volumes may not be protected from Docker's prune commands"),
-            );
+            held.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot protect idle volumes from pruning; do not prune Docker's \
+                    volumes until this error is fixed")
+            });
         }
     }
 

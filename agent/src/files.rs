@@ -166,7 +166,9 @@ impl Files {
 /// Unmounts the tmpfs and removes all task files under `data_dir`.
 pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
     let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
-    if is_tmpfs(&secret) {
+    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
+    // Nothing was mounted if the data directory itself is on a tmpfs.
+    if is_tmpfs(&secret) && device(&secret) != device(data_dir) {
         rustix::mount::unmount(&secret, rustix::mount::UnmountFlags::DETACH)
             .map_err(|e| FilesError::Disk { path: secret.clone(), cause: e.into() })?;
     }
@@ -287,6 +289,14 @@ mod tests {
         assert!(path.exists());
         files.retain(&BTreeSet::new());
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn secrets_are_removed_from_a_data_directory_that_is_in_memory() {
+        let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+        fs::create_dir_all(dir.path().join("secrets/t17")).unwrap();
+        teardown(dir.path()).unwrap();
+        assert!(!dir.path().join("secrets").exists());
     }
 
     #[tokio::test]

@@ -52,9 +52,13 @@ pub enum IdentityError {
     Enrol(#[from] EnrolError),
     /// The identity file on disk is unusable.
     #[error(
-        "the node's identity in {dir} cannot be used: {cause}; to repair it, start the agent with a new join token"
+        "the node's identity in {dir} cannot be used: {cause}. To repair it, start the agent with a new join \
+        token"
     )]
     StoredIdentity { dir: PathBuf, cause: IdentityFileError },
+    /// A newer version wrote the identity file, so a join token would not help.
+    #[error("the node's identity in {dir} cannot be used: {cause}")]
+    NewerIdentity { dir: PathBuf, cause: IdentityFileError },
     #[error("the agent was stopped before it joined the cluster")]
     Stopped,
 }
@@ -80,7 +84,9 @@ pub async fn establish(
     let stored = match ledger.identity()? {
         Some(bytes) => match StoredIdentity::read(&bytes) {
             Ok(stored) => Some(stored),
-            Err(cause @ IdentityFileError::Newer(_)) => return Err(unusable(cause)),
+            Err(cause @ IdentityFileError::Newer(_)) => {
+                return Err(IdentityError::NewerIdentity { dir: ledger.dir().to_owned(), cause });
+            }
             Err(cause) => {
                 tracing::error!(%cause, "the node's identity file is damaged; the agent needs a join token to rejoin");
                 None
@@ -133,7 +139,8 @@ pub async fn join_others(host: Arc<Host>, ledger: Arc<Ledger>, node: NodeId, sto
         known = match join_by_token(&join, &offer.token, &ledger, node, &stop).await {
             Ok(known) => Some(known),
             Err(error) => {
-                tracing::warn!(%error, "cannot join the other servers; this node can connect only to the server on its own host");
+                tracing::warn!(%error, "cannot get a certificate for connecting to the other servers, so this agent \
+                    cannot fail over if the server on its own host stops; check that this host can reach the servers");
                 None
             }
         };
@@ -241,7 +248,8 @@ impl NodeIdentity {
             due = match again {
                 Ok(()) => self.due(),
                 Err(error) => {
-                    tracing::error!(%error, "cannot renew this node's certificate; containers keep running");
+                    tracing::error!(%error, "cannot renew this node's certificate; containers keep running \
+                        while the agent retries");
                     now_ms() + self.stored.retry_ms().min(AGAIN_MAX.as_secs() * 1000)
                 }
             };

@@ -137,7 +137,8 @@ impl Ledger {
         // Persist before reporting anything, so that counters still advance after another crash. A full disk is not
         // fatal.
         if let Err(error) = self.keep_memory(&memory) {
-            tracing::error!(%error, "cannot save the task state to disk");
+            tracing::error!(%error, "cannot save the task state to disk; containers keep running, but \
+                restart counts may be lost");
         }
         Ok(memory)
     }
@@ -221,7 +222,8 @@ impl Ledger {
             Parsed::Whole(value) => Ok(StoredFile::Whole(value)),
             Parsed::Newer(version) => Err(LedgerError::Newer { path, version }),
             Parsed::Damaged(cause) => {
-                tracing::error!(path = %path.display(), cause, "a state file is corrupt; renaming it to *.damaged");
+                tracing::error!(path = %path.display(), cause, "a state file is corrupt; \
+                    the agent renames it to *.damaged and recovers by itself, but restart counts may be lost");
                 let aside = self.dir.join(format!("{name}.damaged"));
                 fs::rename(&path, &aside).map_err(disk("move aside", &path))?;
                 Ok(StoredFile::Lost)

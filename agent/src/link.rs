@@ -258,7 +258,7 @@ impl BlobSource for ServerBlobs {
         match tokio::time::timeout(FETCHED_WITHIN, client.fetch_blob(request)).await {
             Ok(Ok(response)) => Ok(response.into_inner().content),
             Ok(Err(status)) => Err(status.message().to_owned()),
-            Err(_) => Err("the server did not answer in time".into()),
+            Err(_) => Err("the server did not answer in time; if this persists, run `ctl doctor`".into()),
         }
     }
 

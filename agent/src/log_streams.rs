@@ -81,7 +81,7 @@ async fn parts(
     // Sent at once, so that the server can tell an open stream without output from one that never began.
     let first = stream::iter([v1::PushLogRequest { opened_at_unix_ms: Clock::real().wall().0, ..push() }]);
     let Some((container, source)) = found else {
-        let why = format!("task {} has no container on this node", TaskId(request.task));
+        let why = format!("no logs to show, because task {} has no container on its node", TaskId(request.task));
         return first.chain(stream::iter([problem(why)])).boxed();
     };
     let wanted = request.query.unwrap_or_default();

@@ -89,7 +89,10 @@ pub async fn ask(
 }
 
 fn address(target: &Target, port: u16) -> Result<SocketAddr, String> {
-    target.address.map(|ip| SocketAddr::new(ip, port)).ok_or_else(|| "the task has no IP address to check".into())
+    target
+        .address
+        .map(|ip| SocketAddr::new(ip, port))
+        .ok_or_else(|| "the task has no IP address to check; use a `healthcheck` command instead".into())
 }
 
 async fn grpc(address: SocketAddr, service: &str) -> Result<(), String> {

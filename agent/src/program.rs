@@ -59,13 +59,13 @@ async fn run(config: Config) -> anyhow::Result<()> {
 async fn tell_service_manager(watchdog: &Watchdog) {
     watchdog.beyond(0).await;
     if let Err(error) = sd_notify::notify(&[NotifyState::Ready]) {
-        tracing::warn!(%error, "cannot notify the service manager that the agent is ready");
+        tracing::warn!(%error, "cannot tell systemd that the agent is ready, so systemd may restart the agent");
     }
     let Some(limit) = sd_notify::watchdog_enabled() else { return std::future::pending().await };
     loop {
         let seen = watchdog.count();
         if let Err(error) = sd_notify::notify(&[NotifyState::Watchdog]) {
-            tracing::warn!(%error, "cannot send a watchdog keep-alive to the service manager");
+            tracing::warn!(%error, "cannot send systemd a keep-alive; if this continues, systemd restarts the agent");
         }
         tokio::time::sleep(limit / 3).await;
         watchdog.beyond(seen).await;

@@ -47,7 +47,7 @@ impl Shutdown {
             Ok(()) => tracing::info!("all tasks that can run on other nodes have been moved"),
             Err(_) => tracing::warn!(
                 left = *self.tasks_left.borrow(),
-                "some tasks were not moved to other nodes in time for the shutdown"
+                "some tasks were not moved to other nodes in time for the shutdown, and will stop with this host"
             ),
         }
     }

@@ -86,7 +86,7 @@ impl Staging {
         io::copy(&mut archive.into_inner(), &mut io::sink())?;
         match fs::read_dir(&self.0)?.take(2).collect::<io::Result<Vec<_>>>()?.as_slice() {
             [root] => Ok(root.path()),
-            _ => Err(io::Error::other("the node sent an invalid archive: expected one top-level entry")),
+            _ => Err(io::Error::other("the node did not send the requested file or directory; try again")),
         }
     }
 }

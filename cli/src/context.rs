@@ -94,7 +94,7 @@ impl Contexts {
         }
         let kept = enrolled.map_err(|error| {
             let exit = if error.may_pass() { Exit::Unreachable } else { Exit::Refused };
-            Failure::new(exit, format!("cannot join: {error}"))
+            Failure::new(exit, format!("cannot get a client certificate: {error}"))
         })?;
         self.write(&self.file(name), &kept.write())?;
         // The pending key is now stored in the context file.

@@ -123,6 +123,12 @@ impl Failure {
         Failure { problems: problems.into(), ..failure }
     }
 
+    /// What follows `error:`. A server's message repeats its first problem, which `places` has already shown.
+    pub fn headline(&self) -> &str {
+        let is_shown = self.problems.iter().any(|problem| problem.message == self.message);
+        if is_shown { "the cluster refused the Compose file; see above" } else { &self.message }
+    }
+
     /// Adds detail lines.
     #[must_use]
     pub fn lines(mut self, lines: impl IntoIterator<Item = String>) -> Failure {
@@ -155,6 +161,17 @@ mod tests {
         let codes = [Exit::Done, Exit::Refused, Exit::Usage, Exit::Unreachable, Exit::TimedOut, Exit::RolledBack];
         assert_eq!(codes.map(Exit::code), [0, 1, 2, 3, 4, 5]);
         assert_eq!(Exit::Interrupted.code(), 130);
+    }
+
+    #[test]
+    fn a_message_that_repeats_a_problem_is_printed_once() {
+        let message = "services.web.ports: port 80 is taken";
+        let problem = Problem { path: "compose.yaml".into(), line: 4, col: 5, message: message.into(), hint: None };
+        let repeated = Failure::refused(message).with_problems(vec![problem.clone()]);
+        assert_eq!(repeated.places, [format!("compose.yaml:4:5: {message}")]);
+        assert_eq!(repeated.headline(), "the cluster refused the Compose file; see above");
+        assert_eq!(repeated.message, message, "`-o json` keeps the server's message");
+        assert_eq!(Failure::refused("a summary").with_problems(vec![problem]).headline(), "a summary");
     }
 
     #[test]

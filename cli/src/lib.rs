@@ -207,7 +207,8 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Init(_) => {
-                Err(Failure::needs_linux().hint("to set up a host over SSH, run `ctl cluster init USER@HOST`"))
+                let hint = "to set up a Linux host over SSH, run `ctl cluster init USER@HOST`";
+                Err(Failure::refused(Failure::needs_linux().message).hint(hint))
             }
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Join(_)
@@ -273,7 +274,7 @@ pub fn report(terminal: &mut Terminal, failure: &Failure) {
     for place in &failure.places {
         terminal.say_wrapped("", place);
     }
-    terminal.say_wrapped(&paint(BAD, "error: "), &failure.message);
+    terminal.say_wrapped(&paint(BAD, "error: "), failure.headline());
     for line in &failure.detail {
         terminal.say_wrapped("  ", line);
     }

@@ -117,7 +117,7 @@ fn nothing_runs(stopped: &[String]) -> Failure {
     if environment::is_root() {
         return failure;
     }
-    failure.hint("if root started the cluster, use `sudo ctl`")
+    failure.hint("if a cluster is already running as root, use `sudo ctl` to reach it instead")
 }
 
 fn several_run(names: &[&String]) -> Failure {

@@ -69,7 +69,7 @@ fn bounded(from: impl Read, shown: &str) -> Result<String, Failure> {
     let limit = JOIN_TOKEN_MAX_BYTES as u64;
     from.take(limit + 1).read_to_string(&mut text).map_err(|e| unreadable(shown, &e))?;
     if text.len() > JOIN_TOKEN_MAX_BYTES {
-        return Err(Failure::refused(format!("the text {shown} is longer than a join token: {limit} bytes at most"))
+        return Err(Failure::refused(format!("the text {shown} is longer than a join token (over {limit} bytes)"))
             .hint("specify a file that contains the output of `ctl token create`"));
     }
     Ok(text)

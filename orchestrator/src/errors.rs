@@ -88,7 +88,7 @@ pub fn invalid(problems: Vec<v1::FieldProblem>) -> Status {
 
 /// For a bug: the details go to the server's log, not to the caller.
 pub fn unexpected(what: &dyn std::fmt::Debug) -> Status {
-    tracing::error!(?what, "internal error while handling a request");
+    tracing::error!(?what, "a request failed because of a bug in Wherry; please report this line");
     Status::internal("internal error in the server; see the server's log")
 }
 

@@ -109,7 +109,8 @@ impl EventExporter {
     }
 
     fn client(&self, state: &State, export: &Export) -> Result<Client, String> {
-        let lost = "the stored URL of the export is missing; add the export again with --replace";
+        let lost = "the stored URL of the export is missing; set the export up again with `ctl export add NAME URL \
+             --replace`";
         let json = self.sealer.unseal(state.blob(&export.receiver).ok_or(lost)?).map_err(|error| error.to_string())?;
         Client::new(&serde_json::from_slice::<Receiver>(&json).map_err(|_| lost)?)
     }

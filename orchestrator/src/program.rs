@@ -26,12 +26,14 @@ use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
     name = "orchestrator",
     version,
     after_help = "Examples:
-  orchestrator --bootstrap    start with the data in /var/lib/wherry/server, or create a new cluster there
-  orchestrator                start with the existing data; fails if the data directory has no cluster
-  orchestrator --listen 10.0.0.1
-                              also accept connections from agents and operators on other hosts
-  orchestrator --listen 10.0.0.2 --join 10.0.0.1:7421 --token-file FILE
-                              join that cluster as a server; create the token with `ctl token create server`"
+  wherry orchestrator --bootstrap
+      start with the data in /var/lib/wherry/server, or create a new cluster there
+  wherry orchestrator
+      start with the existing data; fails if the data directory has no cluster
+  wherry orchestrator --listen 10.0.0.1
+      also accept connections from agents and operators on other hosts
+  wherry orchestrator --listen 10.0.0.2 --join 10.0.0.1:7421 --token-file FILE
+      join that cluster as a server; create the token with `ctl token create server`"
 )]
 struct Arguments {
     #[command(subcommand)]

@@ -38,11 +38,17 @@ impl RegistryLogins<'_> {
         let noted = self.raft.propose_by(self.call.asker(), None, Command::NoteAccess { note }).await;
         if !matches!(noted, Ok(Applied { outcome: Outcome::Done { .. }, .. })) {
             return Err(Status::unavailable(
-                "the registry credentials were not sent, because the access could not be recorded in the audit log",
+                "the registry credentials were not sent, because the access could not be recorded in the audit \
+                 log. If this persists, check `ctl get servers`",
             ));
         }
         let blob = self.raft.state().borrow().blob(&stored.password).cloned();
-        let blob = blob.ok_or_else(|| Status::not_found(format!("the login for {registry} has been removed")))?;
+        let blob = blob.ok_or_else(|| {
+            Status::not_found(format!(
+                "the login for {registry} has been removed; log in again with `ctl registry login {registry} \
+                 -u USER -p PROJECT`"
+            ))
+        })?;
         let content: Zeroizing<Vec<u8>> = self.sealer.unseal(&blob).map_err(|e| Status::unavailable(e.to_string()))?;
         let password = unsalted(&content);
         Ok(v1::Login { registry: registry.to_owned(), username: stored.username.clone(), password })

@@ -17,7 +17,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HelloProblem {
     #[error(
-        "no common protocol: this program (version {my_version}) supports protocol {mine}, but its peer \
+        "no common protocol: this program (version {my_version}) supports protocol {mine}, but the other side \
          (version {their_version}) supports {theirs}; upgrade the older program"
     )]
     NoCommonProtocol {
@@ -28,7 +28,10 @@ pub enum HelloProblem {
         my_version: String,
         their_version: String,
     },
-    #[error("the peer sent `{text}`, which is not a cluster id (16 hexadecimal digits)")]
+    #[error(
+        "the other side sent `{text}`, which is not a cluster id (16 hexadecimal digits); check the server \
+         address"
+    )]
     BadCluster { text: String },
     #[error(
         "this program belongs to cluster {mine}, but its peer belongs to cluster {theirs}; check the server \
@@ -37,8 +40,8 @@ pub enum HelloProblem {
     AnotherCluster { mine: ClusterId, theirs: ClusterId },
     /// The server's state is from before a restore or recovery that its client has already seen.
     #[error(
-        "the server's state is from before a restore of the cluster (its restore counter is {server}, but \
-         the client has seen {client}); remove that server"
+        "the server's state is from before a restore of the cluster (restores so far: {client}; known to the server: \
+         {server}). Because its state is out of date, remove that server"
     )]
     OlderEpoch {
         server: u32,

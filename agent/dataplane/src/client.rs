@@ -38,8 +38,8 @@ pub async fn run(dir: DataplaneDir, mut plans: Plans, status: watch::Sender<Opti
             Ok(stream) => {
                 // One that keeps closing at once must not be flooded.
                 let pause = sleep(START_AGAIN / 2);
-                let ended = exchange(stream, &program, &mut plans, &status).await;
-                tracing::info!(?ended, "the agent lost its connection to the data plane; reconnecting");
+                let error = exchange(stream, &program, &mut plans, &status).await.err().map(tracing::field::display);
+                tracing::info!(error, "the agent lost its connection to the data plane; reconnecting");
                 pause.await;
             }
             Err(error) => {

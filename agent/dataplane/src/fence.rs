@@ -64,8 +64,10 @@ impl Fence {
     pub fn renew(self, ends: LeaseEnds) {
         let write = move || self.write(LEASES_FILE, &serde_json::to_vec(&(fs::read_to_string(BOOT_ID)?, ends))?);
         tokio::task::spawn_blocking(move || {
-            write().inspect_err(|error| tracing::error!(%error, "cannot save the leases that allow containers with `on_lost: fence` to run, so those containers \
-             will be killed"))
+            write().inspect_err(|error| {
+                tracing::error!(%error, "cannot write to the agent's data \
+                directory; containers with `on_lost: fence` will be killed if this continues")
+            })
         });
     }
 
@@ -102,8 +104,8 @@ impl Fence {
         if !containers.is_empty() && kill_processes_of(&containers) > 0 {
             tracing::warn!(
                 ?containers,
-                "killed the containers with `on_lost: fence`, because no server renewed the lease that allows \
-             them to run"
+                "killed the containers with `on_lost: fence`, because no server confirmed in time that \
+                    they may keep running on this node"
             );
         }
         if watched.is_empty() { IDLE_LOOK_EVERY } else { LOOK_EVERY }

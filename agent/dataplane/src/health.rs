@@ -51,8 +51,12 @@ impl HealthUrl {
         let causes = [(plan.shutting_down, "shutting down"), (is_draining, "draining"), (is_broken, "cannot serve")];
         publish(&self.verdict, causes.into_iter().find_map(|(holds, cause)| holds.then_some(cause)));
         if self.open.is_none() {
-            let failed =
-                |error| format!("the health port {port} cannot be bound: {error}; choose another `health-port`");
+            let failed = |error| {
+                format!(
+                    "the health port {port} cannot be bound: {error}; choose another port \
+                    with `ctl gateway settings health-port=PORT`"
+                )
+            };
             self.listen(port).map_err(failed)?;
         }
         Ok(())

@@ -72,8 +72,9 @@ impl Ingress {
         let missing = table.certificates.iter().find(|source| !plan.certificates.contains_key(&source.name));
         self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
         let overdue = missing.filter(|_| self.incomplete_since.is_some_and(|since| since.elapsed() > FETCHED_WITHIN));
-        problems
-            .extend(overdue.map(|source| format!("certificate `{}` could not be fetched from a server", source.name)));
+        problems.extend(overdue.map(|source| {
+            format!("certificate `{}` could not be fetched from a server; check this node's connection", source.name)
+        }));
         problems.extend(self.problems.iter().take(20).cloned());
         problems.join("\n")
     }
@@ -149,15 +150,17 @@ impl Ingress {
             Some(Port::Failed { problem, look_at, was_free: false }) if now >= look_at => {
                 let is_free = port_holder::socket(number).is_none();
                 if !is_free && let Err(error) = std::fs::write(self.holder_mark(number), "") {
-                    tracing::warn!(%error, "cannot record that another program uses port {number}");
+                    tracing::warn!(%error, "cannot record that another program uses port {number}; \
+                        after a reboot, the gateway may take the port before that program starts");
                 }
                 failed(problem, is_free)
             }
             Some(port) if !matches!(port, Port::Failed { look_at, .. } if now >= look_at) => port,
             _ if gives_way && self.holder_mark(number).exists() => failed(
                 format!(
-                    "port {number} is left to {UNNAMED}, which used the port earlier; to let the gateway use the \
-                     port, run `ctl gateway settings labels=on`"
+                    "port {number} was last used by {UNNAMED}. In case that is your own proxy, Wherry's gateway \
+                    leaves the port free and serves no routes on this node. To let the gateway serve the routes in \
+                    your Compose labels, stop that program and run `ctl gateway settings labels=on`"
                 ),
                 true,
             ),

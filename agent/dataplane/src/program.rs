@@ -92,7 +92,10 @@ async fn reparent(data_dir: &Path) -> anyhow::Result<()> {
     let pid = format!("{}\n", successor.id().unwrap_or_default());
     while !std::fs::read_to_string(dir.file("pid")).is_ok_and(|written| written == pid) {
         if let Ok(status) = tokio::time::timeout(SAVE_EVERY, successor.wait()).await {
-            anyhow::bail!("the new data plane process exited ({})", status?);
+            anyhow::bail!(
+                "cannot upgrade the data plane: the new process exited ({}); see the log lines above",
+                status?
+            );
         }
     }
     // An exit before the predecessor has the confirmation would look to it like a failure.
@@ -134,7 +137,8 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     dir.handle.lock()?;
     let predecessor = std::os::unix::net::UnixStream::connect(dir.socket()).ok();
     let (plan, inherited) = match &predecessor {
-        Some(predecessor) => handover::take(predecessor).context("cannot take over from the running data plane")?,
+        Some(predecessor) => handover::take(predecessor)
+            .context("cannot take over from the running data plane; restart the agent to try again")?,
         None => (saved_plan(&dir), NamedSockets::new()),
     };
     let (sockets, stop) = (Sockets::inheriting(inherited), CancellationToken::new());
@@ -166,7 +170,7 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
         .as_ref()
         .map(handover::confirm)
         .transpose()
-        .context("the running data plane timed out while waiting for the new process to take over")?;
+        .context("this new data plane process took too long to replace the old one; restart the agent to retry")?;
     dir.handle.unlock()?;
     tracing::info!(took_over = predecessor.is_some(), "the data plane is ready");
 
@@ -252,7 +256,12 @@ impl Dataplane {
         if id(program).is_some_and(|wanted| Some(wanted) != id(Path::new("/proc/self/exe"))) {
             tracing::info!(program = %program.display(), "the agent runs a different build of Wherry; starting a new data plane process from that build");
             let ended = self.dir.command(program).status().await;
-            tracing::error!(?ended, "the new data plane process did not take over; the current process keeps running");
+            let cause = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
+            tracing::error!(
+                cause,
+                "the new data plane process did not take over, so the old version keeps running; restart the agent to \
+                 retry the upgrade"
+            );
         }
     }
 
@@ -331,6 +340,9 @@ impl Dataplane {
         while self.dir.socket().exists() {
             tokio::time::sleep(ORPHANED_EVERY).await;
         }
-        tracing::warn!("the control socket was deleted; the data plane is exiting");
+        tracing::warn!(
+            "the data plane is exiting because its control socket was deleted; this is expected if you \
+            removed Wherry from this host"
+        );
     }
 }

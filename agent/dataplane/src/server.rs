@@ -154,7 +154,7 @@ impl Rules {
             self.repairs += 1;
             let (what, count) = (done.repaired.join(" and "), self.repairs);
             self.status.repair =
-                format!("another program changed the node's {what}; Wherry restored them (repair {count})");
+                format!("another program changed the node's {what}; Wherry restored them (repairs so far: {count})");
             tracing::warn!("{}", self.status.repair);
         }
         if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {

@@ -44,7 +44,7 @@ pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
         ("POST", Some("DiscoverInstancesRevision")) => true,
         _ => {
             return Err(Refusal::not_offered(
-                "Cloud Map's calls other than DiscoverInstances and DiscoverInstancesRevision",
+                "this Cloud Map call; only DiscoverInstances and DiscoverInstancesRevision are supported",
             ));
         }
     };
@@ -61,7 +61,7 @@ pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
     let Some(instances) = caller.instances(DiscoveryApi::CloudMap, &name) else {
         return Ok(error(
             "ServiceNotFound",
-            "no service with that name both has a TCP port and shares a network with this task",
+            "check the service's name. The service must have a TCP port, and share a network with the caller",
         ));
     };
     let list =

@@ -154,7 +154,10 @@ pub fn join(parts: impl IntoIterator<Item = Result<String, Refusal>>, separator:
     for part in parts {
         text.extend([if text.is_empty() { "" } else { separator }, &part?]);
         if text.len() > ANSWER_MAX_BYTES {
-            let message = format!("the response exceeds {} MiB; use fewer labels and tags", ANSWER_MAX_BYTES >> 20);
+            let message = format!(
+                "the response exceeds {} MiB; give your services fewer labels and tags",
+                ANSWER_MAX_BYTES >> 20
+            );
             return Err(Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, message));
         }
     }

@@ -29,20 +29,20 @@ fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     let promote = check.has_standby.then(|| format!("switch to the standby copy: `ctl volume promote {title}`"));
     let empty = format!("start the service without the data: `ctl volume use {title} --empty`");
     let Some(found) = now.found.get(&check.name) else {
-        let hint = format!("restore it, or {}", promote.unwrap_or(empty));
+        let hint = format!("restore it if you can. Otherwise, {}", promote.unwrap_or(empty));
         return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
     };
     if found.is_empty_in_place_of(check.directory_id) {
-        let hint = format!("mount its disk, restore the directory, or {empty}");
+        let hint = format!("check that its disk is mounted. If the data is lost and you have no backup, {empty}");
         return Some(format!("{what} is empty, and is not the directory that previously held the data; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
-        let hint = promote.unwrap_or_else(|| format!("restore the data, or {empty}"));
+        let hint = promote.unwrap_or_else(|| format!("restore the data if you can. Otherwise, {empty}"));
         return Some(format!("{what} was deleted and replaced by an empty volume; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled {
         let hint =
-            promote.unwrap_or_else(|| format!("restore the data, or accept the new volume: `ctl volume use {title}`"));
+            promote.unwrap_or_else(|| format!("if it holds the right data, accept it with `ctl volume use {title}`"));
         return Some(format!("{what} was deleted and then recreated outside Wherry; {hint}"));
     }
     let container = found.foreign_writer(&check.allowed_writers).filter(|_| check.exclusive)?;

@@ -16,9 +16,7 @@ impl ErrorPage {
     pub const SLOW_BODY: Self = Self(StatusCode::REQUEST_TIMEOUT, "The request's body did not arrive in time.");
     pub const LARGE_BODY: Self = Self(StatusCode::PAYLOAD_TOO_LARGE, "The request's body is too large.");
     pub const BAD_BODY: Self = Self(StatusCode::BAD_REQUEST, "The request's body is malformed.");
-    pub const LONG_PATH: Self = Self(
-        StatusCode::URI_TOO_LONG,
-        "The request is too long to be matched against the regular expressions of this route.",
-    );
+    pub const LONG_PATH: Self =
+        Self(StatusCode::URI_TOO_LONG, "The request is too long for this site. Use a shorter URL.");
     pub const BAD_PATH: Self = Self(StatusCode::BAD_REQUEST, "The path is malformed or ambiguous.");
 }

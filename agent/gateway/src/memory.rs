@@ -103,7 +103,9 @@ impl MemoryBudget {
         self.closed.fetch_add(closed.len() as u64, Relaxed);
         if let Some(first) = closed.first().filter(|_| !was_pressed) {
             let (client, mib) = (first.owner.0, resident >> 20);
-            tracing::warn!(%client, mib, "the gateway has exceeded its `memory` setting and is closing the connections of the busiest clients");
+            tracing::warn!(%client, mib, "the gateway has exceeded its memory limit and is closing the \
+                connections of the busiest clients; raise the limit with `ctl gateway settings \
+                memory=SIZE`");
         }
         MEASURE_EVERY_MIN
     }

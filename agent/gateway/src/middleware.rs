@@ -111,7 +111,7 @@ impl Step {
             Middleware::Cors(rules) => Step::Cors(rules),
             Middleware::Compress(bytes) => Step::Compress(bytes),
             Middleware::Named(name) => {
-                return Err(format!("the Wherry servers did not send the definition of the middleware `{name}`"));
+                return Err(format!("the servers sent no definition of the middleware `{name}`; report this bug"));
             }
         })
     }

@@ -30,7 +30,7 @@ const BAD_HOST: ErrorPage = ErrorPage(StatusCode::BAD_REQUEST, "The request need
 /// Returns the host in lower case, without its port.
 pub fn normalize(head: &mut Parts) -> Result<String, ErrorPage> {
     if head.method.as_str().eq_ignore_ascii_case(Method::CONNECT.as_str()) {
-        return Err(ErrorPage(StatusCode::NOT_IMPLEMENTED, "This is not a forward proxy."));
+        return Err(ErrorPage(StatusCode::NOT_IMPLEMENTED, "CONNECT is not supported: this is not a forward proxy."));
     }
     if head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum::<usize>() > HEAD_MAX_BYTES {
         return Err(ErrorPage(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "The headers are too large."));

@@ -106,7 +106,7 @@ impl Record {
         let (content, digest) = bytes.split_last_chunk().ok_or_else(|| invalid("the file is truncated"))?;
         ensure(checksum(content) == *digest, "the checksum is wrong")?;
         let body = content.strip_prefix(FILE_HEADER).ok_or_else(|| {
-            Error::new(ErrorKind::Unsupported, "a newer version of Wherry wrote this file; upgrade this node")
+            Error::new(ErrorKind::Unsupported, "a newer version of Wherry wrote this file; run `ctl cluster upgrade`")
         })?;
         Ok((Decoder(body), *digest))
     }

@@ -17,7 +17,11 @@ impl<T, E: Into<Error>> Context<T> for std::result::Result<T, E> {
 }
 
 pub fn invalid(what: &str) -> Error {
-    Error::new(ErrorKind::InvalidData, format!("Wherry found invalid internal data in a volume copy: {what}"))
+    let text = format!(
+        "the copy of the volume failed an integrity check. Try again, and report a bug if it keeps \
+        failing (detail for the report: {what})"
+    );
+    Error::new(ErrorKind::InvalidData, text)
 }
 
 pub fn ensure(holds: bool, otherwise: &str) -> Result<()> {

@@ -173,10 +173,15 @@ impl<'a> Link<'a> {
     fn progress(&self, result: Result<usize>) -> Result<usize> {
         poll(self.cancel)?;
         match result {
-            Ok(0) => Err(Error::new(ErrorKind::UnexpectedEof, "the connection closed before the copy was complete")),
+            Ok(0) => Err(Error::new(
+                ErrorKind::UnexpectedEof,
+                "the connection closed before the copy was complete; try again",
+            )),
             Ok(bytes) => Ok(bytes),
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => Ok(0),
-            Err(e) => Err(Error::new(e.kind(), format!("the connection failed before the copy was complete: {e}"))),
+            Err(e) => {
+                Err(Error::new(e.kind(), format!("the connection failed before the copy was complete: {e}; try again")))
+            }
         }
     }
 }

@@ -91,7 +91,10 @@ impl Store {
         let read = layer::verify(&mut self.compressed(digest)?, digest, &mut io::sink());
         let checked = read.and_then(|size| match self.size(digest)? == size {
             true => Ok(()),
-            false => Err(io::Error::other(format!("the node's copy of layer {} is corrupt", layer::short(digest)))),
+            false => Err(io::Error::other(format!(
+                "layer {} was corrupt, so the node discarded it; if this persists, run `ctl apply` again",
+                layer::short(digest)
+            ))),
         });
         checked.or_else(|error| fs::remove_file(self.path(digest, LAYER)?).and(Err(error)))
     }

@@ -80,7 +80,9 @@ impl Artifacts {
             let labels = translate::volume_body(identity, assignment, &wanted).labels.into_iter().flatten().collect();
             let volume = NewVolume { name: &wanted.name, labels, project: &assignment.service.project, seed };
             let filled = self.fill(access, identity, volume).await;
-            filled.map_err(|why| format!("volume `{}` cannot be filled from `{}`: {why}", wanted.name, seed.name))?;
+            filled.map_err(|why| {
+                format!("Docker volume `{}` cannot be filled from `{}`: {why}", wanted.name, seed.name)
+            })?;
         }
         Ok(())
     }
@@ -124,7 +126,7 @@ impl Artifacts {
             .await
             .map_err(|why| format!("the upload {}: {why}", proto::cause::NOT_SHIPPED))?;
         if !content.is_dir() {
-            return Err("the uploaded path is not a directory".into());
+            return Err("that path is not a directory, and only a directory can be copied into a volume".into());
         }
         let markers = marker.parent().unwrap_or(marker);
         fs::DirBuilder::new().recursive(true).mode(0o700).create(markers)?;

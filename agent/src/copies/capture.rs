@@ -91,7 +91,7 @@ async fn run_sender(
     link: UnixStream,
 ) -> Result<Report> {
     if step.volumes.is_empty() {
-        return Err(problem("internal error: the server requested a volume copy without naming a volume"));
+        return Err(problem("the server did not say which volume to copy; report this as a bug in Wherry"));
     }
     let (mode, max_pause, generation) = (step.mode(), Duration::from_millis(step.max_pause_ms), step.generation);
     let owned = (context.clone(), sources.clone(), mirror.state());

@@ -110,8 +110,8 @@ impl Frozen {
         }
         let ms = max_pause.as_millis();
         Err(io::Error::other(format!(
-            "the containers that write to the volume did not pause within {ms} ms; check the disk, or raise \
-             `max_pause`"
+            "the containers that write to the volume did not pause within {ms} ms, perhaps because the disk is slow; \
+             raise `x-wherry.max_pause` on the volume"
         )))
     }
 

@@ -142,7 +142,7 @@ pub(super) async fn resume(
     if journal.is_some_and(|journal| journal.generation == mark.generation) && mark.failure.is_none() {
         marks.check_covered(&step.volumes).map_err(problem)?;
         let previous = attempt(volumes, marks, node, mirror, &step, Caller::Agent).await?;
-        tracing::info!(?previous, "finished replacing volumes after an interruption");
+        tracing::info!(?previous, "completed an interrupted restore, move or promotion of volumes");
     }
     Ok(())
 }
@@ -161,7 +161,10 @@ fn check_names(targets: &[TargetVolume]) -> Result<()> {
     for TargetVolume { from, docker_name, .. } in targets {
         check_file_name(from).and(check_file_name(docker_name))?;
         if !sources.insert(from) || !names.insert(docker_name) {
-            return Err(problem(format!("`{from}` or `{docker_name}` is listed twice; list each volume only once")));
+            return Err(problem(format!(
+                "cannot copy `{from}` into Docker volume `{docker_name}`: each source and destination may be listed \
+                 only once"
+            )));
         }
     }
     Ok(())
@@ -178,7 +181,9 @@ impl Install<'_> {
             Some(planned) => Move { old, ..planned.clone() },
             None => {
                 let original = DirectoryId::of(&self.journal.dir.join(from)).ok_or_else(|| {
-                    problem(format!("this node's copy does not contain volume `{from}`; make a new copy"))
+                    problem(format!(
+                        "the data that was copied to this node does not contain volume `{from}`; repeat the operation"
+                    ))
                 })?;
                 Move { original, new: original, old, previous: self.unused_previous_name(name).await? }
             }
@@ -213,7 +218,7 @@ impl Install<'_> {
         let source = self.journal.dir.join(from);
         if DirectoryId::of(&source) != Some(planned.original) {
             return Err(problem(format!(
-                "this node's copy has already been used, but its data is not in volume `{name}`; make a new copy"
+                "the new data for Docker volume `{name}` is missing on this node; repeat the operation"
             )));
         }
         match swap::put_in_place(self.volumes, &source, name, labels, &planned.previous).await {
@@ -227,17 +232,19 @@ impl Install<'_> {
     /// The volumes of one service must not be from different moments.
     async fn undo_all(&self, targets: &[TargetVolume], cause: &CopyError) -> Result<()> {
         for target in targets {
-            self.undo(target)
-                .await
-                .map_err(|error| problem(format!("{cause}; rolling back the volumes also failed: {error}")))?;
+            self.undo(target).await.map_err(|error| {
+                problem(format!(
+                    "cannot replace the volumes' data: {cause}. The volumes may now hold a mix of old and new data, \
+                     because the rollback also failed: {error}. Fix the cause, then restore the volumes together"
+                ))
+            })?;
         }
         Ok(())
     }
 
     async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {
         let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
-        let changed =
-            || problem(format!("volume `{name}` or its previous content changed while the volume was being replaced"));
+        let changed = || problem(format!("another program changed Docker volume `{name}` or its previous content"));
         let present = self.volumes.find(name).await?.and_then(|dir| DirectoryId::of(&dir));
         if present == planned.old {
             return Ok(());
@@ -270,7 +277,7 @@ impl Install<'_> {
         let new = DirectoryId::of(&incoming.dir).filter(|_| copied.status.success()).ok_or_else(|| {
             let said = String::from_utf8_lossy(&copied.stderr);
             problem(format!(
-                "cannot copy the data into volume `{name}`: {}",
+                "cannot copy the data into Docker volume `{name}`: {}",
                 said.lines().next().unwrap_or("the `cp` process was killed")
             ))
         })?;

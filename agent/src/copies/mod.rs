@@ -30,6 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::runtime::ContainerRuntime;
 pub use freezer::thaw_leftovers;
+pub(crate) use step::AGENT_TOO_OLD;
 pub use step::{CopyError, LeaderStream, StepContext};
 use step::{Result, blocking, problem};
 use storage::{Mirror, Purpose, Storage, Turns};
@@ -67,7 +68,7 @@ impl Copies {
             let mirror = storage.open(&name, purpose, cancel).await?;
             mirror.claim(&owner).await.map(|()| mirror)
         };
-        match step.ok_or_else(|| problem("the node's agent is too old for this operation; upgrade the agent"))? {
+        match step.ok_or_else(|| problem(AGENT_TOO_OLD))? {
             Step::Capture(step) => capture::capture(&context, &claim().await?, &step).await,
             Step::Send(step) => capture::send(&context, &claim().await?, step, leader).await,
             Step::Receive(_) => capture::receive(&context, &claim().await?, leader).await,
@@ -81,7 +82,9 @@ impl Copies {
                 step.keep.extend(marks.list()?.into_iter().map(|mark| mark.mirror));
                 blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
             }
-            Step::Restic(step) => Box::pin(restic::perform(&storage, &name, &owner, step, leader, cancel)).await,
+            Step::Restic(step) => {
+                Box::pin(restic::perform(&storage, &name, &owner, step, restic::Limits::ON_NODE, leader, cancel)).await
+            }
         }
     }
 
@@ -108,7 +111,8 @@ impl Copies {
                 // Their volumes may be removed at any time, also by Docker's commands.
                 Ok(()) => tokio::time::sleep(RESUME_AGAIN_AFTER).await,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot finish an interrupted replacement of volumes");
+                    tracing::warn!(%error, "cannot finish an interrupted replacement of volumes; \
+                        retrying, and tasks that use those volumes cannot start until then");
                     tokio::time::sleep(RESUME_AGAIN_AFTER).await;
                 }
             }

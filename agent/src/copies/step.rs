@@ -58,6 +58,9 @@ impl LeaderStream {
     }
 }
 
+/// The answer to a request of a kind that this version does not know.
+pub const AGENT_TOO_OLD: &str = "the node's agent is too old for this; run `ctl cluster upgrade`";
+
 pub fn problem(text: impl Into<String>) -> CopyError {
     CopyError::Problem(text.into())
 }

@@ -199,17 +199,22 @@ impl Mirror {
 
     pub async fn whole_copy(&self, at_least: u64) -> Result<WholeCopy> {
         if self.install_journal().try_exists()? {
-            return Err(problem("this node's copy has already been converted into a volume; make a new copy"));
+            return Err(problem(
+                "the data that was copied to this node has already been used by an earlier restore, move or \
+                 promotion; repeat the operation",
+            ));
         }
         if let Some(generation) = load(self.restored_mark()).await? {
             return WholeCopy { dir: self.restored(), generation }.at_least(at_least);
         }
         let root = self.root();
         let stamp = blocking(move || if root.try_exists()? { agent_mirror::settle(&root) } else { Ok(None) }).await?;
-        let stamp = stamp.ok_or_else(|| problem("this node has no complete copy of the volume; make a new copy"))?;
+        let stamp =
+            stamp.ok_or_else(|| problem("this node has no complete copy of the volume; repeat the operation"))?;
         if !stamp.is_consistent {
             return Err(problem(
-                "this node's copy is inconsistent because it was made without pausing the containers; make a new copy",
+                "the volume was copied to this node without pausing the containers, so the copy is inconsistent; \
+                 repeat the operation",
             ));
         }
         WholeCopy { dir: agent_mirror::data_dir(&self.root()), generation: stamp.generation }.at_least(at_least)
@@ -221,8 +226,10 @@ impl Drop for Mirror {
         let Some(storage) = self.temporary_in.take() else { return };
         let (dir, turn) = (self.dir.clone(), self.turn.take());
         tokio::task::spawn_blocking(move || {
-            remove_tree(&dir)
-                .unwrap_or_else(|error| tracing::warn!(%error, "cannot remove a temporary copy of a volume"));
+            remove_tree(&dir).unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot remove a temporary copy of a volume, \
+                    so it still takes up disk space")
+            });
             drop(turn);
             storage.remove_if_empty();
         });
@@ -234,8 +241,7 @@ impl WholeCopy {
         match self.generation {
             has if has >= wanted => Ok(self),
             has => Err(problem(format!(
-                "this node's copy is too old (it is copy number {has}, but number {wanted} is required); make a new \
-             copy"
+                "this node's copy of the volume is too old (version {has} instead of {wanted}); repeat the operation"
             ))),
         }
     }

@@ -41,7 +41,7 @@ impl Volumes for Arc<dyn ContainerRuntime> {
 
     async fn remove(&self, node: NodeId, name: &str) -> Result<()> {
         self.remove_held_volume(node, name).await?;
-        self.find(name).await?.map_or(Ok(()), |_| Err(problem(format!("volume `{name}` cannot be removed"))))
+        self.find(name).await?.map_or(Ok(()), |_| Err(problem(format!("Docker volume `{name}` cannot be removed"))))
     }
 
     fn remove_soon(&self, name: String) {
@@ -110,7 +110,10 @@ pub async fn put_in_place(
     labels.insert(label::PREVIOUS_OF.to_owned(), name.to_owned());
     let kept = volumes.open_idle(previous, &labels).await?;
     if !is_empty(&kept)? {
-        return Err(problem(format!("cannot keep the old data: volume `{previous}` already exists; try again")));
+        return Err(problem(format!(
+            "cannot keep the old data in Docker volume `{previous}`, which already exists. Try again, and Wherry will \
+             choose another name"
+        )));
     }
     // In this order the previous content is never in the directory that gets removed.
     exchange(new, &kept)?;

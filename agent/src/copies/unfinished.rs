@@ -55,13 +55,14 @@ impl UnfinishedInstalls {
         let found = names.into_iter().find_map(|name| marks.iter().find(|mark| mark.volumes.contains_key(name)));
         let Some(mark) = found else { return Ok(()) };
         let names = Vec::from_iter(mark.volumes.keys().map(|name| format!("`{name}`"))).join(", ");
+        let noun = if mark.volumes.len() == 1 { "Docker volume" } else { "Docker volumes" };
         let (state, content) = match &mark.failure {
-            Some(cause) => (format!("failed and was rolled back: {cause};"), "their previous content"),
-            None => ("is not finished; if this persists,".to_owned(), "a mix of old and new data"),
+            Some(cause) => (format!("failed and was rolled back ({cause}). To continue,"), "the previous content"),
+            None => ("is not finished. If this persists,".to_owned(), "a mix of old and new data"),
         };
         Err(format!(
-            "the replacement of {names} {state} restore all of these volumes with a single `ctl backup restore`, \
-             or accept {content} by deleting {} on the node",
+            "a restore or move of {noun} {names} {state} restore every listed volume with one `ctl backup restore`. \
+             Only if you want the containers to start with {content}, delete the file {} on the node instead",
             self.file(mark).display()
         ))
     }

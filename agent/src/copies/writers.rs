@@ -48,7 +48,10 @@ impl Sources {
             crate::engine::data::verify(&[&check], &inventory)
                 .map_err(|why| problem(why.trim_start_matches(proto::cause::DATA_BLOCKED)))?;
             let dir = context.runtime.find(&name).await?.ok_or_else(|| {
-                problem(format!("cannot copy volume `{name}`: it does not exist, or has a driver or driver options"))
+                problem(format!(
+                    "cannot copy Docker volume `{name}`: it does not exist on this node as a plain local volume. \
+                     Wherry cannot copy volumes that set `driver` or `driver_opts`"
+                ))
             })?;
             let id = DirectoryId::of(&dir).ok_or_else(|| problem(format!("{} is not a directory", dir.display())))?;
             dirs.push((dir, id));

@@ -27,7 +27,9 @@ impl NetworkGate {
             return Ok(());
         }
         let failure = status.borrow().as_ref().map(|status| status.failure.clone()).filter(|f| !f.is_empty());
-        Err(failure.unwrap_or_else(|| "the node's data plane has not loaded this task's network rules yet".to_owned()))
+        Err(failure.unwrap_or_else(|| {
+            "the node has not loaded this task's network rules yet; if this persists, run `ctl doctor`".to_owned()
+        }))
     }
 
     pub async fn before_replacement(&self, task: &Assignment, pid: i64) {

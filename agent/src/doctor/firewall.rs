@@ -73,9 +73,8 @@ fn for_each_sender(command: &str) -> String {
 
 fn finding(name: &str, closed: &[Port], commands: Vec<String>) -> Finding {
     if closed.is_empty() {
-        let message = format!(
-            "{name} allows Wherry's ports; you need separate rules for published ports and for ports 80 and 443"
-        );
+        let message =
+            format!("{name} allows Wherry's ports (not checked: 80, 443 and the ports that your services publish)");
         return Finding::new("firewall", Level::Ok, message);
     }
     let ports = Vec::from_iter(closed.iter().map(|(port, protocol)| format!("{port}/{protocol}")));

@@ -90,8 +90,8 @@ fn docker(engine: Result<&EngineInfo, &String>) -> Finding {
         }
         Ok(engine) => error(format!("Docker {} is too old", engine.version)).remedy("install Docker 20.10 or later"),
         Err(_) if !is_installed("dockerd") => with_package(error("Docker is not installed".to_owned()), "docker.io"),
-        Err(cause) => error(format!("Docker does not answer: {cause}"))
-            .remedy("start Docker, or specify its socket with --docker unix:///PATH")
+        Err(cause) => error(format!("cannot run containers: {cause}"))
+            .remedy("start Docker; if it already runs on another socket, pass --docker unix:///PATH")
             .command(if Path::new("/run/systemd/system").is_dir() { "systemctl enable --now docker" } else { "" }),
     }
 }

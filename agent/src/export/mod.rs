@@ -115,7 +115,10 @@ impl Exporter {
                         sources.clone(),
                     );
                     logs = started
-                        .inspect_err(|error| tracing::warn!(%error, "cannot start a thread to export logs"))
+                        .inspect_err(|error| {
+                            tracing::warn!(%error, "cannot start a thread to export \
+                            logs, so this node's logs are not exported; restart the agent")
+                        })
                         .ok();
                 }
                 Signal::Metrics => tasks.push(spawn(metrics::send(destination.clone(), self.sampler.clone()))),
@@ -136,7 +139,8 @@ impl Exporter {
             if !wanted.iter().any(|it| dir.file_name() == *it.name && it.export.signals.contains(&Signal::Logs))
                 && let Err(error) = tokio::fs::remove_dir_all(dir.path()).await
             {
-                tracing::warn!(dir = %dir.path().display(), %error, "cannot delete the disk buffer of a removed export");
+                tracing::warn!(dir = %dir.path().display(), %error, "cannot delete the disk buffer of a \
+                    removed export; delete the directory to free its space");
             }
         }
     }
@@ -147,7 +151,8 @@ impl Exporter {
             let Some(status) = pace.next(health.status(now), now) else { continue };
             if self.statuses.borrow().get(name) != Some(&status) {
                 let ExportStatus { problem, lost_records, gaps, last_loss, .. } = &status;
-                tracing::warn!(export = %name, problem, lost_records, gaps, last_loss, "an export is failing or has lost data");
+                tracing::warn!(export = %name, problem, lost_records, gaps, last_loss, "an export is failing or \
+                    has lost data; see `ctl export list`");
             }
             statuses.insert(name.clone(), status);
         }

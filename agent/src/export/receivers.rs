@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::files::BlobSource;
 
-pub const NOT_FETCHED: &str = "the agent has not received the OTLP receiver's settings from a server yet";
+pub const NOT_FETCHED: &str = "the agent has not received the export's settings from a server yet, and keeps trying";
 
 pub type Clients = BTreeMap<BlobDigest, Result<Client, String>>;
 

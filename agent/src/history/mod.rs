@@ -38,13 +38,17 @@ impl NodeHistory {
     ) -> impl Future<Output = Result<T, String>> + use<T, W> {
         let store = self.store.clone();
         let done = tokio::task::spawn_blocking(move || {
-            let store = store.ok_or("keeps no history of resource usage and logs")?;
+            let store = store.ok_or("keeps no history of resource usage and logs, as its containers are simulated")?;
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
             work(&mut store).map_err(|error| {
                 store.discard(&error);
                 format!("has lost its usage and log history: {error}")
             })
         });
-        async { done.await.unwrap_or_else(|error| Err(format!("cannot read its usage and log history: {error}"))) }
+        async {
+            done.await.unwrap_or_else(|error| {
+                Err(format!("cannot read its usage and log history; try again (internal error: {error})"))
+            })
+        }
     }
 }

@@ -42,8 +42,8 @@ fn parse(body: &str, name: Option<&str>) -> Result<u64, String> {
     let number = |text: &str| text.trim().parse::<f64>().ok().filter(|value| value.is_finite() && *value >= 0.0);
     let value = match name {
         None => number(body).ok_or(
-            "the response is not a non-negative number; if the response is in Prometheus format, set `name` to the \
-         metric's name",
+            "the response is not a non-negative number. For a Prometheus endpoint, set `name` under `metric` \
+                in the Compose file",
         )?,
         Some(name) => {
             let mut values = body.lines().filter_map(|line| value_of(line, name)).peekable();

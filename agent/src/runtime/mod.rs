@@ -182,7 +182,10 @@ pub enum RuntimeError {
     #[error("the Docker Engine at {endpoint} does not answer: {cause}")]
     Unreachable { endpoint: String, cause: String },
     /// Our own deadline passed; the outcome is unknown.
-    #[error("the Docker Engine did not finish `{call}` within {after_ms} ms; its outcome is unknown")]
+    #[error(
+        "the Docker Engine did not finish `{call}` within {after_ms} ms, and may still be working on it; check the \
+         node's load"
+    )]
     Deadline { call: &'static str, after_ms: u64 },
     /// Only for an explicit 404 about the requested object itself.
     #[error("{what} does not exist")]
@@ -192,6 +195,9 @@ pub enum RuntimeError {
     /// The spec needs a privilege or Docker feature that this node lacks. Detected before calling Docker.
     #[error("{lack}")]
     Lacking { lack: Lack },
+    /// The agent itself found that something the call needs is missing or unsuitable.
+    #[error("{cause}")]
+    Precondition { cause: String },
     /// A name, address or port is taken.
     #[error("{what} is in use: {cause}")]
     Conflict { what: String, cause: String },

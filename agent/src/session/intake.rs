@@ -83,7 +83,8 @@ impl Intake {
         match tokio::task::spawn_blocking(move || ledger.keep_assignments(&kept)).await {
             Ok(Ok(())) => true,
             Ok(Err(error)) => {
-                tracing::error!(%error, "cannot save this node's new list of tasks to disk; keeping the previous list");
+                tracing::error!(%error, "cannot save changes to this node's tasks, so they are not \
+                    applied; check the agent's disk");
                 false
             }
             Err(_) => false,
@@ -110,7 +111,8 @@ async fn keep_tables(mut tables: watch::Receiver<Arc<EndpointTable>>, ledger: &A
         let (ledger, table) = (Arc::clone(ledger), Arc::clone(&tables.borrow_and_update()));
         let kept = tokio::task::spawn_blocking(move || ledger.keep_endpoints(&table)).await;
         if let Ok(Err(error)) = kept {
-            tracing::error!(%error, "cannot save the table of container addresses to disk");
+            tracing::error!(%error, "cannot save container addresses to disk; if the agent restarts, \
+                DNS answers may be outdated until it reaches a server");
         }
     }
 }

@@ -34,7 +34,10 @@ impl Session {
         match tokio::time::timeout(ANSWER_WITHIN, self.link.client().report_inventory(inventory)).await {
             Ok(Ok(_)) => tracing::info!(tasks = set.tasks.len(), "reported this node's tasks to the restored cluster"),
             Ok(Err(status)) => tracing::error!(error = explain_status(&status), "cannot report this node's tasks"),
-            Err(_) => tracing::warn!("cannot report this node's tasks: the server did not answer in time"),
+            Err(_) => tracing::warn!(
+                "cannot report this node's tasks to the restored cluster: the server did not answer in time; \
+                 the agent will retry"
+            ),
         }
     }
 }

@@ -56,7 +56,7 @@ const OUTGOING_MAX: usize = 64;
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
-    #[error("no server answers at {address}: {cause}")]
+    #[error("the cluster at {address} is unavailable: {cause}")]
     Connect { address: String, cause: String },
     #[error("the server at {address} did not complete the handshake")]
     NoWelcome { address: String },
@@ -75,7 +75,7 @@ pub enum SessionError {
     /// The cluster was restored, and has not adopted this node yet.
     #[error("{cause}")]
     Held { cause: String, must_report: bool },
-    #[error("the session with the server ended: {cause}")]
+    #[error("the connection to the server ended: {cause}")]
     Ended { cause: String },
 }
 
@@ -144,7 +144,10 @@ impl Session {
             match &ended {
                 SessionError::Removed { cause, at } => self.dismiss(intake, cause, *at),
                 SessionError::Refused { .. } => tracing::error!(remedy = self.join_again(), "{ended}"),
-                _ => tracing::info!(error = %ended, "no connection to a server; containers keep running"),
+                _ => {
+                    tracing::info!(error = %ended, "no connection to a server; containers keep running \
+                        while the agent reconnects")
+                }
             }
             tokio::select! {
                 () = tokio::time::sleep(jittered(pause)) => {}
@@ -236,10 +239,14 @@ impl Session {
     /// Instructions for the operator on how a removed node can rejoin.
     fn join_again(&self) -> String {
         match &self.link {
-            Link::Remote(_) => "join again with a new join token from `ctl token create agent`".to_owned(),
+            Link::Remote(_) => {
+                "to use this host in the cluster, join again with a new join token from `ctl token create \
+                 agent`"
+                    .to_owned()
+            }
             Link::Unix(_) | Link::Host(_) => {
                 let dir = self.ledger.dir().display();
-                format!("stop this agent, remove {dir}, and start the agent again to join as a new node")
+                format!("to rejoin the cluster as a new node, stop this agent, remove {dir}, and start the agent again")
             }
         }
     }
@@ -279,11 +286,11 @@ fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> S
 /// May this set replace the current one?
 pub fn acceptable(set: &AssignmentSet, node: NodeId, current: Option<&AssignmentSet>) -> Result<(), &'static str> {
     if set.node != node {
-        return Err("the task list is for another node");
+        return Err("the task list is for another node; if this repeats, report it as a bug");
     }
     let Some(current) = current else { return Ok(()) };
     if set.cluster != current.cluster {
-        return Err("the task list comes from another cluster");
+        return Err("the task list comes from another cluster; check that the agent connects to the right servers");
     }
     if (set.epoch, set.revision) < (current.epoch, current.revision) {
         return Err("the task list is older than the list that this node already has");
@@ -466,7 +473,8 @@ impl<'a> Connection<'a> {
             Some(Message::Assignments(set)) => match AssignmentSet::try_from(set) {
                 Ok(set) => self.take_set(set),
                 Err(error) => {
-                    tracing::error!(%error, "rejected a task list from the server because it cannot be decoded")
+                    tracing::error!(%error, "cannot decode the server's changes to this node's tasks, \
+                        so they are not applied; check that the agent and the servers run the same version")
                 }
             },
             Some(Message::Endpoints(table)) => self.take_table(table.try_into()),
@@ -507,7 +515,11 @@ impl<'a> Connection<'a> {
                 self.intake.take(set);
                 self.renew_leases();
             }
-            Err(reason) => tracing::warn!(reason, revision = set.revision.0, "rejected a task list from the server"),
+            Err(reason) => tracing::warn!(
+                reason,
+                revision = set.revision.0,
+                "ignored the server's list of tasks to run; this node keeps its current tasks"
+            ),
         }
     }
 
@@ -536,8 +548,13 @@ impl<'a> Connection<'a> {
 
     /// Publishes the endpoint table, unless it is older than the current one.
     fn take_table(&mut self, table: Result<EndpointTable, proto::convert::ConvertError>) {
-        self.table =
-            table.inspect_err(|error| tracing::error!(%error, "rejected container addresses from the server because they cannot be decoded")).ok();
+        self.table = table
+            .inspect_err(|error| {
+                tracing::error!(%error, "cannot decode container addresses from \
+                the server, so DNS answers may be outdated; check that the agent and the servers run \
+                the same version")
+            })
+            .ok();
         self.pace.got_table();
         let Some(table) = self.table.clone() else { return };
         self.session.endpoints.send_if_modified(|now| {

@@ -51,7 +51,8 @@ pub(super) async fn write(
                 (Input::Eof(_), _) => sender = None,
                 _ => {
                     return Err(problem(
-                        "protocol error: the client sent the node an unexpected message during the file copy",
+                        "protocol error: the client sent the node an unexpected message during the file copy; \
+                         check that ctl and the cluster run the same version",
                     ));
                 }
             }
@@ -120,6 +121,8 @@ fn absolute(path: &str) -> String {
 }
 
 async fn unless_stalled<T>(step: impl Future<Output = T>) -> Result<T, StreamError> {
-    let stalled = |_| problem(format!("the copy made no progress for {} s", STALLED_AFTER.as_secs()));
+    let stalled = |_| {
+        problem(format!("the copy made no progress for {} s and was cancelled; try again", STALLED_AFTER.as_secs()))
+    };
     tokio::time::timeout(STALLED_AFTER, step).await.map_err(stalled)
 }

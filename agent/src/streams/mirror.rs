@@ -37,8 +37,12 @@ impl Streams {
     ) -> Result<(), StreamError> {
         let has_volume = |capture: &v1::CaptureStep| capture.volumes.iter().any(|check| check.name == copy.docker_name);
         let capture = copy.capture.filter(|capture| !copy.write && has_volume(capture));
-        let capture = capture
-            .ok_or_else(|| problem("the server sent an invalid request to back up a running service's volume"))?;
+        let capture = capture.ok_or_else(|| {
+            problem(
+                "the server sent an invalid request to back up a running service's volume; check that the \
+             servers and nodes run the same version",
+            )
+        })?;
         let step = tokio::spawn(self.copies.clone().capture_temporarily(self.step_context(outputs)?, capture));
         let captured = attend(step, None, inputs, outputs).await?;
         outputs.while_open(volume::read_copy(&captured.dir.join(&copy.docker_name), outputs)).await

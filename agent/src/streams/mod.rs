@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
-use crate::copies::{Copies, CopyError};
+use crate::copies::{AGENT_TOO_OLD, Copies, CopyError};
 use crate::doctor;
 use crate::history::Sampler;
 use crate::link::Link;
@@ -196,7 +196,7 @@ impl Streams {
             Some(Action::Import(import)) => outputs.while_open(self.import(import, outputs)).await?,
             Some(Action::Pull(pull)) => outputs.while_open(self.pull(pull)).await?,
             Some(Action::Build(build)) => outputs.while_open(self.build(build, inputs, outputs)).await?,
-            None => return Err(problem("the node's agent is too old for this operation; upgrade the agent")),
+            None => return Err(problem(AGENT_TOO_OLD)),
         }
         Ok(0)
     }

@@ -122,7 +122,12 @@ async fn pass_input(
             Input::Eof(_) => drop(stdin.shutdown().await),
             Input::Resize(size) => drop(control.resize(size).await),
             Input::Signal(number) => drop(control.signal(number).await),
-            Input::Open(_) => return Err(problem("protocol error: the client opened the same stream twice")),
+            Input::Open(_) => {
+                return Err(problem(
+                    "protocol error: the client opened the same stream twice; check that ctl and the cluster \
+                     run the same version",
+                ));
+            }
         }
     }
 }

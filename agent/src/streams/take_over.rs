@@ -6,6 +6,7 @@ use proto::streams::Output;
 use proto::v1::{self, TakeOverStep};
 
 use super::{Outputs, StreamError, problem};
+use crate::copies::AGENT_TOO_OLD;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::translate::{image::is_for, image_reference};
 
@@ -30,9 +31,7 @@ pub(super) async fn step(
         }
         TakeOverStep::Restore => access.restore_compose(&action.project).await?,
         TakeOverStep::CheckRestore => {}
-        TakeOverStep::Unspecified => {
-            return Err(problem("the node's agent is too old for this operation; upgrade the agent"));
-        }
+        TakeOverStep::Unspecified => return Err(problem(AGENT_TOO_OLD)),
     }
     Ok(())
 }
@@ -52,8 +51,9 @@ async fn pull(
     if spec.pull == PullPolicy::Never {
         let image = &spec.image;
         return Err(problem(format!(
-            "image `{image}` is not on this node and cannot be pulled; push the image to a registry, or use \
-             a placement constraint to keep the service on its current host"
+            "image `{image}` is not on this node and cannot be pulled, because the service's `pull_policy` forbids \
+             pulling; push the image to a registry and remove `pull_policy`, or use a placement constraint to keep \
+             the service on its current host"
         )));
     }
     Ok(runtime.pull(&reference, platform, access).await?)

@@ -129,7 +129,8 @@ async fn finish(mut tar: Child) -> Result<(), StreamError> {
     }
     match (tar.wait().await?, lost) {
         (_, Some(line)) => Err(problem(format!(
-            "{line}; the agent needs CAP_SETFCAP, which its systemd unit grants since version 0.3.0"
+            "{line}. Add CAP_SETFCAP to `CapabilityBoundingSet` in the node's wherry-agent.service, restart the \
+             agent, and try again"
         ))),
         (status, None) if status.success() => Ok(()),
         (status, None) => Err(problem(format!("{said} ({status})"))),

@@ -68,7 +68,10 @@ fn verify_structure(archive: impl Read) -> io::Result<()> {
         ..BLOCK_BYTES => format!("{CUT}: the tar end-of-archive marker is missing"),
         _ if rest.iter().any(|byte| *byte != 0) => "the archive is damaged: there is data after its end".to_owned(),
         length if length > PADDING_MAX_BYTES => {
-            format!("{CUT}: the file ends with far more zero bytes than a normal tar archive")
+            format!(
+                "{CUT}: the file ends with far more zero bytes than a normal tar archive, as after an \
+             interrupted download; copy or create the archive again"
+            )
         }
         _ => return Ok(()),
     }))

@@ -213,7 +213,8 @@ impl Worker {
         let (ledger, memory, events) = (Arc::clone(&self.parts.ledger), self.memory.clone(), self.events.clone());
         tokio::task::spawn_blocking(move || {
             if let Err(error) = ledger.keep_memory(&memory) {
-                tracing::error!(%error, "cannot save the task state to disk");
+                tracing::error!(%error, "cannot save the task state to disk; containers keep running, \
+                    but restart counts may be lost");
             }
             let _ = events.send(Event::Written);
         });

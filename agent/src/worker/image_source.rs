@@ -73,7 +73,8 @@ impl ImageSource {
         }
         let gone = || {
             StepFailure::Fetch(format!(
-                "image `{reference}` was fetched, but is now missing or is for another platform"
+                "image `{reference}` was fetched, but Docker cannot find it for the required platform; check \
+                 that the image is built for this node's architecture"
             ))
         };
         images::find(&*self.runtime, project, spec).await.map_err(failed)?.ok_or_else(gone)

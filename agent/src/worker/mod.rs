@@ -174,7 +174,7 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
         worker.memory.halt();
     }
     if let Err(error) = worker.parts.ledger.keep_memory(&worker.memory) {
-        tracing::error!(%error, "cannot save the task state to disk");
+        tracing::error!(%error, "cannot save the task state to disk before exiting; restart counts may be lost");
     }
 }
 

@@ -13,6 +13,7 @@ pub fn step_failure(error: &RuntimeError) -> StepFailure {
         RuntimeError::Pull { .. } => StepFailure::Fetch(text),
         RuntimeError::NotFound { .. }
         | RuntimeError::Lacking { .. }
+        | RuntimeError::Precondition { .. }
         | RuntimeError::Conflict { .. }
         | RuntimeError::CommandTimeout { .. }
         | RuntimeError::Refused { .. } => StepFailure::Refused(text),

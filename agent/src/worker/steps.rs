@@ -211,7 +211,13 @@ impl StepRunner {
                 Err(error) => return Err(error.into()),
             }
         }
-        let none = || StepError::Failed(StepFailure::Refused("cannot find an unused name for the container".into()));
+        let none = || {
+            StepError::Failed(StepFailure::Refused(
+                "cannot create the container, because every name that Wherry tried is in use; look for leftover \
+                 containers with `docker ps -a` on the node"
+                    .into(),
+            ))
+        };
         Err(taken.map_or_else(none, StepError::from))
     }
 
@@ -310,7 +316,9 @@ impl StepRunner {
         self.runtime.stop(container, grace_ms).await?;
         let (outcome, seen) = self.certain(container).await?;
         if matches!(&seen, ContainerLook::Container(c) if c.state.needs_stop()) {
-            let why = "the container is still running after Docker stopped it".into();
+            let why = "Docker accepted the request to stop the container, but the container is still running; check \
+                 Docker's log on the node"
+                .into();
             return Err(StepError::Failed(StepFailure::Refused(why)));
         }
         Ok((outcome, seen))

@@ -366,7 +366,7 @@ async fn an_unfinished_install_blocks_a_mount_that_has_no_data_check() {
     let mut reader = assignment(1, "web", 1, "app");
     reader.volumes.insert("a".into(), proto::spec::VolumeSpec { docker_name: Some("a".into()), ..Default::default() });
     node.assign(vec![reader]);
-    node.until(1, |s| s.message.contains("the replacement of `a` is not finished")).await;
+    node.until(1, |s| s.message.contains("a restore or move of Docker volume `a` is not finished")).await;
     assert_eq!(node.calls(), "");
 }
 

@@ -18,10 +18,7 @@ pub struct PlainRecipe {
 
 /// A heredoc that cannot be rewritten.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "the heredoc on line {line} of the Dockerfile contains a variable, copies from another stage, or is used \
-     together with a COPY of the whole context. Such a heredoc"
-)]
+#[error("the heredoc on line {line} of the Dockerfile")]
 pub struct NeedsHeredoc {
     /// 1-based.
     pub line: usize,

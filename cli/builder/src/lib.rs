@@ -141,7 +141,8 @@ pub async fn build_image(
         let written = heredocs::without(&recipe.text).map_err(|e| {
             too_old(
                 e.to_string(),
-                "add `# syntax=docker/dockerfile:1` as the Dockerfile's first line (requires registry access)",
+                "to build without upgrading, add `# syntax=docker/dockerfile:1` as the Dockerfile's first line \
+                 (requires registry access)",
             )
         })?;
         (recipe.text, heredocs) = (written.text, written.files);

@@ -62,8 +62,11 @@ impl FileSync for FileService {
     async fn diff_copy(&self, request: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
         let options = request.metadata();
         let name = values(options, "dir-name").pop().unwrap_or_default();
-        let tree =
-            self.0.get(&name).ok_or_else(|| Status::not_found(format!("the build has no context named `{name}`")))?;
+        let tree = self.0.get(&name).ok_or_else(|| {
+            Status::not_found(format!(
+                "the build has no context named `{name}`; define it under `build.additional_contexts`"
+            ))
+        })?;
         let (tree, wanted) = (tree.clone(), wanted(options)?);
         let (sender, receiver) = mpsc::channel(WAITING);
         let (ask, asked) = mpsc::unbounded_channel();
@@ -78,7 +81,10 @@ impl FileSync for FileService {
     type TarStreamStream = Packets;
 
     async fn tar_stream(&self, _: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
-        Err(Status::unimplemented("the Docker Engine asked for a tar stream, which Wherry does not support"))
+        Err(Status::unimplemented(
+            "the Docker Engine asked for the build context as a tar stream, which Wherry cannot send; build the \
+             image with `docker build`, and replace `build` with `image` in the Compose file",
+        ))
     }
 }
 
@@ -228,7 +234,7 @@ impl filesync::auth_server::Auth for RegistryAuth {
 }
 
 fn no_tokens() -> Status {
-    Status::unimplemented("the Docker Engine must fetch registry tokens itself")
+    Status::unimplemented("the Docker Engine asked ctl to fetch a registry token, which ctl does not support")
 }
 
 // === impl SshAgents ===

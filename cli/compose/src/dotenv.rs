@@ -154,8 +154,8 @@ impl<'t> Reader<'t> {
         let remark = remark_in(line);
         let value = line[..remark.unwrap_or(line.len())].trim();
         if let Some((quote, inside)) = quotes_of_an_editor(value) {
-            let message = "typographic (curly) quotes here are read as plain quotes; to keep them, wrap the value in \
-             plain quotes";
+            let message = "the typographic (curly) quotes around this value are removed; if they are part of \
+             the value, put plain quotes around them";
             self.found.remarks.push((self.mark(start), message.to_owned()));
             let opening = value.chars().next().map_or(0, char::len_utf8);
             self.take(key, quote, start + opening, inside);

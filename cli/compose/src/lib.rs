@@ -146,7 +146,7 @@ impl fmt::Debug for Blob {
 
 /// A blob that has no digest yet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the {kind} `{name}` was not uploaded: its digest is missing", kind = kind_word(*.kind))]
+#[error("the {kind} `{name}` was not uploaded because of a bug in Wherry; please report it", kind = kind_word(*.kind))]
 pub struct MissingDigest {
     pub kind: BlobKind,
     pub name: String,

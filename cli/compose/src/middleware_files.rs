@@ -42,7 +42,7 @@ pub fn middleware_files(options: &LoadOptions, sources: &dyn Sources) -> Result<
             let other = &found.files[usize::from(options.first.at.file)];
             options.refuse(Refusal { at: label.at, why: format!("`{name:.100}` is also defined in {other}") });
         } else if label.value.contains("{{") || rest.contains("{{") {
-            options.refuse(label.refusal("templates are not expanded; use a literal value"));
+            options.refuse(label.refusal("`{{ ... }}` templates are not expanded; write the value itself"));
         } else if rest.eq_ignore_ascii_case("chain.middlewares")
             && label.value.split(',').any(|name| name.trim().is_empty())
         {
@@ -85,8 +85,7 @@ struct Found {
 impl Found {
     fn problem(&self, Fault { at, mut message, hint }: Fault) -> Problem {
         if self.dynamic.contains(&at.file) {
-            message = message
-                .replace(", with each `$` written as `$$`", ", with each `$` written only once in this kind of file");
+            message = message.replace(", with each `$` written as `$$`", ". In this file, do not write `$` as `$$`");
         }
         let path = self.files.get(usize::from(at.file)).cloned().unwrap_or_default();
         Problem { path, line: at.line, col: at.col, message, hint }

@@ -16,7 +16,7 @@ use crate::context::Context;
 pub const VARIABLE: &str = "COMPOSE_PROJECT_NAME";
 /// What to do about a project without a name.
 pub const HINT: &str = "write `name: NAME` at the top of the file, or use `-p NAME`";
-const RULE: &str = "use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit";
+const RULE: &str = "use a name such as `my-shop`, with at most 63 characters";
 
 /// The project name: from `-p`, else the environment, else the last `name:`, else the sanitized directory name.
 pub fn name(

@@ -45,7 +45,8 @@ pub fn yaml(text: &str) -> Result<CorrectedText<'_>, Fault> {
             lines.line(number, line);
         }
         meant.remarks.extend(lines.turned.map(|at| {
-            let message = "typographic quotes here are read as plain quotes; to keep them, write '“...”'";
+            let message = "typographic quotes here are read as plain quotes. If the curly quotes are part of \
+                 the value, put plain quotes around the whole value";
             (at, message.to_owned())
         }));
         meant.text = Cow::Owned(lines.out);

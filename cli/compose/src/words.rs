@@ -135,7 +135,7 @@ pub fn cpu_millis(text: &str) -> Result<u64, String> {
 pub fn mode(text: &str, is_number: bool) -> Result<u32, String> {
     let digits = text.strip_prefix("0o").unwrap_or(text);
     if is_number && !text.starts_with('0') {
-        return Err(format!("an unquoted {text} would be decimal; write \"0{text}\" for octal"));
+        return Err(format!("write \"0{text}\", because YAML reads an unquoted {text} as decimal, not octal"));
     }
     let bits = u32::from_str_radix(digits, 8).ok().filter(|bits| *bits <= 0o7777 && !digits.starts_with('+'));
     bits.ok_or_else(|| "write octal permission bits, such as \"0440\"".into())

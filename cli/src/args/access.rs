@@ -151,14 +151,17 @@ EXAMPLES
 
 const TOKEN_CREATE_HELP: &str = "\
 EXAMPLES
-  ctl token create agent > token        then, on the other host:
-    wherry agent --join SERVER:7421 --token-file token
+  ctl token create agent > token
   ctl token create agent --uses 20 --expires 1d
-  ctl token create operator --role admin --name alice > token   then Alice runs:
-    ctl context add prod --server SERVER --token-file token
+  ctl token create server > token
+  ctl token create operator --role admin --name alice > token
   ctl token create program --role deployer --project shop --ca-file ca.pem
-  ctl token create server > token       then, on the other host:
-    wherry orchestrator --listen IP --join SERVER:7421 --token-file token
+
+To use a token, copy its file to the other machine, and run this command there:
+  agent token:     wherry agent --join SERVER:7421 --token-file token
+  operator token:  ctl context add prod --server SERVER --token-file token
+  server token:    wherry orchestrator --listen IP --join SERVER:7421 \\
+                       --token-file token
 
 Keep the token secret until it is used up or has expired.";
 

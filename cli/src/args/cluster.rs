@@ -203,7 +203,7 @@ EXAMPLES
 
   wherry cluster init                   run this on the first host; it prints
                                         the join command for other hosts
-  wherry cluster init --listen 10.0.0.1 --uses 20 > line
+  wherry cluster init --listen 10.0.0.1 --uses 20 > join-command.txt
 
 On a host with systemd, Wherry's units are installed and started. Without
 systemd, or with --dir, Wherry runs as background processes. These processes
@@ -224,8 +224,9 @@ EXAMPLES
   ctl cluster add root@host2 root@host3 --server
   ctl cluster add ada@pi --from wherry-0.3.0-linux-aarch64.tar.gz --label disk=sd
 
-All hosts are checked before any is changed. A new host gets `--allow cluster`
-unless you pass --allow.";
+All hosts are checked before any is changed. The default is `--allow cluster`,
+which lets the cluster's admin decide which projects get host paths and other
+privileges on the new host.";
 
 const UPGRADE_HELP: &str = "\
 EXAMPLES

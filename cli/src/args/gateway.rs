@@ -94,16 +94,18 @@ SETTINGS
   http-entrypoints   extra Traefik entrypoint names to treat as HTTP, or off
   https-entrypoints  extra Traefik entrypoint names to treat as HTTPS, or off
   health-port        the port of each node's health URL, or off
-  local-dns          on, off: inside a project's containers, the host names of
-                     its routes resolve to the local node
+  local-dns          on or off; if on, a project's containers reach its own
+                     domains through their node's gateway, not public DNS
   local-dns-hosts    host names that resolve to the local node in the containers
                      of all projects, or off
-  labels             auto, on, off: serve routes from other proxies' labels
+  labels             auto, on or off; whether to serve routes from the labels
+                     of a proxy such as Traefik. auto serves them unless such
+                     a proxy runs
   access-log         json, common, off
   trusted-proxies    addresses and ranges of load balancers, or off
   trusted-headers    extra X-Forwarded- headers to accept from trusted proxies,
                      or off
-  proxy-protocol     on, off: trusted proxies send a PROXY header
+  proxy-protocol     on or off; whether trusted proxies send a PROXY header
   memory             a memory limit, such as 512m; above the limit, a node's
                      gateway closes connections
 

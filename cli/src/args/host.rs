@@ -97,19 +97,19 @@ const NODE_HELP: &str = "\
 EXAMPLES
   ctl node drain host-b        move the node's tasks away before maintenance
   ctl node label host-b disk=ssd
-  ctl node revoke host-b       block the node's agent; containers keep running
+  ctl node revoke host-b       revoke the node's access to the cluster
   ctl node remove host-b       remove a host that is permanently gone
 
-The tasks of a revoked node are replaced on other nodes after the node's
-heartbeat timeout expires.";
+Revoking a node does not stop its containers. After the heartbeat timeout, the
+cluster treats the node as lost, and starts replacements on other nodes.";
 
 const NODE_LABEL_HELP: &str = "\
 EXAMPLES
-  ctl node label host-b disk=ssd zone=b    match `node.labels.disk==ssd`
+  ctl node label host-b disk=ssd zone=b    set two labels
   ctl node label host-b zone=c rack-       set `zone` and remove `rack`
   ctl node label host-b host-c zone=d      label two nodes
-  ctl node label host-b zone=d --expect 4711
 
+Use a label in a placement constraint, such as `node.labels.disk==ssd`.
 These labels override labels set with `wherry agent --label`. Tasks that are
 waiting for a node with a label are scheduled immediately. Global services
 start or stop tasks to match the new labels. Other tasks are not moved.";

@@ -234,9 +234,9 @@ EXAMPLES
   ctl plan -f shop.yaml --prune -o wide
   ctl plan --exit-code         exit with 1 if there are changes, or 0 if not
 
-`ctl apply` would run the first step of the plan immediately, and each later
-step only if the earlier steps succeed. `ctl plan` does not upload or build
-anything. Values that might be secrets are not shown.";
+The plan lists the steps that `ctl apply` would take, in order, assuming that
+each step succeeds. `ctl plan` does not change, upload or build anything.
+Values that might be secrets are not shown.";
 
 const CHECK_HELP: &str = "\
 Each key is reported as honoured, translated or refused. A translated key works

@@ -162,7 +162,7 @@ impl WhyArgs {
                 "route" if name.contains(['.', '/']) => Ok((Some(WhyKind::Route), name)),
                 caller => Ok((Some(WhyKind::Reach(caller)), name)),
             },
-            _ => Err(Failure::usage("specify one service, project or node")),
+            _ => Err(Failure::usage("expected one name, as in `ctl why web`, or two services, as in `ctl why web db`")),
         }
     }
 }

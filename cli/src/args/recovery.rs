@@ -109,7 +109,8 @@ const ADOPT_HELP: &str = "\
 EXAMPLES
   ctl cluster adopt --dry-run
   ctl cluster adopt
-  ctl cluster adopt --force      continue without permanently lost hosts
+  ctl cluster adopt --force      do not wait for hosts that are lost
 
-After a restore, the cluster does not start or stop any container until it has
-adopted the running containers.";
+After its state is restored, the cluster does not start or stop any container.
+This command takes over the containers that are still running on the nodes, and
+resumes normal operation.";

@@ -47,7 +47,11 @@ impl CopyCall {
 impl Client {
     /// Passes every message to `each`. Dropping the future cancels the work.
     pub async fn copy(&self, call: CopyCall, each: impl FnMut(&v1::CopyProgress)) -> Result<CopyEnd, CallError> {
-        let what = call.what();
+        let (what, (_, servers)) = (call.what(), self.transport.turn());
+        if servers > 1 {
+            // This call cannot be repeated, so a read first fails over to a server that reaches the leader.
+            self.version().await?;
+        }
         match Box::pin(self.until_done(call, each)).await.map_err(server_gone) {
             Ok(result) => Ok(CopyEnd::Done(result)),
             Err(status) if status.code() == Code::Unimplemented => {

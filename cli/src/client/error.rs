@@ -9,12 +9,12 @@ use crate::exit::{Exit, Failure};
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum CallError {
-    #[error("no server answers at {place}: {cause}")]
+    #[error("the cluster at {place} is unavailable: {cause}")]
     Unreachable { place: ClusterAddress, cause: String },
     #[error("you do not have permission to open the server's socket {socket}")]
     Forbidden { socket: PathBuf },
     /// A write that may or may not have been applied.
-    #[error("{what}: the outcome is unknown: {cause}")]
+    #[error("{what} was not confirmed, so the outcome is unknown ({cause})")]
     OutcomeUnknown { what: &'static str, cause: String },
     /// A read that timed out.
     #[error("{what}: no response within {after_s} s")]
@@ -37,14 +37,15 @@ impl From<CallError> for Failure {
         let message = error.to_string();
         match error {
             CallError::Unreachable { place: ClusterAddress::Socket(_), .. } if !cfg!(target_os = "linux") => {
-                Failure::new(Exit::Unreachable, message)
-                    .hint("servers run only on Linux; connect to a remote cluster with `ctl context add`")
+                Failure::new(Exit::Unreachable, message).hint(
+                    "servers run only on Linux; connect to a remote cluster with `ctl context add NAME \
+                         --server HOST --token-file FILE`",
+                )
             }
             CallError::Unreachable { place: ClusterAddress::Socket(_), .. } => Failure::new(Exit::Unreachable, message)
                 .hint("start a local cluster with `ctl dev`, or select another server with --socket PATH"),
-            CallError::Unreachable { .. } => {
-                Failure::new(Exit::Unreachable, message).hint("`ctl context list` shows the servers of each context")
-            }
+            CallError::Unreachable { .. } => Failure::new(Exit::Unreachable, message)
+                .hint("if the server did not respond, check that it is running and that this machine can reach it"),
             CallError::Forbidden { .. } => Failure::new(Exit::Unreachable, message).hint("use `sudo ctl`"),
             CallError::OutcomeUnknown { .. } => {
                 Failure::new(Exit::TimedOut, message).hint("see `ctl ps` for the current state; it is safe to retry")

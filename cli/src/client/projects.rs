@@ -134,7 +134,7 @@ impl Client {
 
     pub async fn keep_artifact(&self, project: &str, id: &str) -> Result<v1::Artifact, CallError> {
         let request = v1::KeepArtifactRequest { project: project.to_owned(), id: id.to_owned() };
-        call!(self.patient(), read, "checking the copies of an image", keep_artifact, request)
+        call!(self.patient(), read, "checking which nodes have an image or upload", keep_artifact, request)
     }
 
     pub async fn import_build(&self, request: v1::ImportBuildRequest) -> Result<v1::Artifact, CallError> {

@@ -30,24 +30,29 @@ pub(super) async fn with(
     let adoption = reports(session, client, if args.dry_run { Duration::ZERO } else { args.timeout }).await?;
     let missing = (!adoption.missing.is_empty())
         .then(|| format!("these nodes have not reported their containers yet: {}", adoption.missing.join(", ")));
+    let note =
+        missing.as_ref().map(|missing| format!("{missing}. When they reconnect, run `{ctl} cluster adopt` again"));
     if !adoption.paused && adoption.waiting.is_empty() {
         session.terminal.say("there is nothing to adopt");
-        session.terminal.notes(missing);
+        session.terminal.notes(note);
         return Ok(Exit::Done);
     }
     session.terminal.print(&table(&adoption).render(session.terminal.width))?;
     if let Some(missing) = missing.as_ref().filter(|_| adoption.paused && !args.force && !args.dry_run) {
         return Err(Failure::new(
             Exit::TimedOut,
-            format!("{missing}; the cluster stays paused, and containers keep running"),
+            format!(
+                "{missing}. Containers keep running, but the cluster cannot start or stop any until `{ctl} \
+                 cluster adopt` succeeds"
+            ),
         )
         .hint(format!(
-            "to reconnect those nodes, save a new token from `{ctl} token create agent` in FILE on each, run \
-                 `wherry cluster join SERVER --token-file FILE` there, and then run `{ctl} cluster adopt` here"
+            "to reconnect a node, run `{ctl} token create agent > token`, and copy that file to the node. \
+             There, run `wherry cluster join SERVER --token-file token`. Then run `{ctl} cluster adopt` here"
         ))
         .hint(format!("if those nodes are permanently lost, run `{ctl} cluster adopt --force`")));
     }
-    session.terminal.notes(missing);
+    session.terminal.notes(note);
     if args.dry_run {
         return Ok(Exit::Done);
     }
@@ -59,7 +64,9 @@ pub(super) async fn with(
     session.terminal.say("the services were adopted; the cluster accepts changes again");
     if args.force && !adoption.missing.is_empty() {
         session.terminal.say(&format!(
-            "next: restore the volumes that were on {} with `{ctl} backup restore PROJECT` or `{ctl} volume restore`; then run `{ctl} node remove` for each lost node",
+            "next: restore the volumes that were on {} with `{ctl} backup restore PROJECT` (for a backup in a \
+             tar file, use `{ctl} volume restore VOLUME FILE --to NODE`). Then run `{ctl} node remove NODE` \
+             for each lost node",
             adoption.missing.join(", ")
         ));
     }

@@ -216,12 +216,12 @@ fn say_anonymous_volumes(
         let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();
         let (path, name) = (&volume.path, &volume.docker_name);
         session.terminal.notes([format!(
-            "{service} keeps {path} in an anonymous volume, `{name}`. Updates reuse this volume, so they \
-             stop the old container first"
+            "{service} keeps {path} in an anonymous volume (Docker volume `{name}`). The data is kept across \
+             updates, but each replica stops briefly when it is updated"
         )]);
         let hint = format!(
-            "  to make it a named volume, add `volumes: [data:{path}]` in {service}, and `volumes: \
-                 {{data: {{name: {name}}}}}`"
+            "  optional: to make it a named volume, add `volumes: [data:{path}]` in {service}, and `volumes: \
+             {{data: {{name: {name}}}}}` at the top level of the Compose file"
         );
         session.terminal.say(&paint(DIM, &hint));
     }

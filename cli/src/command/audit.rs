@@ -16,8 +16,9 @@ const LIMIT: u32 = 200;
 
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
     if args.watch {
-        return Err(Failure::usage("the audit log cannot be watched")
-            .hint("use --after NUMBER to get newer records, or follow the `audit` lines in the server's log"));
+        return Err(Failure::usage("the audit log cannot be watched").hint(
+            "to get only newer records, replace --watch with --after and the NUMBER of the last record you saw",
+        ));
     }
     let limit = args.limit.unwrap_or(LIMIT);
     if !(1..=u32::try_from(AUDIT_ANSWER_MAX).unwrap_or(u32::MAX)).contains(&limit) {
@@ -39,8 +40,8 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     for loss in answer.losses.iter().filter(|loss| loss.lost > 0) {
         let (records, were) = if loss.lost == 1 { ("record", "was") } else { ("records", "were") };
         session.terminal.say(&format!(
-            "{} older audit {records} ({}) {were} discarded: only the newest {} are kept",
-            loss.lost, loss.kind, loss.kept
+            "{} older audit {records} {were} discarded, because the log keeps only the newest {} {}",
+            loss.lost, loss.kept, loss.kind
         ));
     }
     let text = match args.output.format {

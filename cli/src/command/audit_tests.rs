@@ -18,7 +18,10 @@ async fn the_audit_is_a_table_with_moments_and_says_what_is_no_longer_kept() {
         assert!(words.iter().all(|word| line.contains(word)), "{words:?} is not in: {line}");
     }
     assert!(!out.contains("192.0.2.7"), "from where is for -o wide: {out}");
-    assert_eq!(world.err.text(), "4 older audit records (changes) were discarded: only the newest 10000 are kept\n");
+    assert_eq!(
+        world.err.text(),
+        "4 older audit records were discarded, because the log keeps only the newest 10000 changes\n"
+    );
     assert_eq!(world.ctl("get audit -o wide").await, 0);
     assert!(world.out.text().contains("192.0.2.7:40001"), "{}", world.out.text());
 }

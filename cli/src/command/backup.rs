@@ -29,8 +29,11 @@ pub async fn run(session: &mut Session, args: &ServerBackupArgs) -> Result<Exit,
         files::private_directory().recursive(true).create(&to).map_err(cannot("make", &to))?;
     }
     if args.to.as_os_str() == "-" || fs::symlink_metadata(&to).is_ok_and(|found| !found.is_file()) && !to.is_dir() {
-        return Err(Failure::usage(format!("{} is not a regular file or a directory", args.to.display()))
-            .hint("to pass the backup to another program, use --exec"));
+        return Err(Failure::usage(format!(
+            "cannot write the backup to `{}`, which is not a regular file or a directory",
+            args.to.display()
+        ))
+        .hint("to pass the backup to another program, use --exec"));
     }
     if args.keep.is_some() && !to.is_dir() {
         return Err(Failure::usage("--keep needs a directory").hint("end the path with `/` to create a directory"));
@@ -57,8 +60,8 @@ async fn once(session: &mut Session, args: &ServerBackupArgs, to: &Path) -> Resu
     session.terminal.notes(files::privacy_warning(&file));
     let (revision, key) = (summary.revision, summary.sealing_key);
     session.terminal.say(&format!(
-        "saved the cluster's state (revision {revision}); to restore this backup, you also need sealing key {key}, \
-             which is in each server's seal.key file"
+        "saved the cluster's state (revision {revision}). To restore this backup, you also need the file \
+         seal.key from any server (sealing key {key}). Keep a copy of that file outside the cluster"
     ));
     if let Some(command) = &args.exec {
         exec(command, &file).await.map_err(|e| Failure::refused(format!("the --exec command failed: {e}")))?;

@@ -133,7 +133,7 @@ fn lines(checked: &CheckReport, shown: &[&KeyReport], conditions: &[Condition]) 
         let _ = writeln!(text, "{} {remark}", paint(BOLD, "note:"));
     }
     for condition in conditions {
-        let _ = writeln!(text, "{} {}", paint(BOLD, "depends on the cluster:"), condition.text);
+        let _ = writeln!(text, "{} {}", paint(BOLD, "before you apply:"), condition.text);
     }
     text.push_str(&summary(checked));
     text

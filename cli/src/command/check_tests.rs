@@ -86,7 +86,7 @@ compose.yaml:16:5   refused     services.other.ports
                       host port 80/tcp is already published by `web` on line 11
                       hint: publish a different host port, or publish the port on a different address
 compose.yaml:17:5   refused     services.other.credential_spec
-                      `services.other.credential_spec` is not supported yet
+                      `services.other.credential_spec` is not supported
                       hint: this key applies only to Windows containers: remove it
 compose.yaml:18:3   refused     services.none
                       the service `none` has neither `image` nor `build`
@@ -94,7 +94,7 @@ compose.yaml:18:3   refused     services.none
 compose.yaml:19:3   honoured    services.debug
                       this service is skipped: its profile `debug` is not active
 compose.yaml:19:21  honoured    services.debug.profiles
-note: compose.yaml:14:3: services without a `restart` policy are restarted unless they exit with code 0: other, none
+note: compose.yaml:14:3: these services have no `restart` policy, so they are restarted unless they exit with code 0: other, none
 shop: 17 keys, 11 honoured, 1 translated, 5 refused: cannot be applied
 ";
     let (exit, out) = fixture.ctl("check").await;
@@ -123,11 +123,11 @@ async fn json_is_stable() {
     let (exit, out) = fixture.ctl("check a.yaml -p shop -o json").await;
     let got: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     let key = |name: &str, state: &str, line: u32, col: u32, messages: serde_json::Value| serde_json::json!({"name": name, "state": state, "file": "a.yaml", "line": line, "col": col, "messages": messages});
-    let message = serde_json::json!([{"text": "`services.web.credential_spec` is not supported yet", "hint": "this key applies only to Windows containers: remove it"}]);
+    let message = serde_json::json!([{"text": "`services.web.credential_spec` is not supported", "hint": "this key applies only to Windows containers: remove it"}]);
     let want = serde_json::json!({
         "kind": "KeyList", "project": "shop", "applyable": false, "honoured": 2, "translated": 0, "refused": 1,
         "items": [key("services", "honoured", 1, 1, serde_json::json!([])), key("services.web.image", "honoured", 2, 9, serde_json::json!([])), key("services.web.credential_spec", "refused", 2, 19, message)],
-        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "services without a `restart` policy are restarted unless they exit with code 0: web"}],
+        "remarks": [{"file": "a.yaml", "line": 2, "col": 3, "text": "these services have no `restart` policy, so they are restarted unless they exit with code 0: web"}],
     });
     assert_eq!((exit, got), (1, want));
 }
@@ -210,7 +210,7 @@ async fn config_prints_the_file_or_a_part_of_it() {
         assert_eq!(fixture.ctl(line).await, (0, want.to_owned()), "{line}");
     }
     assert_eq!(fixture.ctl("config -q").await, (1, String::new()));
-    assert!(fixture.err.text().contains("`services.web.isolation` is not supported yet"), "{}", fixture.err.text());
+    assert!(fixture.err.text().contains("`services.web.isolation` is not supported"), "{}", fixture.err.text());
     let (_, out) = fixture.ctl("config --env-file tag.env --environment").await;
     assert!(out.lines().any(|line| line == "TAG=7"), "{out}");
     assert_eq!(fixture.ctl("config --env-file gone.env").await.0, 1);

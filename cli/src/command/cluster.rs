@@ -50,8 +50,8 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     if is_only_node || layout.server.join(JOINED_AS_SERVER).exists() {
         let dir = dir_flag(&args.host);
         let again = format!(
-            "to upgrade this host, run `{} cluster upgrade --local{dir}`; to start its agent, run `wherry cluster \
-             join SERVER{dir}`",
+            "if you meant to upgrade this host, run `{} cluster upgrade --local{dir}`. If you meant to start \
+             Wherry again, such as after a reboot, run `wherry cluster join SERVER{dir}`",
             called(&processes::program()?)
         );
         let failure = has_joined("a cluster", &args.host).hint(again);
@@ -92,14 +92,14 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
         let first = if missing.is_empty() {
             String::new()
         } else {
-            format!("join {} to the cluster again, then ", missing.join(", "))
+            format!("run the join command below on {}, then ", missing.join(", "))
         };
         session.terminal.say(&format!("next: {first}run `{ctl} cluster adopt`"));
     }
     let times = if uses == 1 { "once".to_owned() } else { format!("{uses} times") };
     let note = format!(
-        "to add a host, run this command on it. The token can be used {times} and expires in one \
-             hour. Create more tokens with `{ctl} token create {kind}`"
+        "to add a host, run the join command below on that host. The token can be used {times} and expires in \
+         one hour. Create more tokens with `{ctl} token create {kind}`"
     );
     session.terminal.say(&paint(DIM, &note));
     let policy = "with `--allow cluster`, the cluster's admin decides which projects get host paths and other \
@@ -201,7 +201,7 @@ async fn join_as_node(
     }
     let has_session = async || match agent_files::session(layout) {
         _ if !is_accepted() => Err(format!("no server at {} has accepted this host", args.servers.join(", "))),
-        session => session.unwrap_or_else(|| Err("the agent is starting".to_owned())),
+        session => session.unwrap_or_else(|| Err("this host's agent has not connected to a server yet".to_owned())),
     };
     let steps = async {
         let mut started = [start(session, host, Role::Agent, &program, &Launch::new(words)).await?];
@@ -212,6 +212,8 @@ async fn join_as_node(
         Exit::TimedOut if is_accepted() => failure.hint(
             "the agent keeps trying to connect; if the servers' addresses have changed, join with the new addresses",
         ),
+        Exit::TimedOut => failure
+            .hint("check that this host can reach the server's address and port, and that the token has not expired"),
         _ => failure,
     });
     change.end(&[Role::Agent], is_accepted(), outcome)

@@ -39,8 +39,8 @@ pub fn choose(session: &mut Session, name: &str) -> Result<Exit, Failure> {
 
 pub fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
     Contexts::of(&session.places).remove(name)?;
-    let note = "an admin can revoke the operator's access with `ctl operator revoke`";
-    session.terminal.say(&format!("context {name} removed with its key; {note}"));
+    let note = "If a copy of that key exists elsewhere, an admin can disable it with `ctl operator revoke NAME`";
+    session.terminal.say(&format!("context {name} removed from this machine, with its private key. {note}"));
     Ok(Exit::Done)
 }
 

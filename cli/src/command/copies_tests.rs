@@ -146,7 +146,7 @@ async fn a_restore_does_not_guess() {
 
 #[tokio::test]
 async fn the_removal_of_a_node_names_its_standby_copies() {
-    check(&mut world(), "node remove beta", 0, &["beta has the standby copy of shop/data"]).await;
+    check(&mut world(), "node remove beta", 0, &["beta has the standby copy of volume shop/data"]).await;
 }
 
 #[tokio::test]
@@ -157,6 +157,6 @@ async fn a_snapshot_from_after_an_empty_start_is_restored_only_by_its_id() {
     assert_eq!(world.out.text().matches("blog/db (started empty)").count(), 1);
     check(&mut world, "backup restore blog --yes", 1, &["a2 is the last snapshot from before", "--snapshot"]).await;
     check(&mut world, "backup restore blog/files", 0, &[]).await;
-    check(&mut world, "backup restore blog --snapshot b3", 0, &["after blog/db was started as an empty volume"]).await;
+    check(&mut world, "backup restore blog --snapshot b3", 0, &["blog/db was replaced by an empty one"]).await;
     assert_eq!(restored(&world), ["a2 files", "b3 db"]);
 }

@@ -66,8 +66,8 @@ pub fn say_previous(session: &mut Session, names: &[String]) {
     let ctl = session.ctl();
     session.terminal.notes(names.iter().map(|name| {
         format!(
-            "the previous data on the destination node is kept only in volume `{name}`; to delete that \
-             data, run `{ctl} volume remove {name}`"
+            "the data that was replaced is kept in Docker volume `{name}`. When you no longer need it, delete \
+             it permanently with `{ctl} volume remove {name}`"
         )
     }));
 }

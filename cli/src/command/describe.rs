@@ -379,7 +379,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
         let short: String = s.container_id.chars().take(12).collect();
         format!("{} ({short}) of {}", s.name, full(&s.service.clone().unwrap_or_default()))
     };
-    page.field("Strangers", conditions.strangers.iter().map(stranger).collect::<Vec<_>>().join("\n"));
+    page.field("Orphans", conditions.strangers.iter().map(stranger).collect::<Vec<_>>().join("\n"));
     let problems = conditions.forwards.iter().filter(|f| !f.problem.is_empty());
     let problem = |f: &v1::ForwardStatus| format!("{}: {}", f.port.as_ref().map_or(0, |p| p.published), f.problem);
     page.field("Port problems", problems.map(problem).collect::<Vec<_>>().join("\n"));
@@ -441,7 +441,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     page.field("Backup", volumes::last_copy(snapshot, &volume.backup));
     page.field("Problems", Vec::from_iter(volumes::copy_problems(volume)).join("\n"));
     let of = |key: &v1::ServiceKey| {
-        format!("{}.{} mounts it at {} as an anonymous volume", full(key), volume.slot, volume.path)
+        format!("{}.{}, which mounts it at {} as an anonymous volume", full(key), volume.slot, volume.path)
     };
     page.field("Kept for", volume.service.as_ref().map(of).unwrap_or_default());
     page.moment("Created", snapshot.at_unix_ms, volume.created_at_unix_ms);

@@ -101,11 +101,10 @@ async fn upgrade(session: &mut Session, home: &Home, config: &DevConfig) -> Resu
     match daemon::build_of(id) {
         None | Some(Build::Ours) => Ok(()),
         Some(Build::Another { background: false }) => {
-            let what = format!(
-                "process {id} is running dev cluster `{name}` in a terminal, and will stop the \
-                     cluster's containers when it exits"
-            );
-            Err(Failure::refused(what).hint("press Ctrl-C in that terminal, then run this command again"))
+            let what = format!("a different build of ctl is running dev cluster `{name}` in a terminal (process {id})");
+            Err(Failure::refused(what).hint(
+                "press Ctrl-C in that terminal to stop the cluster and its containers, then run this command again",
+            ))
         }
         Some(Build::Another { background: true }) => {
             session.terminal.say(&format!(
@@ -240,7 +239,7 @@ async fn live(
     let Some(loaded) = loaded else {
         let ctl = session.ctl();
         session.terminal.say(&format!(
-            "{} {ctl} apply -f compose.yaml, in another terminal; Ctrl-C here stops the cluster",
+            "{} run `{ctl} apply -f compose.yaml` in another terminal. Ctrl-C here stops the cluster",
             paint(DIM, "next:")
         ));
         return std::future::pending().await;

@@ -33,7 +33,12 @@ pub async fn lookup(session: &mut Session, args: &LookupArgs) -> Result<Exit, Fa
     let snapshot = client.snapshot("", 0).await?;
     let (node, server) = resolver(&snapshot, args.node.as_deref())?;
     let (name, kind) = question(&args.name, args.kind, &scope, &snapshot)?;
-    let answer = ask(server, &name, kind).await?;
+    let answer = ask(server, &name, kind).await.map_err(|failure| match failure.exit {
+        Exit::Unreachable => {
+            failure.hint(format!("run this command on node {node}. If it fails there too, run `ctl doctor`"))
+        }
+        _ => failure,
+    })?;
     show(session, &answer, &name, kind, &format!("{node} ({server})"))
 }
 
@@ -48,7 +53,13 @@ fn resolver(snapshot: &v1::Snapshot, asked: Option<&str>) -> Result<(String, Soc
         Some(name) => name::not_found("node", name).hint("see `ctl get nodes`"),
         None => Failure::refused("no node is ready, so there is no DNS resolver to query").hint("see `ctl get nodes`"),
     })?;
-    let bad = || Failure::refused(format!("the DNS resolver address of node {} is unknown", info(node).hostname));
+    let bad = || {
+        Failure::refused(format!(
+            "cannot query Wherry's DNS resolver on node {}, because the server sent no valid address for it",
+            info(node).hostname
+        ))
+        .hint("check for a version mismatch with `ctl version`")
+    };
     let gateway: IpAddr = node.gateway.parse().map_err(|_| bad())?;
     Ok((info(node).hostname, SocketAddr::new(gateway, PORT)))
 }
@@ -158,8 +169,7 @@ fn timed_out() -> std::io::Error {
 }
 
 fn unreachable(server: SocketAddr, problem: &str) -> Failure {
-    Failure::new(Exit::Unreachable, format!("the resolver at {server} is not responding: {problem}"))
-        .hint("run this command on the resolver's node, and check that wherry-dataplane is running")
+    Failure::new(Exit::Unreachable, format!("cannot query Wherry's DNS resolver at {server}: {problem}"))
 }
 
 async fn over_udp(server: SocketAddr, packet: &[u8], id: u16) -> std::io::Result<Message> {
@@ -196,12 +206,14 @@ fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, 
     let code = answer.metadata.response_code;
     let records: Vec<&Record> = answer.answers.iter().collect();
     let words = match (code, records.is_empty()) {
-        (ResponseCode::NoError, true) => "NODATA: the name exists, but currently has no record of this type".to_owned(),
+        (ResponseCode::NoError, true) => {
+            "the name exists, but currently has no record of this type (NODATA)".to_owned()
+        }
         (code, _) => rcode(code),
     };
-    let whence = format!("{name} {kind}: {words}, from {server}");
     if records.is_empty() {
-        let failure = Failure::refused(whence);
+        let failure =
+            Failure::refused(format!("the DNS resolver on {server} returned no {kind} record for `{name}`: {words}"));
         return Err(match code {
             ResponseCode::NoError => failure.hint("the service might not have a ready container; see `ctl ps`"),
             ResponseCode::NXDomain if name.to_string().ends_with(&format!(".{ZONE}.")) => failure.hint(absent(kind)),
@@ -220,7 +232,7 @@ fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, 
     }
     let width = session.terminal.width;
     session.terminal.print(&table.render(width))?;
-    session.terminal.say(&paint(DIM, &whence));
+    session.terminal.say(&paint(DIM, &format!("{name} {kind}: {words}, from {server}")));
     Ok(Exit::Done)
 }
 
@@ -237,9 +249,9 @@ fn absent(kind: RecordType) -> &'static str {
 fn rcode(code: ResponseCode) -> String {
     match code {
         ResponseCode::NoError => "NOERROR".to_owned(),
-        ResponseCode::NXDomain => "NXDOMAIN: there is no such name".to_owned(),
-        ResponseCode::ServFail => "SERVFAIL: the lookup failed".to_owned(),
-        ResponseCode::Refused => "REFUSED: the resolver rejected the query".to_owned(),
+        ResponseCode::NXDomain => "there is no such name (NXDOMAIN)".to_owned(),
+        ResponseCode::ServFail => "the lookup failed (SERVFAIL)".to_owned(),
+        ResponseCode::Refused => "the resolver rejected the query (REFUSED)".to_owned(),
         other => other.to_string(),
     }
 }

@@ -142,8 +142,8 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     findings.push(match versions.len() {
         0 | 1 => Finding::new("versions", Level::Ok, format!("all hosts run wherry {list}")),
         _ => Finding::new("versions", Level::Warning, format!("the hosts run wherry {list}")).remedy(
-            "run `ctl cluster upgrade` on your laptop, or run `wherry cluster upgrade --local` with the new \
-             binary on each host",
+            "run `ctl cluster upgrade` on your laptop. On a host that you cannot reach over SSH, run `wherry \
+             cluster upgrade --local` with the new binary",
         ),
     });
     findings
@@ -183,7 +183,10 @@ fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
         vec![Finding::new("agent", Level::Warning, format!("the agent was not checked: {why}")).remedy(remedy)]
     };
     match check {
-        None => unchecked("the leading server is too old to run host checks"),
+        None => {
+            let problem = "the agent was not checked: the leading server is too old to run host checks";
+            vec![Finding::new("agent", Level::Warning, problem.to_owned()).remedy("run `ctl cluster upgrade`")]
+        }
         Some(check) if !check.problem.is_empty() => unchecked(&format!("it {}", check.problem)),
         Some(check) => {
             let clock = Finding::of_clock(check.clock_offset_ms, "the leader's");

@@ -30,9 +30,13 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     }
     show(session, &plan)?;
     if !args.partial {
-        let hint = "nothing was changed; --partial moves the tasks that can move and leaves the rest running";
+        let hint = "nothing was changed. To move only the other tasks, add --partial";
         let has_volumes = snapshot.volumes.iter().any(|volume| volume.node == id && volume.mounted);
-        let or = if has_volumes && !args.move_volumes { ", and --move-volumes also moves named volumes" } else { "" };
+        let or = if has_volumes && !args.move_volumes {
+            ". If a named volume keeps a task on the node, add --move-volumes to move the task and its volume"
+        } else {
+            ""
+        };
         all_can_leave(&plan, &hostname).map_err(|failure| failure.hint(format!("{hint}{or}")))?;
     }
     if args.dry_run {
@@ -63,13 +67,17 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     );
     let left = within(args.waiting.timeout, drained).await.map_err(|failure| failure.hint(&goes_on))?;
     if !args.partial {
-        all_can_leave(&left, &hostname).map_err(|failure| failure.hint(goes_on))?;
+        let hint = format!(
+            "see the reason with `{ctl} why node {hostname}`. The node accepts no new tasks until you run \
+             `{ctl} node activate {hostname}`"
+        );
+        all_can_leave(&left, &hostname).map_err(|failure| failure.hint(hint))?;
     }
     let but = if left.is_empty() { String::new() } else { format!(", except for {}", names(&left)) };
     session.terminal.line(&format!("{hostname} is drained{but}"))?;
     session.terminal.say(&format!(
-        "afterwards, run `{ctl} node activate {hostname}` to use the node again, \
-         or `{ctl} node remove {hostname}` to remove it"
+        "to use the node again, run `{ctl} node activate {hostname}`. To remove it from the cluster, run \
+         `{ctl} node remove {hostname}`"
     ));
     Ok(Exit::Done)
 }

@@ -20,8 +20,8 @@ pub async fn run(session: &mut Session, args: &ExecArgs) -> Result<Exit, Failure
     let stream = client.open_stream(&name, Action::Exec(command)).await?;
     match tty::join(stream, ProcessOwner::Ctl).await {
         Err(cut) if cut.exit == Exit::TimedOut => Err(cut.hint(
-            "the command's result is unknown; the node will terminate the command, unless the \
-                 node's agent has crashed",
+            "the command's result is unknown, so check what it did before you run it again. The node \
+             normally terminates a command whose connection is lost",
         )),
         end => Ok(end?.exit()),
     }
@@ -71,7 +71,7 @@ pub(super) fn command(session: &Session, args: &ProcessArgs, words: &[String]) -
     for text in &args.env {
         let from_here = || Some((text.as_str(), session.env.get(text)?.as_str()));
         match text.split_once('=').or_else(from_here) {
-            Some(("", _)) => return Err(Failure::usage("a variable has no name").hint("use the form -e NAME=VALUE")),
+            Some(("", _)) => return Err(Failure::usage("-e has no variable name").hint("use the form -e NAME=VALUE")),
             Some((name, value)) => drop(command.environment.insert(name.to_owned(), value.to_owned())),
             None => {}
         }

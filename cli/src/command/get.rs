@@ -36,7 +36,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         } else {
             "--since and --limit work only with events and audit"
         };
-        return Err(Failure::usage(of).hint("remove the flag: this list shows only what exists now"));
+        return Err(Failure::usage(of).hint("remove the flag"));
     }
     if args.kind == Kind::Alerts {
         return super::alert_list::run(session, args).await;
@@ -78,12 +78,15 @@ async fn list(
     let client = session.client().await?;
     let snapshot = read(&client, stale).await?;
     if stale {
-        let known = format!("this is one server's local state at revision {}; it may be stale", snapshot.revision);
+        let known = format!("this data comes from one server (revision {}), and may be out of date", snapshot.revision);
         session.terminal.say(&format!("{} {known}", paint(DIM, "note:")));
     }
     // `jobs` was released as another word for projects.
     if selection.kind == Kind::Jobs && runs::jobs(&snapshot).next().is_none() {
-        session.terminal.notes(["no project has `jobs`, so projects are listed instead".to_owned()]);
+        session.terminal.notes([
+            "no project has `jobs`, so projects are listed instead (in older versions, `ctl get jobs` listed projects)"
+                .to_owned(),
+        ]);
         selection.kind = Kind::Projects;
     }
     let shown = select(&selection, snapshot)?;

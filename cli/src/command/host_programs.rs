@@ -73,11 +73,12 @@ pub(super) async fn save_flags(session: &mut Session, host: &Supervisor, flags: 
         let earlier = earlier.unwrap_or_default();
         for (flag, had, has) in [("--allow", earlier.allow, &flags.allow), ("--label", earlier.labels, &flags.labels)] {
             let dropped = (has.is_empty() && !had.is_empty()).then(|| had.join(","));
-            session.terminal.notes(
-                dropped.map(|had| {
-                    format!("the agent no longer has {flag} {had}; to keep this setting, pass the flag again")
-                }),
-            );
+            session.terminal.notes(dropped.map(|had| {
+                format!(
+                    "the agent no longer has {flag} {had}, because this command omitted it. To get \
+                     it back, repeat the command with that flag"
+                )
+            }));
         }
         host.stop(Role::Agent).await?;
         saved_flags::write(&host.layout, flags)?;
@@ -189,7 +190,7 @@ impl UnitChange {
         let Some(failure) = outcome.clone().err().filter(|failure| failure.exit == Exit::Refused || !is_member) else {
             return roles.iter().try_for_each(|role| systemd::enable(*role)).and(outcome);
         };
-        let take_back = || {
+        let roll_back = || {
             if self.were_running.is_empty() && !roles.iter().any(|role| systemd::state(*role).is_enabled) {
                 systemd::disable_all()?;
             }
@@ -197,13 +198,11 @@ impl UnitChange {
             systemd::write_config(&earlier)?;
             self.were_running.iter().try_for_each(|role| systemd::start(*role))
         };
-        Err(match take_back() {
+        Err(match roll_back() {
             Ok(()) if self.were_running.is_empty() => failure.lines(["nothing was left running".to_owned()]),
-            Ok(()) => {
-                failure.lines(["the systemd units were restarted with their previous configuration, but with this \
-                     wherry binary"
-                    .to_owned()])
-            }
+            Ok(()) => failure.lines(["the systemd units were restarted with their previous configuration. The \
+                 wherry binary was not rolled back"
+                .to_owned()]),
             Err(second) => failure.lines([format!("the previous systemd setup could not be restored: {second}")]),
         })
     }

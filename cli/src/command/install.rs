@@ -51,8 +51,8 @@ pub fn install(session: &mut Session, args: &InstallArgs) -> Result<Exit, Failur
              that set up this host"
         }
         (false, false) => {
-            "next: run `wherry cluster init` to create a cluster, or run the `wherry cluster join` command \
-             that was printed on the first host"
+            "next: run `wherry cluster init` if this is your first host. Otherwise, run the `wherry cluster \
+             join` command that the first host printed"
         }
     });
     Ok(Exit::Done)

@@ -38,12 +38,15 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         return Ok(Exit::Refused);
     }
     if let Some(server) = server.as_ref().filter(|_| !args.force) {
-        let others = resign(&layout, node.as_deref(), server)
-            .await
-            .map_err(|f| f.hint("use --force to leave without notifying the cluster"))?;
+        let others = resign(&layout, node.as_deref(), server).await.map_err(|f| {
+            f.hint(
+                "only if you no longer need the cluster, or it cannot be reached, use --force to leave without \
+                 notifying it",
+            )
+        })?;
         session.terminal.notes((others == 2).then(|| {
-            "only one of the two remaining servers votes in leader elections; add a third server so that \
-             the cluster can survive the loss of a server"
+            "only one of the two remaining servers votes, so the cluster cannot be managed if that one fails; \
+             add a third with `ctl cluster add USER@HOST --server`"
                 .to_owned()
         }));
     }

@@ -24,7 +24,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     if snapshot.servers.iter().any(|server| server.hostname == info.hostname) {
         let (ctl, host) = (session.ctl(), &info.hostname);
         session.terminal.say(&format!(
-            "the certificate of {host} is revoked, but its agent still has access through the server on that host"
+            "the certificate of {host} is revoked, but that host still has access because it is also a server"
         ));
         session.terminal.say(&format!("to block the host completely, also run `{ctl} server remove {host}`"));
         return Ok(Exit::Done);
@@ -74,7 +74,12 @@ fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
     let is_there = |volume: &&v1::Volume| volume.standby.as_ref().is_some_and(|copy| copy.place == host);
     let titles = snapshot.volumes.iter().filter(is_there).map(crate::output::volumes::title);
     titles
-        .map(|title| format!("{host} has the standby copy of {title}; another node is needed for a new standby copy"))
+        .map(|title| {
+            format!(
+                "{host} has the standby copy of volume {title}; after the removal, the volume has \
+                 no standby copy until one is made on another node"
+            )
+        })
         .collect()
 }
 
@@ -103,15 +108,18 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let volumes: Vec<String> = on_it.map(crate::output::volumes::title).collect();
     let also = match volumes.as_slice() {
         [] => String::new(),
-        lost => format!(", and volume{} {}", plural(lost.len() as u64), lost.join(", ")),
+        lost => format!(" and volume{} {}", plural(lost.len() as u64), lost.join(", ")),
     };
     let tasks = u64::from(node.tasks);
     let server = server_on(&snapshot, &info);
     // A server that answers shows that the host is not gone.
     let lost_server = server.filter(|server| is_lost && server.state == ServerState::Silent.as_str());
-    let its_server = if lost_server.is_some() { ", and its server" } else { "" };
-    let question =
-        format!("Remove node {} with {tasks} task{}{also}{its_server}?", paint(BOLD, &info.hostname), plural(tasks));
+    let its_server = if lost_server.is_some() { " and its server" } else { "" };
+    let question = format!(
+        "Node {} has {tasks} task{}{also}. Remove the node{its_server} from the cluster?",
+        paint(BOLD, &info.hostname),
+        plural(tasks)
+    );
     let (ctl, host) = (session.ctl(), &info.hostname);
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
     if is_lost && !args.yes && session.terminal.can_ask {
@@ -164,9 +172,9 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (_, Some(_), _) => session
             .terminal
             .say(&format!("the node's server was removed too; remaining servers: {}", snapshot.servers.len() - 1)),
-        (_, _, Some(error)) => session
-            .terminal
-            .notes([format!("the node's server was not removed: {error}; try `{ctl} server remove {host}`")]),
+        (_, _, Some(error)) => session.terminal.notes([format!(
+            "the node's server was not removed: {error}. When that is fixed, run `{ctl} server remove {host}`"
+        )]),
         (Some(_), ..) => session.terminal.notes([format!(
             "the node's server is still a member of the cluster; remove it \
                  with `{ctl} server remove {host}`"
@@ -174,8 +182,13 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (None, ..) => {}
     }
     if is_lost {
-        let restores = needed.iter().map(|volume| format!("{ctl} {}", restore_command(volume)));
-        let add = format!("{ctl} cluster add USER@HOST{}", if server_gone.is_some() { " --server" } else { "" });
+        let restores = needed
+            .iter()
+            .map(|volume| format!("to restore the data from a backup file, run `{ctl} {}`", restore_command(volume)));
+        let add = format!(
+            "to replace the host, run `{ctl} cluster add USER@HOST{}`",
+            if server_gone.is_some() { " --server" } else { "" }
+        );
         std::collections::BTreeSet::from_iter(restores)
             .into_iter()
             .chain([add])
@@ -287,8 +300,8 @@ impl LabelChanges {
             (true, None) => format!("{key} removed"),
             (true, Some(own)) => format!("{key} removed; the agent's {key}={own} applies again"),
             (false, Some(own)) => format!(
-                "{key} was not removed, because the agent sets {key}={own}; use \
-                 {key}= to override it with an empty value"
+                "keeps the label {key}={own}, which comes from its agent's --label flag. To give the label \
+                 an empty value, pass `{key}=` instead of `{key}-`"
             ),
             (false, None) => format!("had no label {key}"),
         });
@@ -371,7 +384,8 @@ alpha rack removed
         assert_eq!(world.ctl("node label alpha zone-").await, 0);
         assert_eq!(
             world.out.text(),
-            "alpha zone was not removed, because the agent sets zone=a; use zone= to override it with an empty value\n"
+            "alpha keeps the label zone=a, which comes from its agent's --label flag. To give the label an empty \
+             value, pass `zone=` instead of `zone-`\n"
         );
     }
 

@@ -32,8 +32,8 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
         } else if present.is_some_and(|present| !present.image_id.is_empty()) && !is_named {
             // On Docker Hub, the name of a local image may be somebody else's.
             format!(
-                "did not come from a registry and is not pulled; to pull it from the registry, add \
-                 `{name}` to this command"
+                "is not pulled, because the service runs a local image of that name. To switch to the \
+                 registry's image, add `{name}` to this command"
             )
         } else {
             images.insert(image, (container.platform.clone(), present.map(|present| &present.image_digest)));
@@ -49,9 +49,9 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
             .await
         {
             Ok(pulled) if Some(&pulled.digest) == present => session.terminal.line(&format!("{image}: up to date"))?,
-            Ok(pulled) => {
-                session.terminal.line(&format!("{image}: {} will be used by the next `ctl apply`", pulled.digest))?
-            }
+            Ok(pulled) => session
+                .terminal
+                .line(&format!("{image}: pulled, and will be used by the next `ctl apply` ({})", pulled.digest))?,
             Err(error) => failures.push(Failure::from(error).message),
         }
     }
@@ -59,7 +59,8 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
         Ok(Exit::Done)
     } else {
         let is_refused = failures.iter().any(|words| proto::login::is_refusal(words));
-        let hint = is_refused.then_some("if an image is private or its password has changed, run `ctl registry login`");
+        let hint = is_refused
+            .then_some("if an image is private or its password has changed, run `ctl registry login HOST -u USER`");
         Err(hint.into_iter().fold(Failure::refused("not all images were pulled").lines(failures), Failure::hint))
     }
 }

@@ -119,7 +119,7 @@ impl Judge {
         if snapshot.revision < self.goal.revision {
             return Verdict::Wait;
         }
-        match self.taken_back(snapshot) {
+        match self.rolled_back(snapshot) {
             // The failed container's log arrives shortly after its exit, so wait for it.
             Some(Verdict::RolledBack(taken)) if taken.trouble.log.is_empty() => {
                 let since = *self.taken_since.get_or_insert(now_ms);
@@ -187,7 +187,7 @@ impl Judge {
     }
 
     /// The verdict if our release is being, or has been, rolled back.
-    fn taken_back(&self, snapshot: &v1::Snapshot) -> Option<Verdict> {
+    fn rolled_back(&self, snapshot: &v1::Snapshot) -> Option<Verdict> {
         let mine = self.goal.release?;
         let services = snapshot.services.iter().filter(|s| project_of(s) == self.goal.project);
         let back: Vec<(&v1::Service, &v1::Rollout)> =
@@ -240,7 +240,7 @@ impl Judge {
                 Some(format!("the project `{name}` is being deleted"))
             }
             (Some(p), Some(mine)) if p.release > mine => {
-                Some(format!("release {} of `{name}` was applied in the meantime", p.release))
+                Some(format!("release {} of `{name}` was applied in the meantime, and replaces yours", p.release))
             }
             _ => None,
         }

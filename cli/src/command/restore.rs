@@ -29,10 +29,13 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
     if has_quorum(&layout).await {
         return Err(Failure::refused(
-            "this cluster still has a leader, so this command would split it into two clusters",
+            "the cluster's servers are still working, so this command would split it into two clusters",
         )
-        .hint("to replace a single server, use `ctl server remove` and `wherry cluster join --reset-server`")
-        .hint("to continue anyway, stop all servers first"));
+        .hint(
+            "if only one server is broken, replace it instead: run `ctl server remove NAME`, then `wherry \
+             cluster join SERVER --reset-server --token-file FILE` on its host",
+        )
+        .hint("if you do want to restore the whole cluster, stop all servers first"));
     }
     let question = "Make this host the cluster's only server? All other servers must be stopped or lost.";
     if !args.yes && !confirm(session, question, "nothing was changed")? {
@@ -93,8 +96,8 @@ pub(super) async fn lacks_server(layout: &Layout) -> bool {
 pub(super) fn offer(layout: &Layout, failure: Failure) -> Failure {
     let Some(set) = agent_files::assignments(layout) else { return failure };
     failure.lines(set.tasks.values().map(|task| format!("this host has task {}.{}", task.service, task.slot))).hint(
-        "if all of the cluster's servers are lost, run `wherry server restore FILE`. If you have no backup, \
-         add --adopt to this command to take over the running containers",
+        "only if all of the cluster's servers are lost: restore a backup with `wherry server restore FILE`. \
+         Without a backup, add --adopt to this command to take over the running containers",
     )
 }
 
@@ -120,7 +123,7 @@ pub(super) async fn reset(session: &mut Session, host: &Supervisor, token: Optio
     }
     if has_quorum(&host.layout).await {
         return Err(Failure::refused("cannot reset the server: this host's server is still working")
-            .hint("first remove the server from the cluster with `ctl server remove`"));
+            .hint("first remove the server from the cluster with `ctl server remove NAME`"));
     }
     prepare_server(session, host, &["reset".as_ref()]).await
 }
@@ -139,8 +142,8 @@ pub(super) fn forget_certificate(layout: &Layout) -> Result<(), Failure> {
 async fn prepare_server(session: &mut Session, host: &Supervisor, words: &[&OsStr]) -> Result<(), Failure> {
     let layout = host.layout.clone();
     host.stop(Role::Server).await?;
-    let said =
-        processes::prepare_server(&layout, words).map_err(|failure| failure.hint("this host's server is stopped"))?;
+    let said = processes::prepare_server(&layout, words)
+        .map_err(|failure| failure.hint("no server is running on this host now; fix the error above, and try again"))?;
     session.terminal.notes(said.lines());
     Ok(())
 }

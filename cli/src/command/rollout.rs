@@ -39,7 +39,8 @@ pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Fail
             steer(session, &args.steer, v1::RolloutAction::Promote, "has advanced to the next step of its update").await
         }
         RolloutCommand::Abort(args) => {
-            steer(session, args, v1::RolloutAction::Abort, "is aborted: the old version gets all requests").await
+            steer(session, args, v1::RolloutAction::Abort, "had its update aborted: the old version gets all requests")
+                .await
         }
     }
 }

@@ -21,8 +21,8 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
     let mut now = client.begin_key_rotation().await?;
     if args.waiting.no_wait {
         session.terminal.say(&format!(
-            "the cluster is replacing the sealing key, which encrypts secrets; follow the \
-                 progress with `{ctl} cluster rotate-key`"
+            "the cluster is replacing the sealing key, which encrypts secrets. When `{ctl} events sealing-key` \
+             shows that the new key is in use, back up seal.key from a server"
         ));
         return Ok(Exit::Done);
     }
@@ -39,15 +39,12 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
         if Instant::now() >= end {
             let after = u64::try_from(args.waiting.timeout.as_millis()).unwrap_or(u64::MAX);
             let message = format!("the key rotation has not finished after {}", age(after));
-            return Err(Failure::new(Exit::TimedOut, message).lines(words).hint(
-                "the key rotation continues in the background; run the same command to follow it, and \
-                     use --timeout to wait longer",
-            ));
+            return Err(Failure::new(Exit::TimedOut, message).lines(words).hint(continues(&ctl)));
         }
         tokio::select! {
             () = sleep(POLL) => {}
             _ = &mut interrupt => {
-                let note = format!("stopped waiting; the key rotation continues. Follow it with `{ctl} cluster rotate-key`");
+                let note = format!("stopped waiting; {}", continues(&ctl));
                 session.terminal.say(&paint(DIM, &note));
                 return Ok(Exit::Interrupted);
             }
@@ -70,6 +67,11 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
              in use when they were created",
     );
     Ok(Exit::Done)
+}
+
+/// Does not suggest `rotate-key`, which starts another rotation once this one has finished.
+fn continues(ctl: &str) -> String {
+    format!("the key rotation continues in the background. `{ctl} events sealing-key` shows when the new key is in use")
 }
 
 /// Describes the rotation's progress.
@@ -161,7 +163,7 @@ mod tests {
         assert_eq!(world.ctl("cluster rotate-key --timeout 1ms").await, crate::exit::Exit::TimedOut.code());
         let notes = world.err.text();
         assert!(notes.contains("the rotation is stuck: content x does not authenticate"), "{notes}");
-        assert!(notes.contains("run the same command to follow it"), "{notes}");
+        assert!(notes.contains("`ctl events sealing-key`"), "{notes}");
         assert_eq!(world.out.text(), "");
     }
 
@@ -169,6 +171,6 @@ mod tests {
     async fn nobody_has_to_wait() {
         let mut world = world(vec![told("spreading")]);
         assert_eq!(world.ctl("cluster rotate-key --no-wait").await, 0);
-        assert!(world.err.text().contains("follow the progress with `ctl cluster rotate-key`"), "{}", world.err.text());
+        assert!(world.err.text().contains("`ctl events sealing-key`"), "{}", world.err.text());
     }
 }

@@ -91,9 +91,8 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
 
 fn one_off_name(of: &ResolvedName, chosen: Option<String>) -> Result<ResolvedName, Failure> {
     if of.slot.is_some() {
-        return Err(
-            Failure::usage(format!("`{of}` is a single replica")).hint("omit the replica number, or use `ctl exec`")
-        );
+        return Err(Failure::usage(format!("`{of}` is a single replica, but `ctl run` needs a service or a job"))
+            .hint("omit the replica number to start a new container, or use `ctl exec` to run in that replica"));
     }
     let random = getrandom::u32().unwrap_or_else(|_| std::process::id()) & 0xff_ffff;
     let service = chosen.unwrap_or_else(|| format!("{:.40}-run-{random:06x}", of.key.service.replace('.', "-")));

@@ -38,9 +38,10 @@ pub async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> 
         session.terminal.say(&format!("server {name} has already been removed"));
         return Ok(Exit::Done);
     }
-    session
-        .terminal
-        .say(&format!("server {name} is removed; stop the server, and empty its data directory before it joins again"));
+    session.terminal.say(&format!(
+        "server {name} is removed from the cluster. If you want it to join again later, first \
+         stop it and empty its data directory"
+    ));
     session.terminal.say("next: `ctl get servers`");
     Ok(Exit::Done)
 }

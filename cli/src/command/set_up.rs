@@ -42,8 +42,10 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
         .hint(format!("choose another name with --context NAME, or run `ctl context remove {name}`")));
     }
     if host.report.is_member() && host.report.server.is_none() {
-        return Err(Failure::refused(format!("{destination} is already a node of a cluster"))
-            .hint("to connect ctl to that cluster, run this command again with a host that is one of its servers"));
+        return Err(Failure::refused(format!(
+            "{destination} is already a node of a cluster, but is not one of its servers"
+        ))
+        .hint("to connect ctl to that cluster, run this command again with a server's USER@HOST"));
     }
     host.repair(session, args.yes)?;
     let mut flags = host_flags(&args.host);
@@ -66,9 +68,10 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
     session
         .terminal
         .line(&format!("the cluster on {destination} is ready; ctl now uses it by default, as context {name}"))?;
-    session
-        .terminal
-        .say("next: deploy with `ctl apply`. To survive the loss of a host, add two servers with `ctl cluster add USER@HOST USER@HOST --server`");
+    session.terminal.say(
+        "next: deploy with `ctl apply`. To survive the loss of a host, add two servers with `ctl \
+         cluster add USER@HOST USER@HOST --server`",
+    );
     Ok(Exit::Done)
 }
 
@@ -149,7 +152,7 @@ pub async fn add(session: &mut Session, args: &ClusterAddArgs) -> Result<Exit, F
             node.info.unwrap_or_default().hostname,
             if host.report.server.is_some() { "a node and a server" } else { "a node" },
         );
-        session.terminal.line(&format!("{} has joined as {name}, {kind}", host.name()))?;
+        session.terminal.line(&format!("{} has joined as {kind}, named {name}", host.name()))?;
         session.terminal.notes(Some(node.reason).filter(|reason| !reason.is_empty()));
     }
     session.terminal.say(&format!("`{0} get nodes` shows all hosts, and `{0} doctor` checks them", session.ctl()));

@@ -81,11 +81,12 @@ pub async fn prepare(
     } else if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
         session
             .terminal
-            .notes(["relative paths are not uploaded until the cluster is upgraded: they refer to paths on \
-                 the cluster's nodes"]);
+            .notes(["this cluster is too old to receive uploaded files. Until you upgrade it, files that \
+             you mount by a relative path must already exist on the nodes"]);
     }
     if !cluster.can_ship && !args.directories.is_empty() {
-        session.terminal.notes(["--directory has no effect here: relative paths still refer to paths on the host"]);
+        session.terminal.notes(["--directory has no effect on a dev cluster, or on one that is too old for \
+         uploads. Directories are mounted directly from the host"]);
     }
     let mut paths = cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose()?;
     let rewritten = paths.as_ref().map(|paths| paths.rewritten(&loaded.spec));

@@ -47,7 +47,8 @@ pub async fn begin(
     let prepared = Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, false)).await?;
     let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
     if plan.compose_node.is_empty() {
-        return Err(Failure::refused("the servers are too old for --take-over").hint("upgrade the servers"));
+        return Err(Failure::refused("the servers are too old for --take-over")
+            .hint("upgrade the servers with `ctl cluster upgrade`"));
     }
     if let Some(slot) = plan.unplaced.first() {
         let service = slot.service.as_ref().map_or("", |key| &key.service);
@@ -127,7 +128,8 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
     let [node] = &nodes[..] else {
         let how_many = if nodes.is_empty() { "no node has" } else { "several nodes have" };
         return Err(Failure::refused(format!(
-            "{how_many} containers that were taken over from a Docker Compose project named {project}"
+            "cannot return project {project} to Docker Compose: {how_many} its original Compose containers, which \
+             `ctl apply --take-over` stops and keeps"
         ))
         .hint(leaving_by_hand(&ctl, project)));
     };
@@ -167,9 +169,9 @@ impl Retired {
     pub fn explain(&self, session: &mut Session, exit: Exit) -> Exit {
         let (Retired { project, host, .. }, ctl) = (self, session.ctl());
         session.terminal.notes([format!(
-            "Compose's containers on {host} are stopped and renamed. To switch back to them, run `{ctl} \
-             hand-back {project}`. Do not run `docker compose up` on that host. To remove them permanently, \
-             run `docker compose down` without -v"
+            "Compose's containers on {host} are stopped and renamed, so that `{ctl} hand-back {project}` \
+             can switch back to them. Do not run `docker compose up` on that host. When you no longer need \
+             them, you can remove them with `docker compose down` without -v"
         )]);
         exit
     }
@@ -218,7 +220,8 @@ impl Retired {
         let ended = wait::until_gone(&mut session.terminal, client, &self.project, None, timeout).await?;
         if !matches!(ended, WaitOutcome::Done(_)) {
             let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;
-            let again = format!("run `{} hand-back {}` again", session.ctl(), self.project);
+            let again =
+                format!("they do not start by themselves; run `{} hand-back {}` again", session.ctl(), self.project);
             return Err(Failure::new(exit, "the Docker Compose containers have not been started yet").hint(again));
         }
         client.take_over(self.step(TakeOverStep::Restore)).await

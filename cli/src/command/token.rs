@@ -58,18 +58,33 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     let mut notes =
         vec![format!("token {}: can be used {times}, expires in {valid}; its secret is printed only once", made.id)];
     notes.push(match (made.address.as_str(), args.kind) {
-        ("", Joining::Program) => "API clients cannot connect yet: start this server with --listen IP".to_owned(),
+        ("", Joining::Program) => "API clients cannot connect yet, because the server was started without \
+             --listen and accepts only local connections. For access from other machines, set up the cluster \
+             with `ctl cluster init`"
+            .to_owned(),
         (address, Joining::Program) if role.is_empty() => {
             format!("this token can only read metrics: https://{address}/metrics/targets")
         }
         (address, Joining::Program) => format!("send the token as `authorization: Bearer TOKEN` to https://{address}"),
-        ("", _) => "other hosts cannot join yet: start this server with --listen IP".to_owned(),
-        (address, Joining::Agent) => format!("on the other host: wherry cluster join {address} --token-file FILE"),
+        ("", _) => "other hosts cannot join yet, because the server was started without --listen and accepts \
+             only local connections. For access from other machines, set up the cluster \
+             with `ctl cluster init`"
+            .to_owned(),
+        (address, Joining::Agent) => format!(
+            "save the token in FILE on the other host, and run there: \
+         wherry cluster join {address} --token-file FILE"
+        ),
         (address, Joining::Server) => {
-            format!("on the other host: wherry cluster join {address} --token-file FILE")
+            format!(
+                "save the token in FILE on the other host, and run there: wherry cluster join {address} \
+             --token-file FILE"
+            )
         }
         (address, Joining::Operator) => {
-            format!("on the other machine: ctl context add NAME --server {address} --token-file FILE")
+            format!(
+                "save the token in FILE on the other machine, and run there: ctl context add NAME \
+             --server {address} --token-file FILE"
+            )
         }
     });
     for note in notes {

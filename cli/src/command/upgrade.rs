@@ -46,8 +46,8 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
             away.hostname, away.state
         ))
         .hint(
-            "bring that server back online, or remove it with `ctl server remove`; to upgrade without \
-             that server, use --force",
+            "bring that server back online first. If it is permanently lost, remove it with `ctl server \
+             remove NAME`. (--force skips this check.)",
         ));
     }
     let mut hosts = reach_all(session, &book, &snapshot, addresses, args)?;
@@ -177,7 +177,11 @@ async fn upgrade(session: &mut Session, client: &Client, host: &RemoteHost, read
         if tokio::time::Instant::now() >= end {
             return Err(Failure::new(
                 Exit::TimedOut,
-                format!("{} has wherry {version}, but the cluster does not report that version for it", host.name()),
+                format!(
+                    "{} was upgraded to wherry {version}, but the cluster has not confirmed in time \
+                     that the host is working",
+                    host.name()
+                ),
             )
             .hint("run `ctl doctor` to see why; to roll back, run `wherry cluster upgrade --undo` on that host"));
         }

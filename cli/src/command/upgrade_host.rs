@@ -74,9 +74,9 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     for (at, program) in outdated.iter().enumerate() {
         let Err(failure) = restart(session, &host, program).await else { continue };
         if !args.force {
-            let failure = put_back(session, &host, &outdated[..=at], [&replaced, &new], failure).await;
-            let hint = "if the old version cannot read the data, add --force, then restore the pre-upgrade backup \
-                        with `wherry server restore`";
+            let failure = put_back(session, &host, &outdated[..=at], [&replaced, &new], args.undo, failure).await;
+            let hint = "the earlier version may be unable to read the upgraded data. If so, repeat this \
+             command with --force, then restore the pre-upgrade backup with `wherry server restore FILE`";
             return Err(if args.undo && program.role == Role::Server { failure.hint(hint) } else { failure });
         }
         session.terminal.say(&format!("warning: {failure}"));
@@ -191,7 +191,7 @@ async fn server_is_ready(layout: &Layout) -> Result<(), String> {
     let id = processes::id(layout, Role::Server);
     match servers.iter().find(|server| Some(&server.id) == id.as_ref()).map(|server| server.state.as_str()) {
         Some("ready") => Ok(()),
-        state => Err(format!("the server is {}", state.unwrap_or("missing from the cluster's list of servers"))),
+        state => Err(format!("the server is {}", state.unwrap_or("not listed as a member of the cluster yet"))),
     }
 }
 
@@ -201,35 +201,39 @@ async fn put_back(
     host: &Supervisor,
     touched: &[Outdated],
     [old, new]: [&Path; 2],
+    is_undo: bool,
     failure: Failure,
 ) -> Failure {
     let Failure { message, detail, hints, .. } = failure;
+    let (wanted, former) = if is_undo { ("earlier", "upgraded") } else { ("new", "old") };
     let with_cause =
-        |exit, outcome: &str| Failure { detail, hints, ..Failure::new(exit, format!("{outcome}: {message}")) };
+        |exit, outcome: &str| Failure { detail, hints, ..Failure::new(exit, format!("{outcome} ({message})")) };
     if !old.is_file() {
-        return with_cause(Exit::Refused, "the new version failed to start");
+        return with_cause(Exit::Refused, &format!("the {wanted} version failed to start"));
     }
-    session.terminal.say("the new version failed to start; restoring the old version");
+    session.terminal.say(&format!("the {wanted} version failed to start; restoring the {former} version"));
     let Err(of_old) = switch_to(session, host, touched, old).await else {
         let _ = discard(old);
         return with_cause(
             Exit::RolledBack,
-            "the new version failed to start, so this host is running the old version again",
+            &format!("this host is running the {former} version again, because the {wanted} version failed to start"),
         );
     };
     // A new server that ran even for a moment may have raised the data format. Then only it can open the data.
-    session.terminal.say("the old version also failed to start; trying the new version again");
+    session.terminal.say(&format!("the {former} version also failed to start; trying the {wanted} version again"));
     let again = switch_to(session, host, touched, new).await;
     let _ = keep_as_previous(&host.layout, old);
     let outcome = match again {
-        Ok(()) => "this host is running the new version, which started only on the second attempt",
+        Ok(()) => format!("this host is running the {wanted} version now, but the first attempt to start it failed"),
         Err(_) => {
-            "both the old and the new version failed to start; the new version is installed, and \
-             containers keep running"
+            format!(
+                "neither version starts, but containers keep running. The {wanted} version stays installed, \
+                 although it failed"
+            )
         }
     };
-    with_cause(Exit::Refused, outcome)
-        .lines([format!("the old version: {of_old}")])
+    with_cause(Exit::Refused, &outcome)
+        .lines([format!("going back to the {former} version also failed ({of_old})")])
         .hint("check this host with `wherry doctor --local`")
 }
 

@@ -289,7 +289,7 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
         WaitOutcome::Superseded(words) => Err(Failure::refused(words).hint(format!("see `{ctl} get events`"))),
         WaitOutcome::TimedOut(lines) => {
             let seconds = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-            let message = format!("{what} is not done after {}", crate::time::age(seconds));
+            let message = format!("timed out: {what} is not done after {}", crate::time::age(seconds));
             let detail = lines.iter().map(|l| match l.reason.as_str() {
                 "" => format!("{}: {} {}", l.name, l.state, l.count),
                 reason => format!("{}: {} {}: {reason}", l.name, l.state, l.count),
@@ -312,8 +312,8 @@ fn rolled_back(ctl: &str, taken: &Rollback) -> Failure {
     let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
     Failure::new(Exit::RolledBack, message)
         .lines(log_lines(trouble))
-        .hint("fix the cause and apply again")
-        .hint(format!("{ctl} rollout history {}", trouble.subject))
+        .hint("fix the error above, and apply again")
+        .hint(format!("to list the releases, run `{ctl} rollout history {}`", trouble.subject))
 }
 
 /// Limits on the problems printed, and on the log lines of each.

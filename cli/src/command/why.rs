@@ -40,7 +40,8 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let (mut request, mut title) = (question(&thing), thing.to_string());
     if let Some(WhyKind::Reach(caller)) = kind {
         // The first word may as well be a mistyped kind.
-        let hint = "specify two service names, or put `service`, `project` or `node` before a single name";
+        let hint = "to ask about one thing, use `ctl why [service|project|node] NAME`. With two names, `ctl \
+         why A B` explains whether service A can reach service B";
         let caller = name::find(caller, &scope, &snapshot).map_err(|f| Failure::usage(f.message).hint(hint))?;
         title = format!("{caller} -> {title}");
         request.reaches = request.service.replace(caller.key);
@@ -52,7 +53,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     }
     let ctl = session.ctl();
     for other in others {
-        session.terminal.say(&format!("\nnote: there is also a {other}; see {ctl} why {other}"));
+        session.terminal.say(&format!("\nnote: there is also a {other}; for that, run `{ctl} why {other}`"));
     }
     let more = more(&thing, &snapshot);
     session.terminal.say(&format!("\n{} {ctl} {more}", paint(DIM, "more:")));

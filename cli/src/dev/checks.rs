@@ -20,7 +20,7 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
     if rustix::process::geteuid().is_root() {
         return Ok(());
     }
-    let why = "it serves DNS on port 53 and mounts a tmpfs for secrets";
+    let why = "it manages this host's network and mounts";
     Err(Failure::refused(format!("{what} needs root: {why}")).hint(hint))
 }
 

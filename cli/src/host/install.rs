@@ -118,9 +118,12 @@ pub fn check_order(old: &Path, new: &Path) -> Result<(), Failure> {
     let numbers = |version: &str| Vec::from_iter(version.split(['.', ' ', '-']).map_while(|n| n.parse::<u64>().ok()));
     let (old, new) = (version_of(old), version_of(new));
     if numbers(&new) < numbers(&old) {
-        return Err(Failure::refused(format!("this host has wherry {old}, which is newer than {new}")).hint(
-            "use the `wherry` installed on this host, or restore the previous version with `wherry cluster upgrade \
-             --undo`",
+        return Err(Failure::refused(format!(
+            "this host has wherry {old}, which is newer than the wherry {new} that this command would install"
+        ))
+        .hint(
+            "use the `wherry` installed on this host. If you meant to undo the last upgrade, run `wherry \
+             cluster upgrade --undo`",
         ));
     }
     Ok(())

@@ -115,7 +115,7 @@ impl Supervisor {
             }
             let Err(why) = outcome else { return Ok(()) };
             if begun.elapsed() >= within {
-                let message = format!("timed out after {} s: {why}", within.as_secs());
+                let message = format!("timed out after {} s; last status: {why}", within.as_secs());
                 return Err(match started.last() {
                     Some((role, program)) => self.with_log(Exit::TimedOut, message, *role, program),
                     None => Failure::new(Exit::TimedOut, message),

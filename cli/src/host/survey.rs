@@ -38,7 +38,10 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
     let listen = saved_flags::listen(host);
     if let Some(gone) = listen.filter(|ip| server.is_some() && !is_own(*ip)) {
         let message = format!("the server listens on {gone}, which is no longer an address of this host");
-        findings.push(Finding::new("server", Level::Warning, message).remedy(format!("run `{start} --listen NEW`")));
+        findings.push(
+            Finding::new("server", Level::Warning, message)
+                .remedy(format!("run `{start} --listen IP` with this host's current address")),
+        );
     }
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);

@@ -133,7 +133,8 @@ impl UnitConfig {
 
     /// For a host that is only a node, where the server's unit would found a second, empty cluster.
     pub fn forbid_server(&mut self) {
-        let text = "# This host is only a node. `wherry cluster join` with a server's token removes this file.\n\
+        let text = "# This host is only a node, so this file keeps the server from starting.\n\
+                    # `wherry cluster join` with a server's token removes this file.\n\
                     [Unit]\nConditionPathExists=/var/lib/wherry/server/server-id\n";
         if self.data_dir(Role::Server).is_none() {
             self.0.insert(NO_SERVER, text.to_owned());

@@ -129,7 +129,7 @@ impl Page {
         if shown.len() < all.len() {
             self.line(DIM, &format!("      and {} more; -o wide shows all", all.len() - shown.len()));
         } else if answer.cut {
-            self.line(DIM, "      more steps follow, but the plan does not predict them");
+            self.line(DIM, "      the preview ends here; `ctl apply` will take more steps than these");
         }
         self.elsewhere(&elsewhere);
     }

@@ -54,7 +54,8 @@ impl RemoteHost {
             "umask 022 && mkdir -p {dir} && rm -f {copy} && cat >{copy} && chmod 755 {copy} && sha256sum <{copy}"
         );
         if !host.ssh.ok("copying wherry", &script, file)?.out.starts_with(&program.sha256) {
-            return Err(Failure::refused(format!("{}: the uploaded wherry is damaged", host.name())).hint("try again"));
+            return Err(Failure::refused(format!("{}: the wherry binary was damaged during the upload", host.name()))
+                .hint("try again"));
         }
         host.look()?;
         Ok(host)
@@ -114,7 +115,8 @@ impl RemoteHost {
         let before = now_ms();
         let answer = self.host_command(&self.copy(), &["doctor", "--local", "-o", "json"], &self.check_flags, "")?;
         self.report = serde_json::from_str(&answer.out).map_err(|_| {
-            let hint = "use a static wherry binary of version 0.3.0 or later, from a release or from `make dist`";
+            let hint = "the wherry binary may be too old, or unable to run on that host. Use a static \
+             binary of version 0.3.0 or later, from a release or from `make dist`";
             self.ssh.failure("checking the host", &answer).hint(hint)
         })?;
         let offset_ms = clock_offset_ms(self.report.at_unix_ms, before, now_ms());

@@ -47,9 +47,7 @@ impl LocalEngine {
     pub async fn find(session: &Session, shipment: Shipment<'_>) -> Result<LocalEngine, String> {
         let endpoint = dev_endpoint(shipment).unwrap_or_else(|| docker_config(session).endpoint());
         if endpoint.contains("://") && !endpoint.starts_with(SCHEME) {
-            return Err(format!(
-                "ctl can connect to a Docker Engine only through {ENDPOINT_KIND}, so it cannot use {endpoint}"
-            ));
+            return Err(format!("ctl can reach Docker only through {ENDPOINT_KIND}, not at {endpoint}"));
         }
         let engine = Engine::at(&endpoint);
         Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine })
@@ -64,7 +62,11 @@ impl LocalEngine {
     }
 
     async fn built(&self, name: &str) -> Result<LocalImage, Failure> {
-        self.image(name).await?.ok_or_else(|| Failure::refused(format!("Docker built `{name}`, but cannot find it")))
+        self.image(name).await?.ok_or_else(|| {
+            Failure::refused(format!(
+                "Docker built `{name}`, but the image has disappeared since; run the command again"
+            ))
+        })
     }
 
     pub async fn save(&self, session: &Session, name: &str, id: &str) -> Result<SavedImage, Failure> {
@@ -148,9 +150,9 @@ pub async fn build(
         let is_native = Some(arch.as_str()) == native;
         let local = match (local, builder_for(shipment, arch)) {
             (_, Ok(node)) if !is_native => {
-                session
-                    .terminal
-                    .notes(local.as_ref().err().map(|why| format!("building on a cluster node, because {why}")));
+                session.terminal.notes(local.as_ref().err().map(|why| {
+                    format!("building on a cluster node, because your Docker Engine is unavailable ({why})")
+                }));
                 images.push(on_node(session, shipment, node, build).await?);
                 continue;
             }
@@ -158,9 +160,10 @@ pub async fn build(
             (Err(why), refusal) => {
                 let failure = Failure::refused(format!("no Docker Engine is available to build {name} for {arch}"))
                     .lines([why.clone()]);
-                return Err(
-                    failure.hint(format!("start Docker on this machine, or {}", refusal.err().unwrap_or_default()))
-                );
+                return Err(failure.hint(format!(
+                    "start Docker on this machine. If you cannot build here, {}",
+                    refusal.err().unwrap_or_default()
+                )));
             }
         };
         let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
@@ -230,7 +233,9 @@ fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentN
     }
     let mut able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);
     let node = able.find(|node| node.policy().allows(Permission::Build, &granted));
-    node.ok_or_else(|| format!("start the agent of an {arch} node with --allow build, or --allow cluster"))
+    node.ok_or_else(|| {
+        format!("add --allow build to the agent's flags on an {arch} node, so that the node can build the image")
+    })
 }
 
 async fn on_node(
@@ -247,7 +252,12 @@ async fn on_node(
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
-    image.ok_or_else(|| Failure::refused("the build finished, but the server sent an invalid image description"))
+    image.ok_or_else(|| {
+        Failure::refused(
+            "the build finished, but the server sent an invalid image description; \
+             check for a version mismatch with `ctl version`",
+        )
+    })
 }
 
 #[cfg(target_os = "linux")]
@@ -299,7 +309,7 @@ async fn run(
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
         let hint = match proto::login::is_refusal(&first) {
-            true => "if the base image is private, run `docker login`, or run `ctl registry login` with -p PROJECT",
+            true => "if the base image is private, log in to its registry with `docker login` on this machine",
             false => "nothing was deployed; the running release is untouched",
         };
         Failure::refused(format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)

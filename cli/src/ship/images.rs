@@ -77,8 +77,8 @@ pub async fn pin(
                 to_build.insert(image.clone());
             }
             Some(Local::Unsure(_)) if pinning.is_from_registry(name, image) => session.terminal.notes([format!(
-                "{name} uses `{image}` from its registry, not the local image with the same name; to use the local \
-                 image, push it and run `ctl pull`, or give it another name"
+                "{name} uses `{image}` from its registry, not the local image with the same name. If you want the \
+                 local image, tag it with another name and use that name in `image:`"
             )]),
             _ => {}
         }
@@ -221,7 +221,8 @@ impl Pinning<'_> {
             if let Some((image, words)) = first {
                 let failure = match offered.insert(registry(image)) {
                     false => Failure::refused(format!(
-                        "{} denied access to image `{image}` even with your login: {words}",
+                        "{} denied access to image `{image}` even with your login: {words}. Check the image name, \
+                         and that your account may pull the image",
                         registry(image)
                     )),
                     true => match logins::offer(session, self.shipment, image, words).await {

@@ -61,7 +61,8 @@ pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, w
             return Ok(());
         }
         failure = failure.hint(format!(
-            "or add --with-registry-auth to store this machine's login (user {}) in the cluster",
+            "to reuse this machine's login (user {}) instead, add --with-registry-auth, which stores it in the \
+             cluster",
             own.username
         ));
     }

@@ -109,7 +109,8 @@ async fn send(
         Err(error) = upload => Err(Failure::refused(error.to_string())),
         end = stream.output.next() => match end? {
             Output::End(_) => Ok(layers.clone()),
-            _ => Err(Failure::refused("the server sent an unexpected response to the upload")),
+            _ => Err(Failure::refused("the server sent an unexpected response to the upload")
+                .hint("check for a version mismatch with `ctl version`")),
         }
     }
 }

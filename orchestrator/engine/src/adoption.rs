@@ -149,9 +149,10 @@ fn undecided(state: &State, service: &Service) -> Vec<String> {
     let project = &service.key.project;
     let needs = state.needs(service).into_iter().filter(|_| state.has_inventories() && !service.is_global());
     let describe = |need: Need| match locate(state, project, &service.spec, &need) {
-        Location::Ambiguous(nodes) => {
-            Some(format!("{need} has copies on {}: choose one with `ctl volume use`", node_names(state, &nodes)))
-        }
+        Location::Ambiguous(nodes) => Some(format!(
+            "{need} has copies on {}: choose one with `ctl volume use VOLUME --node NODE`",
+            node_names(state, &nodes)
+        )),
         _ => None,
     };
     needs.filter_map(describe).collect()
@@ -161,7 +162,13 @@ fn undecided(state: &State, service: &Service) -> Vec<String> {
 fn missing_content(state: &State, service: &Service) -> Option<String> {
     let missing = service.spec.blobs().filter(|(.., digest)| state.blob(digest).is_none());
     let names = Vec::from_iter(missing.map(|(_, name, _)| format!("`{name}`")));
-    (!names.is_empty()).then(|| format!("the restored cluster lacks the content of {}", names.join(", ")))
+    (!names.is_empty()).then(|| {
+        format!(
+            "the restored cluster lacks the content of {}; new containers cannot start until you supply each secret \
+             or file again",
+            names.join(", ")
+        )
+    })
 }
 
 fn difference(old: &Service, new: &Service) -> String {

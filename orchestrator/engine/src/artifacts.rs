@@ -80,7 +80,11 @@ pub fn needed_on<'a>(state: &'a State, key: &ArtifactKey, node: NodeId) -> Optio
 pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest) -> Result<(), String> {
     match state.artifact(&ArtifactKey::of(project, &manifest.id)) {
         Some(known) if known.manifest.layers() != manifest.layers() && state.live_holders(known).next().is_some() => {
-            Err(format!("the project already has a different image or upload with the id {}", manifest.id))
+            Err(format!(
+                "the project already has a different image or upload with the id {}; change or rebuild it so that \
+                 it gets a new id, and apply again",
+                manifest.id
+            ))
         }
         None if state.artifacts_of(project).count() >= ARTIFACTS_PER_PROJECT_MAX => Err(format!(
             "the project has reached its limit of {ARTIFACTS_PER_PROJECT_MAX} images and uploads; any that no \
@@ -155,7 +159,10 @@ pub fn at_risk(state: &State, service: &Service) -> Vec<String> {
     let risk = |(id, name): (&str, &str)| {
         let artifact = state.artifact(&ArtifactKey::of(&service.key.project, id))?;
         match Vec::from_iter(state.live_holders(artifact))[..] {
-            [] => Some(format!("no available node has a copy of `{name}`; run `ctl apply` to upload it again")),
+            [] => Some(format!(
+                "new tasks may fail to start, because no available node has a copy of `{name}`; run `ctl apply` to \
+                 upload it again"
+            )),
             [only] if state.nodes().count() > 1 => Some(format!(
                 "only {} has a copy of `{name}`; it will be copied to another node as soon as possible",
                 state.node_name(only)

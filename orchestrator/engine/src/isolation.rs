@@ -64,7 +64,7 @@ pub(crate) fn intrusions(before: &State, after: &State, project: &ProjectName) -
     ];
     let problem = |(key, what): Intrusion| FieldProblem {
         field: format!("services.{}", key.service),
-        message: format!("{what}, which needs permission from an admin"),
+        message: format!("{what}. This needs permission from an admin"),
         hint: format!("an admin can run `ctl permission grant {} -p {project}`", Permission::CrossProject),
     };
     found.into_iter().flatten().map(problem).collect()
@@ -90,8 +90,8 @@ impl Change<'_> {
         let key = proxy(self.after).filter(|_| proxy(self.before).is_none())?;
         Some((
             key,
-            "the service's image is a reverse proxy, so the gateway would stop serving the label-based routes of \
-             all projects"
+            "the service's image is a reverse proxy, and deploying one makes the gateway stop serving the \
+             label-based routes of all projects"
                 .to_owned(),
         ))
     }
@@ -171,8 +171,12 @@ impl Change<'_> {
                 if private.contains(network) && !was_on.contains(network) {
                     return Some(format!("the service would join `{network}`, the network of another project"));
                 }
-                (name.contains('.') && shared.contains(network))
-                    .then(|| format!("other projects on network `{network}` would reach the service as {name}"))
+                (name.contains('.') && shared.contains(network)).then(|| {
+                    format!(
+                        "other projects on network `{network}` would reach the service as {name}, \
+                         instead of the real host of that name"
+                    )
+                })
             })?;
             Some((service.key.clone(), what))
         })
@@ -186,7 +190,8 @@ impl Change<'_> {
         })?;
         Some((
             declaring.key.clone(),
-            "the service's internal network would block another project's external network access".to_owned(),
+            "`internal: true` on the service's network would also cut off another project's services from the internet"
+                .to_owned(),
         ))
     }
 }

@@ -45,12 +45,12 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
         let volumes = state.tying_volumes(task);
         if let Some(name) = volumes.iter().find(|v| v.is_path() || v.external).map(|volume| &volume.key.name) {
             let hint =
-                format!("if that is on shared storage, such as NFS, set `x-wherry: {{shared_storage: [{name}]}}`");
+                format!("if that data is on shared storage, such as NFS, set `x-wherry: {{shared_storage: [{name}]}}`");
             return Some(format!("the task needs {} on this node; {hint}", describe(name)));
         }
         if let Some(volume) = volumes.iter().find(|v| v.key.slot().is_some() && !service.mounts(&v.docker_name)) {
             let hint = format!(
-                "name the volume in the Compose file with `name: {}`, and move the named volume",
+                "make it a named volume with `name: {}` in the Compose file, apply, and then use `ctl volume move`",
                 volume.docker_name
             );
             return Some(format!("the task's anonymous volume `{}` is on this node; {hint}", volume.key.name));
@@ -110,7 +110,9 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
             let why = "the service is global, and has a separate copy of the data on each node";
             match (volume.is_primary, service.is_stopped()) {
                 (true, true) => continue,
-                (true, false) => return cannot(format!("{why}; run `ctl stop {}` first", service.key)),
+                (true, false) => {
+                    return cannot(format!("{why}. To move this copy anyway, run `ctl stop {}` first", service.key));
+                }
                 (false, _) => return cannot(why.to_owned()),
             }
         }

@@ -166,16 +166,19 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
             }
         }
     }
-    notices.extend(lonely.iter().map(|network| format!("no other project is on the external network `{network}` yet")));
+    notices.extend(lonely.iter().map(|network| {
+        format!(
+            "no other project is on the external network `{network}` yet; if you expected one, check the network's name"
+        )
+    }));
     if !outdated.is_empty() {
         let nodes = listed(outdated.into_iter().collect());
         notices.push(format!("networks are not isolated from each other on {nodes}; upgrade the agent there"));
     }
     if !now_vip.is_empty() {
         notices.push(format!(
-            "each of these names now resolves to one stable address: {}; a program that needs every container's \
-             address (Prometheus' `dns_sd_configs`) must look up `tasks.NAME`, unless you set \
-             `deploy.endpoint_mode: dnsrr`",
+            "each of these names now resolves to one stable address: {}. Most programs need no change. One that \
+             needs every container's address, such as Prometheus, must look up `tasks.NAME`",
             listed(now_vip)
         ));
     }
@@ -209,8 +212,8 @@ fn clash(key: &ServiceKey, networks: &Networks, other: &Membership<'_>) -> Optio
         let theirs = names(other.key, other.after.get(network)?);
         let name = names(key, aliases).into_iter().find(|name| theirs.contains(name))?;
         Some(format!(
-            "`{name}` on network `{network}` is also a name of {}; each of these projects resolves it to its \
-             own service, and other projects should use `{name}.{}`",
+            "`{name}` on network `{network}` is also a name of {}. Both projects still reach their own service by \
+             that name. Other projects should use `{name}.{}` to reach yours",
             other.key, key.project
         ))
     })

@@ -97,7 +97,10 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
         expected: Revision,
     },
     /// The request id is too old to deduplicate. It may already have been applied, so it is not applied now.
-    #[error("the outcome of this request is no longer known; check the current state before you retry")]
+    #[error(
+        "the outcome of this request is no longer known, so it may already have taken effect; check `ctl events` \
+         before you retry"
+    )]
     Forgotten,
     #[error("this request id was already used for a different request; increment `sequence` for each change")]
     RequestIdReused,
@@ -110,7 +113,10 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
         /// The reason, and what to do instead.
         problem: String,
     },
-    #[error("the cluster's IP range for containers has no free subnet for another node")]
+    #[error(
+        "the cluster's IP range for containers has no free subnet for another node; to free one, remove an unused \
+         node with `ctl node remove NODE`"
+    )]
     RangeExhausted,
     #[error(
         "there is no join token {0:016x}: it was revoked or belongs to another cluster; create a new token with \
@@ -140,14 +146,14 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
         "{subject} is already registered with a different key, and a token alone cannot replace that key; {remedy}"
     )]
     Taken { subject: Subject, remedy: String },
-    #[error("{0} is not enrolled")]
+    #[error("{0} cannot be revoked: it is not a node or operator of this cluster, or was already revoked")]
     NoIdentity(Subject),
     #[error(
         "server {0} is not known, or was removed; to rejoin, a removed server needs an empty data directory and \
          a new join token"
     )]
     NoServer(ServerId),
-    #[error("this cluster already has a certificate authority")]
+    #[error("this cluster already has a certificate authority, and keeps it")]
     AuthorityFounded,
     /// A key rotation was requested before the cluster's CA exists.
     #[error("the cluster is still being set up, so its sealing key cannot be rotated yet; try again in a moment")]
@@ -156,13 +162,16 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     #[error("the cluster's sealing key {0} was replaced while the secret was being stored; try again")]
     KeyRetired(String),
     /// The command does not match the current rotation's key or phase.
-    #[error("the rotation to sealing key {0} is not running, or is not at the step that the server expected")]
+    #[error("an outdated step of the rotation to sealing key {0} was ignored; no action is needed")]
     NoKeyRotation(String),
     /// The new sealing key cannot be used yet, because this server could not decrypt with it.
-    #[error("server {0} has not confirmed the new sealing key yet")]
+    #[error("server {0} has not confirmed the new sealing key yet; the rotation continues once it has")]
     KeyNotSpread(ServerId),
     /// The old sealing key cannot be retired yet, because data is still encrypted with it.
-    #[error("the old sealing key {0} cannot be retired yet: some data is still encrypted with it")]
+    #[error(
+        "the old sealing key {0} cannot be retired yet: some data is still encrypted with it, and is being \
+         re-encrypted automatically"
+    )]
     StillSealed(String),
     /// The State is older than the command needs.
     #[error(

@@ -145,7 +145,7 @@ impl fmt::Display for Unplaceable {
             }
             match self.nodes {
                 1 => write!(f, "{example}")?,
-                _ => write!(f, "{count}: {example}")?,
+                _ => write!(f, "on {count} of them, {example}")?,
             }
         }
         Ok(())
@@ -193,11 +193,13 @@ impl fmt::Display for Change {
             Change::RunTask { task } => write!(f, "start {task}"),
             Change::StopTask { task, drain_ms: 0 } => write!(f, "stop {task}"),
             Change::StopTask { task, drain_ms } => write!(f, "drain {task} for {} and stop it", span(*drain_ms)),
-            Change::FailSlot { service, slot, cause, .. } => write!(f, "count {service}.{slot} as failed ({cause})"),
+            Change::FailSlot { service, slot, cause, .. } => {
+                write!(f, "mark the update of {service}.{slot} as failed ({cause})")
+            }
             Change::HoldSlot { service, slot } => write!(f, "hold {service}.{slot}"),
             Change::RollBack { service } => write!(f, "roll back {service}"),
             Change::PauseRollout { service } => write!(f, "pause the rollout of {service}"),
-            Change::FailRollout { service } => write!(f, "end the rollout of {service} as failed"),
+            Change::FailRollout { service } => write!(f, "mark the update of {service} as failed"),
             Change::FinishRollout { service } => write!(f, "end the rollout of {service}"),
             Change::LatchGate { service, dependency } => write!(f, "unblock {service} (depends on {dependency})"),
             Change::MarkDown { node } => write!(f, "mark {node} down"),
@@ -219,7 +221,7 @@ impl fmt::Display for Change {
                     Some(Verdict::Stop) => "stop",
                     None => "forget",
                 };
-                write!(f, "{word} stranger {}", &container[..container.len().min(12)])
+                write!(f, "{word} orphaned container {}", &container[..container.len().min(12)])
             }
         }
     }

@@ -273,20 +273,24 @@ impl fmt::Display for Reason {
             Reason::Prepares { because } => {
                 write!(
                     f,
-                    "the configuration changed; the new task is prepared now, but starts only after the old \
-                     task has stopped: {because}"
+                    "the configuration changed. The new task starts only after the old task has stopped, \
+                     because {because}"
                 )
             }
             Reason::PredecessorStopped => write!(f, "the old task has stopped"),
             Reason::NewTaskFailed => write!(f, "a task with the new configuration failed"),
-            Reason::NotReadyInTime { ms } => write!(f, "not ready within {} of its start", span(*ms)),
-            Reason::NotPlacedInTime { ms } => write!(f, "no node could run the task for {}", span(*ms)),
+            Reason::NotReadyInTime { ms } => write!(f, "still not ready after the time limit of {}", span(*ms)),
+            Reason::NotPlacedInTime { ms } => {
+                write!(f, "the time limit of {} for finding a node has passed", span(*ms))
+            }
             Reason::NoNodeNow => write!(f, "this replica is next to be updated, but no node can run it now"),
-            Reason::TooManyFailed { failed, allowed } => write!(f, "failed replicas: {failed}; allowed: {allowed}"),
-            Reason::OthersDone => write!(f, "all replicas that did not fail are updated"),
+            Reason::TooManyFailed { failed, allowed } => {
+                write!(f, "too many replicas failed: {failed}, with {allowed} allowed")
+            }
+            Reason::OthersDone => write!(f, "at least one replica failed to update; any others are updated"),
             Reason::AllDone => write!(f, "all replicas are updated"),
             Reason::PlacedDone { without_node } => {
-                write!(f, "all replicas that have a node are updated; replicas that no node can run: {without_node}")
+                write!(f, "all replicas are updated, except for {without_node} that no node can run")
             }
             Reason::Superseded { by } => write!(f, "the replacement task {by} is ready"),
             Reason::NeverReady => write!(f, "a newer configuration replaced the task before it was ready"),
@@ -294,37 +298,52 @@ impl fmt::Display for Reason {
             Reason::Misplaced { because } => write!(f, "the task is on the wrong node: {because}"),
             Reason::ServiceStopped => write!(f, "an operator stopped the service"),
             Reason::OneOffExpired => {
-                write!(f, "a one-off container that is not running is kept only for a limited time")
+                write!(f, "automatic cleanup of a one-off container that is not running")
             }
             Reason::ServiceRemoved => write!(f, "the service is being removed"),
             Reason::ProjectDeleted => write!(f, "the project is being deleted"),
             Reason::NodeLost { node } => write!(f, "{node} is lost"),
             Reason::EngineDown { node } => write!(f, "the Docker Engine of {node} is down"),
-            Reason::NodeCameBack { node } => write!(f, "the earlier task still runs on {node}"),
-            Reason::KeptFailing { failures } => write!(f, "the task failed {failures} times in a row on its node"),
+            Reason::NodeCameBack { node } => {
+                write!(f, "this replacement is not needed, because the original task still runs on {node}")
+            }
+            Reason::KeptFailing { failures } => {
+                write!(f, "the previous task failed {failures} times in a row on the node where it ran")
+            }
             Reason::LeaseExpired => write!(f, "no heartbeat for {}", span(LEASE_MS)),
             Reason::HeardAgain => write!(f, "the node is responding again"),
             Reason::ManySilent { silent, nodes } => write!(
                 f,
-                "{silent} of {nodes} nodes stopped responding at the same time; no tasks are replaced for {}, \
-                 or until you run `ctl node confirm-lost`",
+                "{silent} of {nodes} nodes stopped responding at the same time, which may be a network fault. \
+                 Wherry waits {} before it replaces their tasks. To skip the wait for a node that is really down, \
+                 run `ctl node confirm-lost NODE`",
                 span(BRAKE_MS)
             ),
             Reason::StillSilent => write!(f, "still not responding after {}", span(BRAKE_MS)),
             Reason::OthersAnswer => {
-                write!(f, "the other nodes are responding again; their heartbeats were only delayed")
+                write!(
+                    f,
+                    "this node is still down, but other nodes respond again, so Wherry no longer delays \
+                     replacing its tasks"
+                )
             }
             Reason::FenceExpired { ms } => {
-                write!(f, "the task's `on_lost: fence` lease of {} has expired, so its node has killed it", span(*ms))
+                write!(
+                    f,
+                    "the task's node was out of contact for {}, so the task was killed, as `on_lost: fence` requires",
+                    span(*ms)
+                )
             }
             Reason::NodeDraining { node } => write!(f, "{node} is being drained"),
             Reason::HostShuttingDown { node } => write!(f, "{node} is shutting down"),
             Reason::DiskFull { node } => write!(f, "the disk of {node} is full"),
             Reason::Rebalancing => write!(f, "tasks are being rebalanced across the nodes"),
             Reason::MoveFailed => write!(f, "the task cannot run on the destination node"),
-            Reason::VolumeAbandoned => write!(f, "the task's volumes were abandoned while its node was lost"),
+            Reason::VolumeAbandoned => {
+                write!(f, "the task uses an old copy of a volume, which its service no longer uses")
+            }
             Reason::VolumeLocked => write!(f, "the task's volume is being copied"),
-            Reason::LockExpired => write!(f, "the copy was not finished"),
+            Reason::LockExpired => write!(f, "an operation that was copying the volume's data did not finish"),
             Reason::DependencyMet { dependency, condition } => {
                 let word = match condition {
                     DependencyCondition::Started => "started",
@@ -335,15 +354,18 @@ impl fmt::Display for Reason {
             }
             Reason::DependencyAbsent { dependency } => write!(f, "the optional dependency `{dependency}` is absent"),
             Reason::NothingLeft => write!(f, "its last task has been removed"),
-            Reason::Unreferenced => write!(f, "nothing refers to it any more"),
+            Reason::Unreferenced => write!(f, "no longer used by any service"),
             Reason::StoppedBefore => write!(f, "the container's task has already stopped"),
             Reason::NeverMade => write!(
                 f,
-                "the cluster has no record of this container; it is kept until an operator decides what to do with it"
+                "has Wherry's labels but belongs to no known task, so Wherry leaves it alone. If you do not \
+                 need the container, remove it with Docker"
             ),
             Reason::ContainerGone => write!(f, "the container no longer exists"),
             Reason::Preempted { by } => write!(f, "the task makes room for {by}, whose project has a higher priority"),
-            Reason::AffinityBroken { because } => write!(f, "the task is moving off its previous node: {because}"),
+            Reason::AffinityBroken { because } => {
+                write!(f, "moving off a node that breaks a placement rule ({because})")
+            }
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Lists the routes of all services and of the console, and what keeps the gateway from serving them.
 
-use proto_model::id::ServiceKey;
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
 use proto_model::spec::{Protocol, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 
 use crate::model::gateway::GatewayState;
 use crate::state::State;
@@ -12,27 +13,73 @@ use crate::state::State;
 /// All routes travel to each node in one message.
 pub(crate) const ROUTES_MAX_BYTES: usize = 1 << 20;
 
-/// What keeps the gateway from serving routes, in words.
+/// A service as a message refers to it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum ShownService<'a> {
+    Named(&'a ServiceKey),
+    Foreign,
+}
+
+impl<'a> ShownService<'a> {
+    /// Names the service, unless the message is limited to another project.
+    pub(crate) fn within(key: &'a ServiceKey, project: Option<&ProjectName>) -> Self {
+        if project.is_none_or(|project| *project == key.project) { Self::Named(key) } else { Self::Foreign }
+    }
+}
+
+impl fmt::Display for ShownService<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Named(key) => write!(f, "{key}"),
+            Self::Foreign => f.write_str("a service of another project"),
+        }
+    }
+}
+
+/// One reason why the gateway does not serve a route.
+#[derive(Debug)]
+pub enum Obstacle {
+    SettingOff(&'static str),
+    Published { port: u16, by: ServiceKey },
+    LabelProxy(ServiceKey),
+}
+
+impl Obstacle {
+    /// With a `project`, the services of other projects are not named.
+    pub(crate) fn describe(&self, project: Option<&ProjectName>) -> String {
+        match self {
+            Self::SettingOff(setting) => format!("the gateway's setting `{setting}` is off"),
+            Self::Published { port, by } => {
+                format!("port {port} is published by {}", ShownService::within(by, project))
+            }
+            Self::LabelProxy(proxy) => format!(
+                "routing labels are ignored by Wherry's gateway, because {} is a proxy that reads them",
+                ShownService::within(proxy, project)
+            ),
+        }
+    }
+}
+
+/// What keeps the gateway from serving routes.
 #[derive(Debug)]
 pub struct Obstacles {
-    pub labels: Option<String>,
-    pub http: Option<String>,
-    pub https: Option<String>,
+    pub labels: Option<Obstacle>,
+    pub http: Option<Obstacle>,
+    pub https: Option<Obstacle>,
 }
 
 impl Obstacles {
     pub fn of(state: &State) -> Obstacles {
         let settings = &state.gateway().settings;
         let find = |applies: &dyn Fn(&ServiceSpec) -> bool| state.services().find(|s| applies(&s.spec)).map(|s| &s.key);
-        let of_port = |setting: &str, port: Option<u16>| match port {
-            None => Some(format!("the gateway's setting `{setting}` is off")),
-            Some(port) => find(&|spec| publishes(spec, port)).map(|key| format!("port {port} is published by {key}")),
+        let of_port = |setting: &'static str, port: Option<u16>| match port {
+            None => Some(Obstacle::SettingOff(setting)),
+            Some(port) => find(&|spec| publishes(spec, port)).map(|key| Obstacle::Published { port, by: key.clone() }),
         };
         let labels = match settings.labels {
             LabelRoutes::On => None,
-            LabelRoutes::Off => Some("the gateway's setting `labels` is off".to_owned()),
-            LabelRoutes::Auto => find(&|spec| is_label_proxy(&spec.container.image))
-                .map(|key| format!("routes defined by labels are left to the proxy {key}")),
+            LabelRoutes::Off => Some(Obstacle::SettingOff("labels")),
+            LabelRoutes::Auto => find(&|spec| is_label_proxy(&spec.container.image)).cloned().map(Obstacle::LabelProxy),
         };
         Obstacles {
             labels,
@@ -42,7 +89,7 @@ impl Obstacles {
     }
 
     /// Why the route is not served at all.
-    pub fn to(&self, route: &Route) -> Option<&String> {
+    pub fn to(&self, route: &Route) -> Option<&Obstacle> {
         self.labels.as_ref().filter(|_| route.from_labels).or(match route.scheme {
             RouteScheme::Http => self.http.as_ref(),
             RouteScheme::Both => self.http.as_ref().and(self.https.as_ref()),

@@ -23,7 +23,7 @@ pub enum CodecError {
     #[error("a record is truncated: only {len} bytes remain")]
     Truncated { len: usize },
     /// The content is not what was written.
-    #[error("the checksum is {found:08x} instead of {expected:08x}: the data changed after it was stored")]
+    #[error("the checksum is {found:08x} instead of {expected:08x}")]
     Checksum { expected: u32, found: u32 },
     /// The frame's format is unknown.
     #[error(
@@ -37,7 +37,7 @@ pub enum CodecError {
     )]
     Newer { found: u32 },
     /// The checksum and version are valid, but the content cannot be decoded.
-    #[error("cannot be decoded ({cause}), probably written by a newer version of wherry; upgrade this server")]
+    #[error("probably written by a newer version of wherry, and cannot be decoded ({cause}); upgrade this server")]
     Unknown { cause: String },
     #[error("cannot be encoded: {cause}")]
     Encode { cause: String },

@@ -17,9 +17,9 @@ pub enum RaftError {
     InUse { dir: PathBuf },
     /// The `server-id` file exists, but the Raft log is missing.
     #[error(
-        "{} belongs to server {id}, but its log in {} is missing or empty: a server that lost its log \
-             cannot rejoin under its old id. Restore the directory from a backup, or remove the server from \
-             the cluster (ctl server remove {id}), empty the directory and join it again",
+        "{} belongs to server {id}, but its log in {} is missing or empty. If the cluster still has a leader, \
+         run `ctl server remove {id}`, then rejoin with `wherry cluster join SERVER --token-file FILE \
+         --reset-server`. {WITHOUT_LEADER}",
         dir.display(), store.display()
     )]
     Wiped {
@@ -43,15 +43,15 @@ pub enum RaftError {
         stored: ServerId,
     },
     /// The `server-id` file cannot be parsed.
-    #[error("{} holds no server id ({cause}); restore it from a backup, or remove it: the id is also stored in the Raft \
-         log", path.display())]
+    #[error("{} holds no server id ({cause}). Restore this file from a backup, or remove it; the id is also \
+        stored in the Raft log", path.display())]
     BadIdentity { path: PathBuf, cause: String },
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The database cannot be opened or read.
-    #[error("the Raft log's database in {} cannot be opened ({cause}); nothing was changed. {REPLACE_SERVER}", path.display())]
+    #[error("the Raft log's database in {} cannot be opened ({cause}). {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
     Database { path: PathBuf, cause: String },
-    #[error("{what} of the Raft log in {} is damaged: {cause}. Nothing was changed. {REPLACE_SERVER}", path.display())]
+    #[error("{what} of the Raft log in {} is damaged: {cause}. {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
     Damaged {
         /// The database's directory.
         path: PathBuf,
@@ -69,33 +69,36 @@ pub enum RaftError {
     },
     /// No usable snapshot covers the purged part of the log.
     #[error("snapshot {} is unusable ({cause}), and the Raft log lacks the older entries needed to rebuild the state. \
-         {REPLACE_SERVER}", path.display())]
+         {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
     SnapshotLost {
         /// The newest snapshot, or the directory if there is none.
         path: PathBuf,
         cause: String,
     },
     /// Snapshots without the log that they belong to.
-    #[error("{} contains snapshots, but the Raft log is missing. {REPLACE_SERVER}", path.display())]
+    #[error("{} contains snapshots, but the Raft log is missing. {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
     StraySnapshots { path: PathBuf },
     #[error("this server already belongs to a cluster; start it without --bootstrap")]
     AlreadyInitialised,
-    #[error("the cluster's server membership cannot be changed: {cause}")]
+    #[error("cannot change the cluster's servers now ({cause}); check `ctl get servers`, then try again")]
     Membership { cause: String },
     #[error("the Raft settings are invalid: {cause}")]
     Settings { cause: String },
     /// Raft cannot continue; the process must exit.
-    #[error("the Raft log has stopped: {cause}")]
+    #[error("this server can no longer store the cluster's state, and must be restarted: {cause}")]
     Fatal {
         /// The first error.
         cause: String,
     },
-    #[error("the Raft log was shut down")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 
-const REPLACE_SERVER: &str = "Restore a backup if this was the only server (`wherry server restore`); otherwise remove the server from the \
-     cluster and join it again (`wherry cluster join --reset-server`)";
+const REPLACE_SERVER: &str = "If the cluster still has a leader, run `ctl server remove HOST` for this host, \
+    then rejoin with `wherry cluster join SERVER --token-file FILE --reset-server`";
+const WITHOUT_LEADER: &str = "Without a leader, first bring the other servers back. Only if a majority is permanently \
+    lost, run `wherry server recover` on the remaining server with the newest data. If no other server is \
+    left, restore a backup with `wherry server restore FILE`";
 
 impl RaftError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RaftError {
@@ -124,7 +127,7 @@ pub enum ProposeError {
         leader: Option<Peer>,
     },
     /// The command may or may not commit. Retrying with the same request id is safe.
-    #[error("the outcome is unknown ({cause}); retry with the same request id")]
+    #[error("the change was not confirmed, but may have been made ({cause})")]
     Unknown { cause: String },
     /// Nothing was written: the command does not fit into one log entry.
     #[error("the change is {bytes} bytes, but the limit is {max}; split it into smaller changes")]
@@ -137,7 +140,7 @@ pub enum ProposeError {
         why: String,
     },
     /// Nothing was written: this server is going down.
-    #[error("the Raft log was shut down")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 
@@ -152,7 +155,7 @@ pub enum ReadError {
     /// A majority did not answer in time.
     #[error("a majority of the servers did not respond ({cause}); try again")]
     NoQuorum { cause: String },
-    #[error("the Raft log was shut down")]
+    #[error("this server is shutting down")]
     Stopped,
 }
 

@@ -263,7 +263,7 @@ impl RaftHandle {
     ) -> Result<Applied, ProposeError> {
         let answered = tokio::time::timeout(self.0.timeout, async {
             to.send(what).await.map_err(|_| ProposeError::Stopped)?;
-            let gone = |_| ProposeError::Unknown { cause: "the Raft log was shut down during the request".to_owned() };
+            let gone = |_| ProposeError::Unknown { cause: "the server shut down during the request".to_owned() };
             outcome.await.map_err(gone)?
         });
         match answered.await {

@@ -151,7 +151,11 @@ impl RaftHandle {
         let end = Instant::now() + CAUGHT_UP_WITHIN;
         while !self.has_all(next.id) {
             if Instant::now() >= end {
-                tracing::warn!(to = %next.id, "cannot hand over leadership: the target server did not catch up");
+                tracing::warn!(
+                    to = %next.id,
+                    "cannot hand over leadership, because the chosen server lacks the latest changes. If this \
+                     server stops, the others elect a leader automatically."
+                );
                 return false;
             }
             tokio::time::sleep(LOOK).await;
@@ -159,7 +163,11 @@ impl RaftHandle {
         self.core().runtime_config().heartbeat(false);
         let within = self.timing().lease() + ELECTED_WITHIN;
         if let Err(error) = self.transport().take_lead(next, within).await {
-            tracing::warn!(%error, "cannot hand over leadership to another server");
+            tracing::warn!(
+                %error,
+                "cannot hand over leadership to another server. If this server stops, the others elect a leader \
+                 automatically."
+            );
             return false;
         }
         tracing::info!(to = %next.id, "leadership was handed over");

@@ -84,7 +84,8 @@ impl Meter {
             tracing::warn!(
                 took_ms = took.as_millis(),
                 limit_ms = self.alarm_above.as_millis(),
-                "the disk is slow, which may cause the cluster to lose its leader"
+                "the disk is slow, which may cause the cluster to lose its leader; reduce the load on this \
+                 disk, or use a faster one"
             );
         }
     }

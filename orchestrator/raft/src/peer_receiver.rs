@@ -97,7 +97,7 @@ impl PeerReceiver {
     pub async fn take_lead(&self, from: ServerId) -> Result<(), TransportError> {
         let vote = self.present_vote().await?;
         if !vote.committed || vote.leader_id.voted_for() != Some(from.0) {
-            let cause = format!("server {from} is not this server's leader, so it cannot hand over leadership");
+            let cause = format!("the chosen server does not recognize server {from} as the current leader");
             return Err(TransportError::Unreachable { to: self.id, cause });
         }
         tokio::time::sleep((self.timing.lease() + LEASE_MARGIN).saturating_sub(self.heard.silence())).await;
@@ -109,7 +109,10 @@ impl PeerReceiver {
                 return Ok(());
             }
         }
-        Err(TransportError::Unreachable { to: self.id, cause: "it did not win the leader election".to_owned() })
+        Err(TransportError::Unreachable {
+            to: self.id,
+            cause: "the chosen server did not win the leader election".to_owned(),
+        })
     }
 
     /// This server's current Raft vote, which names its candidate or leader.

@@ -198,7 +198,11 @@ fn parts(described: v1::PeerMessage, file: SnapshotFile) -> ReceiverStream<v1::S
                 }
                 // The receiver rejects the truncated snapshot by its checksum.
                 Err(error) => {
-                    tracing::error!(%error, "cannot read the Raft snapshot to send it to another server");
+                    tracing::error!(
+                        %error,
+                        "cannot read the saved cluster state that another server needs to catch up; check this \
+                         server's disk"
+                    );
                     None
                 }
             };

@@ -147,7 +147,10 @@ impl Snapshots {
         let Some(meta) = held(&self.kept).newest.clone() else { return Ok(None) };
         let path = self.path(&meta);
         if let Err(error) = SnapshotFile::open(&path).and_then(|file| file.check()) {
-            tracing::error!(path = %path.display(), %error, "snapshot is damaged; writing a new snapshot");
+            tracing::error!(
+                path = %path.display(), %error,
+                "the cluster state's snapshot is damaged; writing a new snapshot"
+            );
             self.replace(&meta, now)?;
         }
         self.newest()
@@ -226,7 +229,10 @@ fn newest_usable(
 }
 
 fn note_damage(path: &Path, error: &CodecError) -> (PathBuf, String) {
-    tracing::error!(path = %path.display(), %error, "snapshot is damaged; looking for an older snapshot");
+    tracing::error!(
+        path = %path.display(), %error,
+        "the cluster state's snapshot is damaged; trying to recover automatically from older data"
+    );
     (path.to_owned(), error.to_string())
 }
 

@@ -45,7 +45,10 @@ impl SyncMarker {
         io::Read::read_to_end(&mut io::Read::take(&file, BYTES as u64 + 1), &mut bytes)?;
         let found = decode(&bytes);
         if found.is_none() && !bytes.is_empty() {
-            tracing::warn!(path = %path.display(), "the log's sync marker is damaged; recreating it");
+            tracing::warn!(
+                path = %path.display(),
+                "recreating a damaged bookkeeping file, which holds no cluster data; no action is needed"
+            );
         }
         let mark = SyncMarker { file, reached: Mutex::new(found.unwrap_or_default()) };
         Ok((mark, found))
@@ -105,7 +108,8 @@ impl SyncedPosition {
             if let Some(term) = term_at(synced.index).filter(|term| *term != synced.term) {
                 let (index, was) = (synced.index, synced.term);
                 return Some(format!(
-                    "its entry {index} has term {term}, but an entry with term {was} had been synced to disk"
+                    "its entry {index} is not the one that had been synced to disk (election term {term} \
+                     instead of {was})"
                 ));
             }
         }
@@ -113,7 +117,7 @@ impl SyncedPosition {
         match vote {
             Some(vote) if vote.is_at_least(&synced) => None,
             _ => Some(format!(
-                "its stored vote is older than the vote for term {} that had been synced to disk",
+                "the server's vote in leader election {} is missing, although it had been synced to disk",
                 synced.term()
             )),
         }
@@ -195,12 +199,12 @@ mod tests {
         let missing = |last, vote| reached.missing(last, vote, same).unwrap();
         assert_eq!(missing(Some(at(3, 8)), vote), "it ends at entry 8, but entry 9 had been synced to disk");
         assert_eq!(missing(None, vote), "it is empty, but entry 9 had been synced to disk");
-        let older = "its stored vote is older than the vote for term 4 that had been synced to disk";
+        let older = "the server's vote in leader election 4 is missing, although it had been synced to disk";
         for vote in [None, Some(VoteRecord::new(3, 8, true)), Some(VoteRecord::new(4, 7, true))] {
             assert_eq!(missing(Some(at(3, 9)), vote), older);
         }
         let other = reached.missing(Some(at(4, 9)), vote, |_| Some(4)).unwrap();
-        assert_eq!(other, "its entry 9 has term 4, but an entry with term 3 had been synced to disk");
+        assert_eq!(other, "its entry 9 is not the one that had been synced to disk (election term 4 instead of 3)");
     }
 
     #[test]

@@ -13,7 +13,7 @@ use std::time::Duration;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// No answer: no route, no listener, broken off, or too late.
-    #[error("server {to} cannot be reached: {cause}")]
+    #[error("a request to server {to} failed: {cause}")]
     Unreachable { to: ServerId, cause: String },
     /// The peer replied that its Raft node has stopped.
     #[error("server {to} cannot respond: {cause}")]
@@ -71,7 +71,8 @@ impl NoPeers {
     pub(super) fn refuse<T>(to: &Peer) -> Result<T, TransportError> {
         Err(TransportError::Unreachable {
             to: to.id,
-            cause: "this server has no address that other servers can connect to; start it with --listen".to_owned(),
+            cause: "the local server has no address that other servers can connect to; start it with --listen"
+                .to_owned(),
         })
     }
 }

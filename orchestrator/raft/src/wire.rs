@@ -100,9 +100,9 @@ pub enum ForwardError {
 /// Why a message cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum WireError {
-    #[error("this is server {found}, but the message is for {wanted}: the address now belongs to another server")]
+    #[error("the address of server {wanted} now belongs to another server, {found}")]
     Astray { found: ServerId, wanted: ServerId },
-    #[error("another server sent a message in format {0}, but this server supports {FORMAT}; upgrade this server")]
+    #[error("the receiving server is too old for message format {0} (it supports {FORMAT}); upgrade that server")]
     Newer(u32),
     #[error("another server's message cannot be read: {0}")]
     Unreadable(#[from] CodecError),

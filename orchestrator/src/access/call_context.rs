@@ -71,7 +71,10 @@ impl CallContext {
         let certificate = match leaf.filter(|_| !authenticator.local) {
             None => None,
             Some(leaf) => Some(peer_cert::read(leaf).map(Arc::new).ok_or_else(|| {
-                Status::unauthenticated("the client certificate contains no Wherry identity; join with a token")
+                Status::unauthenticated(
+                    "the client certificate contains no Wherry identity. Ask an admin for a \
+                    join token, and use it with `ctl context add`",
+                )
             })?),
         };
         let is_server = certificate.as_ref().is_some_and(|shown| matches!(shown.name.subject, Subject::Server(_)));

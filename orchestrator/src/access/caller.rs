@@ -44,8 +44,8 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
         Subject::Agent(node) if state.was_node_removed(*node) => removed(state, *node),
         // Its agent tries the next server, and this one again.
         Subject::Agent(node) if !state.is_node_revoked(*node) => Status::unavailable(format!(
-            "this server has no record of {subject}, possibly because it lags behind the other servers; if the \
-             error persists, join again with a new token"
+            "the server has no record of {subject}, and may still be catching up. Only if this error persists, \
+             join again with a new token"
         )),
         _ => Status::unauthenticated(format!("{subject} was revoked; join again with a new token")),
     }
@@ -53,7 +53,7 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
 
 /// The error for a removed node's agent. It makes the agent stop its tasks, unless it has seen a later revision.
 pub fn removed(state: &State, node: NodeId) -> Status {
-    let mut status = Status::unauthenticated(format!("{}; join again with a new token", Rejection::NodeRemoved(node)));
+    let mut status = Status::unauthenticated(Rejection::NodeRemoved(node).to_string());
     let at = format!("{} {}", state.epoch().0, state.revision());
     if let Ok(value) = MetadataValue::try_from(at) {
         status.metadata_mut().insert(proto::NODE_REMOVED, value);
@@ -77,8 +77,8 @@ impl Caller {
         let subject = &name.subject;
         if Some(name.cluster) != state.cluster() || name.epoch > state.epoch() {
             return Err(Status::unauthenticated(format!(
-                "the certificate of {subject} belongs to cluster {} (restore epoch {}), not to this cluster; \
-                 check the address",
+                "the certificate of {subject} belongs to cluster {} (restored {} times), not to this cluster. \
+                 Check that you are connecting to the right server",
                 name.cluster, name.epoch.0
             )));
         }

@@ -84,7 +84,9 @@ impl Caller {
             (Subject::Operator(name), Grant::Operator { role, project, .. }) => {
                 Ok(Caller::Operator { name: name.clone(), role: *role, project: project.clone() })
             }
-            _ => Err(Status::unauthenticated(format!("{subject} has not joined the cluster as a node or operator"))),
+            _ => Err(Status::unauthenticated(format!(
+                "{subject} has not joined the cluster as a node or operator; ask an admin for a join token"
+            ))),
         }
     }
 

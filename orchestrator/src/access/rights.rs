@@ -353,7 +353,10 @@ pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
         )),
         _ if let Some(role) = caller.role() => {
             let role = role.as_str();
-            Status::permission_denied(format!("{caller} is a {role}, and a {role} may not call {name}; ask an admin"))
+            Status::permission_denied(format!(
+                "{caller} is a {role}, and a {role} may not call {name} in the API; ask an admin for a role \
+                 that allows this"
+            ))
         }
         other => Status::permission_denied(format!("{other} may not call {name}")),
     })

@@ -41,8 +41,8 @@ pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
         true => Ok(()),
         // The sender may have just joined. On retry this server will know it, or another server will be the leader.
         false => Err(not_leading(&format!(
-            "this server has no record of {subject}: either {subject} was removed, or this server lags behind the \
-             other servers"
+            "the receiving server has no record of {subject}. Unless {subject} was removed from the cluster, \
+             this resolves itself"
         ))),
     }
 }

@@ -38,7 +38,9 @@ impl Api {
         let project: ProjectName = parsed("project", &put.project).map_err(invalid)?;
         let manifest = checked_manifest(put.manifest.clone()).map_err(invalid)?;
         if self.present().is_paused() {
-            return Err(Status::failed_precondition("the cluster is paused after a restore; run `ctl cluster adopt`"));
+            return Err(Status::failed_precondition(
+                "the cluster is paused after a restore; run `ctl cluster adopt` to resume",
+            ));
         }
         artifacts::admit(&self.present(), &project, &manifest).map_err(Status::failed_precondition)?;
         let note = call.note(project.as_str(), format!("artifact/{}", manifest.name), manifest.id.clone());
@@ -136,7 +138,8 @@ impl Api {
         }
         let node = named(&self.present(), &request.node)?;
         let manifest = self.artifacts.import(&project, node, &request.built_as, &request.name).await?;
-        let manifest = manifest.ok_or_else(|| Status::not_found("the built image was not found on the node"))?;
+        let manifest = manifest
+            .ok_or_else(|| Status::not_found("the built image was not found on the node; build the image again"))?;
         let key = ArtifactKey::of(&project, &manifest.id);
         self.replicate(&key).await?;
         self.artifact(&key)
@@ -144,10 +147,11 @@ impl Api {
 
     pub(super) fn artifact(&self, key: &ArtifactKey) -> Result<v1::Artifact, Status> {
         let state = self.present();
-        state
-            .artifact(key)
-            .map(|found| artifact_view(&state, found))
-            .ok_or_else(|| Status::not_found("the image or upload is no longer stored in the cluster"))
+        state.artifact(key).map(|found| artifact_view(&state, found)).ok_or_else(|| {
+            Status::not_found(
+                "the image or upload is no longer stored in the cluster; run `ctl apply` to send it again",
+            )
+        })
     }
 
     fn may_build(&self, call: &CallContext, project: &str) -> Result<ProjectName, Status> {
@@ -178,7 +182,11 @@ async fn pass_on_layer(inputs: &mut Inputs, delivery: &mut Delivery<'_>) -> Resu
         match next.map_err(|_| Status::deadline_exceeded("the upload has stalled"))??.and_then(|next| next.input) {
             Some(data @ Input::Data(_)) => delivery.send(data).await?,
             Some(eof @ Input::Eof(_)) => return delivery.send(eof).await,
-            _ => return Err(Status::invalid_argument("the upload ended in the middle of an image layer")),
+            _ => {
+                return Err(Status::invalid_argument(
+                    "the upload ended in the middle of an image layer; run the command again",
+                ));
+            }
         }
     }
 }

@@ -50,15 +50,15 @@ impl Api {
         if request.take_over {
             return Err(super::refusal::wrong_field(
                 "take_over",
-                "can be set only in a plan request",
-                "see `Tasks.TakeOver`",
+                "can be set only for `PlanProject`, which previews an apply",
+                "omit this field; to take over Compose's containers, call `Tasks.TakeOver`",
             ));
         }
         if !request.grant.is_empty() {
             return Err(super::refusal::wrong_field(
                 "grant",
-                "can be set only in a plan request",
-                "see `Projects.SetPermissions`",
+                "can be set only for `PlanProject`, which previews an apply",
+                "omit this field; to grant permissions, call `Projects.SetPermissions`",
             ));
         }
         let (command, mut notices) = spec::admit(request, &self.present(), call)?;

@@ -32,7 +32,9 @@ impl Api {
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Status> {
         let state = self.present();
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
+        let cluster = state
+            .cluster()
+            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
         let (id, secret) = draw()?;
         let ((kind, grant), _) = both(grant(&request, id), both(check_uses(&request), check_lifetime(&request)))?;
         let made = self.clock.wall();
@@ -118,7 +120,10 @@ fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
 fn check_lifetime(request: &v1::CreateTokenRequest) -> Result<(), Status> {
     let (max_ms, hint) = match request.kind.as_str() {
         "program" => (PROGRAM_VALID_MAX_MS, ""),
-        _ => (VALID_MAX_MS, "a shorter time is enough: nodes and operators keep their access after the token expires"),
+        _ => (
+            VALID_MAX_MS,
+            "the token is needed only to join; nodes and operators keep their access after the token expires",
+        ),
     };
     if (1..=max_ms).contains(&request.valid_ms) {
         return Ok(());

@@ -39,7 +39,9 @@ impl Projects for Api {
         self.read_barrier().await?;
         let state = self.present();
         if state.version() < SHIPPING {
-            return Err(Status::unimplemented("some servers are too old for this feature; upgrade those servers"));
+            return Err(Status::unimplemented(
+                "some servers are too old for this feature; upgrade those servers with `ctl cluster upgrade`",
+            ));
         }
         Ok(Response::new(deployment(&state, &project(&request.project)?, call.caller().is_admin())))
     }

@@ -44,8 +44,9 @@ impl Api {
             };
             nodes.extend(capable.into_iter().filter(fits).take(NODES_FOR_NEW_IMAGE));
         }
-        let first =
-            *nodes.first().ok_or_else(|| Status::failed_precondition("no node is available to pull the image"))?;
+        let first = *nodes.first().ok_or_else(|| {
+            Status::failed_precondition("no node is available to pull the image; check the nodes with `ctl get nodes`")
+        })?;
         let access = Some(self.logins(call, project).for_node(&image, &state.node_name(first)).await?);
         let answer =
             self.ask_registry(first, v1::ImageQuestion { image: image.clone(), access, ..Default::default() }).await;
@@ -69,7 +70,9 @@ impl Api {
     /// Fails if the registry refuses the login. Returns why it could not be asked; empty if it has accepted.
     pub(super) async fn try_login(&self, login: &v1::Login) -> Result<String, Status> {
         let node = self.present().nodes().find(|node| artifacts::is_capable(node)).map(|node| node.info.id);
-        let Some(node) = node else { return Ok("no node is available to contact the registry".to_owned()) };
+        let Some(node) = node else {
+            return Ok("no node is available to contact the registry".to_owned());
+        };
         let access = Some(v1::RegistryAccess { login: Some(login.clone()), host_logins: false });
         let problem = self.ask_registry(node, v1::ImageQuestion { access, ..Default::default() }).await.problem;
         if is_refusal(&problem) {

@@ -90,7 +90,7 @@ fn releases(project: &Project, service: &Service) -> Vec<v1::Release> {
 pub(super) fn release_view(project: &Project, service: &Service, release: &Release, spec: &ServiceSpec) -> v1::Release {
     let present = service.rollout.as_ref().filter(|r| r.release == release.number);
     let noted = release.outcomes.get(&service.key.service).map(|n| n.split_once(": ").unwrap_or((n, "")));
-    let taken_back = project.releases.iter().find_map(|later| match &later.origin {
+    let rolled_back = project.releases.iter().find_map(|later| match &later.origin {
         Origin::RolledBack { of, cause, .. } if *of == release.number => Some(cause.clone()),
         _ => None,
     });
@@ -105,7 +105,7 @@ pub(super) fn release_view(project: &Project, service: &Service, release: &Relea
         cause: present
             .map(|r| r.cause().to_owned())
             .filter(|c| !c.is_empty())
-            .or(taken_back)
+            .or(rolled_back)
             .or(noted.map(|n| n.1.to_owned()))
             .unwrap_or_default(),
     }

@@ -23,7 +23,7 @@ impl Api {
     ) -> Result<v1::RotateSealingKeyResponse, Status> {
         self.read_barrier().await?;
         if self.raft.leadership().borrow().leading().is_none() {
-            return Err(not_leading(&"this server is not the leader"));
+            return Err(not_leading(&"this server is not the leader; try again in a moment"));
         }
         let state = self.present();
         if request.number == 0 {
@@ -40,7 +40,10 @@ impl Api {
         let state = self.present();
         let newest = state.sealing().rotations;
         if request.number > newest || newest == 0 {
-            return Err(Status::not_found(format!("rotation {} of the sealing key does not exist", request.number)));
+            return Err(Status::not_found(format!(
+                "rotation {} of the sealing key does not exist; omit `number` to start a rotation",
+                request.number
+            )));
         }
         let number = if request.number == 0 { newest } else { request.number };
         let mut answer = rotation_view(&state, &view(&self.raft, &state), number);

@@ -56,14 +56,12 @@ fn safety(view: &View) -> String {
     let spare = (answering).saturating_sub(voters.len() / 2 + 1);
     match (voters.len(), spare) {
         (0 | 1, _) if view.members.len() <= 1 => {
-            "1 voter: if this server's disk is lost, the cluster's state is lost, but containers keep running"
+            "1 voting server: if this server's disk is lost, the cluster's state is lost, but containers keep running"
                 .to_owned()
         }
-        (0 | 1, _) => {
-            "1 voter: if the only voting server fails, the cluster cannot accept changes; add servers until there \
+        (0 | 1, _) => "1 voting server: if it fails, the cluster cannot accept changes; add servers until there \
              are 3"
-                .to_owned()
-        }
+            .to_owned(),
         (all, _) if answering * 2 <= all => {
             format!("{answering} of {all} voting servers are reachable: the cluster cannot accept changes")
         }
@@ -120,13 +118,19 @@ impl Api {
     ) -> Result<v1::ChangeResponse, Status> {
         let (state, seen) = self.seen_by_leader()?;
         let id = named(&state, &request.server)?;
-        let member =
-            seen.member(id).ok_or_else(|| not_now(&format!("server {id} is not a member of the cluster yet")))?;
+        let member = seen.member(id).ok_or_else(|| {
+            not_now(&format!(
+                "server {id} has not finished joining the cluster; try again when `ctl get servers` shows it as ready"
+            ))
+        })?;
         if member.votes {
             return Ok(v1::ChangeResponse { revision: state.revision().0, changed: false });
         }
         if !member.is_fit() {
-            return Err(not_now(&format!("server {id} is {} and cannot vote yet", state_of(Some(member), true))));
+            return Err(not_now(&format!(
+                "server {id} is {} and cannot vote yet; try again when `ctl get servers` shows it as ready",
+                state_of(Some(member), true)
+            )));
         }
         let mut voters = seen.voters();
         voters.insert(id);
@@ -134,15 +138,16 @@ impl Api {
             let others = seen.members.iter().filter(|m| m.votes && m.id != seen.own);
             let Some(leaves) = others.max_by_key(|m| (m.silent, m.is_behind, m.id)) else {
                 return Err(not_now(
-                    "two voting servers are no safer than one; add a third server, and both non-voting servers \
-                     are promoted automatically",
+                    "two voting servers are no safer than one. Add a third server; all three then become voting \
+                     servers automatically",
                 ));
             };
             voters.remove(&leaves.id);
         }
         if !seen.could_decide(&voters) {
             return Err(not_now(
-                "after this change, too few voting servers would be reachable to form a majority (quorum)",
+                "after this change, too few voting servers would be reachable to form a majority (quorum); \
+                 bring the unreachable servers back online first",
             ));
         }
         let chosen = self.change(call, request.request, Command::PromoteServer { id }).await?;
@@ -165,7 +170,7 @@ impl Api {
             if !seen.could_decide(&left) {
                 return Err(not_now(&format!(
                     "the cluster would lose its quorum: of the {} remaining voting servers, only {} can be \
-                     reached, and {} are needed; bring an unreachable server back online, or add a server first",
+                     reached, and {} are needed. Bring an unreachable server back online first",
                     left.len(),
                     seen.answering(&left),
                     left.len() / 2 + 1

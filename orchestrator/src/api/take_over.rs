@@ -28,7 +28,9 @@ impl Api {
             TakeOverStep::Unspecified => return Err(super::refusal::missing("step")),
             TakeOverStep::Pull => "pull images",
             TakeOverStep::Retire | TakeOverStep::Restore if state.project(&project).is_some() => {
-                return Err(Status::failed_precondition(format!("project {project} still exists in the cluster")));
+                return Err(Status::failed_precondition(format!(
+                    "cannot change Docker Compose's containers while project {project} still exists in the cluster"
+                )));
             }
             TakeOverStep::Retire => "retire Compose's containers",
             TakeOverStep::CheckRestore => "check Compose's containers",

@@ -63,7 +63,13 @@ impl Api {
             _ if text == ANY_WRITER || is_docker_name(text) && text.len() <= NAME_MAX_BYTES => {
                 Grantee::Writer(text.clone())
             }
-            _ => return Err(refusal::wrong_field("grantee", "is not the name of a container", "see `docker ps`")),
+            _ => {
+                return Err(refusal::wrong_field(
+                    "grantee",
+                    "is not the name of a container",
+                    "specify the writing container by the name that `docker ps` shows",
+                ));
+            }
         };
         Ok(Command::GrantVolume { project, name, grantee, granted: matches!(request.action(), Share | AllowWriter) })
     }

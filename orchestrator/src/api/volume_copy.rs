@@ -67,11 +67,13 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
         return Ok((key.node, v1::CopyVolumeAction { docker_name: volume.docker_name.clone(), capture, ..copy }));
     }
     let volume = state.volume(&key).filter(|volume| volume.locked_until.is_some());
-    let volume = volume.ok_or_else(|| Status::failed_precondition("the volume does not exist, or is not locked"))?;
+    let volume = volume.ok_or_else(|| {
+        Status::failed_precondition(
+            "the volume is not ready to be copied. Check that `ctl volume list` shows it, then run the command again",
+        )
+    })?;
     if !copy.write && state.is_missing(volume) {
-        return Err(Status::failed_precondition(
-            "the volume is missing: its node no longer has the volume's original data",
-        ));
+        return Err(Status::failed_precondition("the volume is missing from its node, so there is nothing to copy"));
     }
     let mut node = key.node;
     if copy.write && !copy.to_node.is_empty() {

@@ -45,11 +45,14 @@ impl<'a> Delivery<'a> {
         let action = v1::PutArtifactAction { project: project.to_string(), manifest: Some(manifest.into()), sizes };
         let mut call = artifacts.open(node, Action::PutArtifact(action)).await?;
         let Output::Ready(ready) = call.next(SILENCE_MAX).await? else {
-            return Err(call.failed(&"the agent did not confirm that it is ready for the transfer"));
+            return Err(call
+                .failed(&"the agent did not confirm that it can receive the image or upload; check the agent's log"));
         };
         let listed = manifest.layers();
         if ready.layers.iter().any(|layer| !listed.contains(layer.as_str())) {
-            return Err(call.failed(&"the agent requested a layer that is not part of this image or upload"));
+            return Err(call.failed(
+                &"the agent requested a layer that is not part of this image or upload; this is a bug in Wherry",
+            ));
         }
         let delivery = Delivery { artifacts, project, manifest, node, call, mirror: None, wanted: ready.layers };
         if !delivery.wanted.is_empty() {
@@ -107,7 +110,9 @@ impl<'a> Delivery<'a> {
     }
 
     pub async fn send_from_holder(&mut self, layer: &str) -> Result<(), Status> {
-        let mut failure = Status::not_found(format!("no available node has layer {layer} of the image or upload"));
+        let mut failure = Status::not_found(format!(
+            "no available node has layer {layer} of the image or upload; check the nodes with `ctl get nodes`"
+        ));
         for (source, id) in self.sources(layer) {
             // Until the first byte is passed on, another holder can take over.
             let first = async {
@@ -158,7 +163,9 @@ impl<'a> Delivery<'a> {
 
     async fn record_holder(mut self) -> Result<(), Status> {
         let Output::End(_) = self.call.next(DISK_WITHIN).await? else {
-            return Err(self.call.failed(&"the agent did not confirm that the transfer is complete"));
+            return Err(self
+                .call
+                .failed(&"the agent did not confirm that it received the image or upload; check the agent's log"));
         };
         let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node };
         self.artifacts.record(self.project, change).await

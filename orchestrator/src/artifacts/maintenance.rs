@@ -58,7 +58,11 @@ async fn keep_doing(artifacts: &Artifacts) {
             () = tokio::time::sleep_until(next.unwrap_or_else(Instant::now)), if next.is_some() => {}
             Some((result, key)) = running.next() => if let Some(schedule) = schedules.get_mut(&key) {
                 if let Err(status) = result {
-                    tracing::info!(project = %key.project, id = key.id, cause = status.message(), "an image or upload is stored on too few nodes");
+                    tracing::info!(
+                        project = %key.project, id = key.id, cause = status.message(),
+                        "an image or upload is stored on too few nodes; retrying. If no node has it any more, upload \
+                         it again with `ctl apply`"
+                    );
                 }
                 schedule.at = Some(Instant::now() + schedule.retry);
                 schedule.retry = (schedule.retry * 2).min(RETRY[1]);

@@ -71,7 +71,7 @@ impl AcmeClient {
     pub(super) async fn order(self: Arc<Self>, name: String) {
         let attempt = noting_waits(async { (Box::pin(self.obtain(&name)).await, asked_wait()) });
         let (Err(error), wait) = attempt.await else { return };
-        tracing::warn!(name, %error, "ordering a certificate failed");
+        tracing::warn!(name, %error, "ordering a certificate failed; Wherry will retry automatically");
         // An order that was only interrupted may have been issued, and is worth continuing.
         let is_interrupted = match error.downcast_ref() {
             _ if wait.is_some() => true,
@@ -118,7 +118,11 @@ impl AcmeClient {
             if let Some(value) = record
                 && let Err(error) = dns_hook::run(&self.store.data_dir, "cleanup", name, &value).await
             {
-                tracing::warn!(name, %error, "cannot remove the TXT record of a DNS challenge");
+                tracing::warn!(
+                    name, %error,
+                    "cannot remove the TXT record of a DNS challenge; the certificate is not affected, and you \
+                     can delete the record at your DNS provider"
+                );
             }
             proven?;
         }
@@ -184,8 +188,10 @@ impl AcmeClient {
                 ChallengeKind::TlsAlpn => ChallengeType::TlsAlpn01,
                 ChallengeKind::Dns => ChallengeType::Dns01,
             });
-            let mut challenge = challenge
-                .ok_or("the certificate authority does not offer this challenge type; set another `acme-challenge`")?;
+            let mut challenge = challenge.ok_or(
+                "the certificate authority does not offer this challenge type; choose another with `ctl \
+                    gateway settings acme-challenge=TYPE`",
+            )?;
             let answer = challenge.key_authorization();
             if kind == ChallengeKind::Dns {
                 dns_hook::run(&self.store.data_dir, "present", name, record.insert(answer.dns_value())).await?;

@@ -14,8 +14,10 @@ const LIFE_MS: u64 = 90 * 86_400_000;
 
 /// All are signed before the first is put to use, so that nodes learn of them together.
 pub(super) async fn issue(store: &CertificateStore, names: &[&str]) -> Result<(), Failure> {
-    let (now, cluster) =
-        (store.clock.wall(), store.state().cluster().ok_or("the cluster has not been initialized yet")?);
+    let (now, cluster) = (
+        store.clock.wall(),
+        store.state().cluster().ok_or("the cluster has not been initialized yet; try again in a moment")?,
+    );
     let mut authority = own_params(cluster, now);
     authority.distinguished_name = named(&format!("Wherry local authority {cluster}"));
     if store.state().gateway().local_authority.is_none() {

@@ -103,9 +103,11 @@ impl Copier {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
         let state = self.state();
         let now = group.in_state(&state);
-        let now = now
-            .filter(|now| now.first().is_live())
-            .ok_or("the volume was moved or removed before the backup started".to_owned());
+        let now = now.filter(|now| now.first().is_live()).ok_or(
+            "the volume was moved or removed before the backup started; if `ctl volume list` still shows \
+                it, run the backup again"
+                .to_owned(),
+        );
         let checked = now
             .and_then(|now| now.check_readable(&state).and(backup::check_complete(&state, &now)))
             .and(backup::check(&state, group.project(), &policy.target, group.node()));
@@ -220,7 +222,9 @@ fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::T
             .filter(|t| t.node == group.node() && t.is_wanted() && t.status.phase == Phase::Running);
         let task = running.min_by_key(|task| !task.status.is_ready()).map(|task| task.id.0);
         let task = task.ok_or_else(|| {
-            Status::failed_precondition(format!("a backup hook cannot run, because {key} is not running"))
+            Status::failed_precondition(format!(
+                "a backup hook cannot run, because {key} is not running; see `ctl why {key}`"
+            ))
         })?;
         Ok(v1::TaskHook { task, hook: Some(hook.into()) })
     };

@@ -44,15 +44,22 @@ impl Copier {
             }
             let (_, result) = self.transfer(group, to, &own, CaptureMode::Rough).await?;
             if result.relayed {
-                progress
-                    .say("the nodes cannot connect to each other, so the data passes through the leader".to_owned());
+                progress.say(
+                    "the nodes cannot connect to each other, so the data passes through the leader \
+                        instead, which may be slower"
+                        .to_owned(),
+                );
             }
             Ok((&own, None))
         };
         let (name, _standby) = progress.cancellable(ahead).await?;
         let state = self.state();
         let now = group.in_state(&state);
-        let now = now.ok_or_else(|| Status::failed_precondition("a volume was removed during the operation"))?;
+        let now = now.ok_or_else(|| {
+            Status::failed_precondition(
+                "the move was cancelled, because one of the volumes to move was removed in the meantime",
+            )
+        })?;
         now.check_move(&state, to).map_err(Status::failed_precondition)?;
         let last = Box::pin(async { Ok(self.transfer(group, to, name, CaptureMode::Idle).await?.0) });
         self.switch(group, same_names(&state, group), SwitchCause::Move, progress, last).await
@@ -67,7 +74,10 @@ impl Copier {
         let state = self.state();
         let is_lost = |volume: &&std::sync::Arc<Volume>| volume.is_live() && state.is_volume_lost(volume);
         if !state.volumes_of_set(&group.set()).is_some_and(|volumes| volumes.iter().any(is_lost)) {
-            return Err(Status::failed_precondition(format!("{} is no longer lost", group.title())));
+            return Err(Status::failed_precondition(format!(
+                "the standby copy of {} was not promoted: the original is available again, or was moved or removed",
+                group.title()
+            )));
         }
         self.switch(group, same_names(&state, group), SwitchCause::Promotion, progress, async { Ok(mirror.clone()) })
             .await
@@ -156,8 +166,8 @@ impl Copier {
 
 fn outcome_unknown(cause: &Status) -> Status {
     Status::aborted(format!(
-        "{}; the result is unknown. The node replaces either all of the volumes or none of them before it starts \
-         a task that uses them. Run the command again to make sure that they are replaced",
+        "{}; the result is unknown. The services will start with either all of the new data or all of the old \
+         data, never a mix. Run the command again to make sure that they get the new data",
         cause.message()
     ))
 }

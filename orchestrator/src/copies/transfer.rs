@@ -34,7 +34,10 @@ impl Copier {
         let mirror = Mirror { node: to, name: name.to_owned(), generation: Revision(capture.generation) };
         let mut receiver = self.open(to, name, Step::Receive(v1::ReceiveStep {})).await?;
         let Output::MirrorListener(listener) = self.next(to, &mut receiver.output).await? else {
-            return Err(Status::aborted("cannot copy the volume: the receiving node did not report its address"));
+            return Err(Status::aborted(
+                "cannot copy the volume: the receiving node did not report its address; check the agent's log \
+                 on that node",
+            ));
         };
         let mut sender =
             self.open(from, name, Step::Send(v1::SendStep { capture: Some(capture), to: Some(listener) })).await?;

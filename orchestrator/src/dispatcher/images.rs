@@ -80,6 +80,8 @@ fn project(text: &str) -> Result<ProjectName, Status> {
 }
 
 fn unneeded(call: &CallContext, project: &ProjectName, node: NodeId, what: &str) -> Status {
-    let why = Status::permission_denied(format!("no task of project {project} on node {node} uses that {what}"));
+    let why = Status::permission_denied(format!(
+        "the node's request was denied: no task of project {project} on node {node} uses the requested {what}"
+    ));
     call.refused(project.as_str(), String::new(), why)
 }

@@ -49,11 +49,14 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
     let statuses: BTreeMap<_, _> = statuses.collect::<Result<_, _>>().map_err(invalid)?;
     let state = raft.state().borrow().clone();
     if !is_awaited(&state, info.id) || Some(set.cluster) != state.cluster() || set.epoch >= state.epoch() {
-        return Err(Status::failed_precondition("the cluster is not waiting to adopt this node's containers"));
+        return Err(Status::failed_precondition(
+            "the report is not needed, because the cluster is not waiting to adopt this node's containers after \
+             a restore",
+        ));
     }
     let earlier = state.recovery().into_iter().flat_map(|recovery| recovery.found_on(info.id));
     if set.tasks.len() + earlier.filter(|task| !set.tasks.contains_key(&task.assignment.task)).count() > TASKS_MAX {
-        return Err(Status::invalid_argument(format!("assignments: more than {TASKS_MAX} tasks")));
+        return Err(Status::invalid_argument(format!("assignments: the node reported more than {TASKS_MAX} tasks")));
     }
     let volumes = inventory.volumes.into_iter().map(|(name, volume)| (name, volume.labels)).collect();
     let mut commands = adoption::report(&state, info, &set, &table, &statuses, &volumes);

@@ -147,6 +147,11 @@ impl Inner {
         let line = Line::default();
         let (session, earlier) = self.sessions().begin(node, self.clock.wall(), line.clone());
         if let Some(earlier) = earlier {
+            tracing::info!(
+                %node,
+                "a new connection from this node replaced its open one; if this repeats, check whether two hosts have \
+                 a copy of the same agent data directory"
+            );
             earlier.fence.cancel();
         }
         (session, line)
@@ -171,8 +176,9 @@ impl Inner {
     fn unsealed(&self, digest: &BlobDigest) -> Result<Zeroizing<Vec<u8>>, Status> {
         let read = || {
             let blob = self.state.borrow().blob(digest).cloned();
-            let blob =
-                blob.ok_or_else(|| Status::not_found(format!("the cluster has no content with digest {digest}")))?;
+            let blob = blob.ok_or_else(|| {
+                Status::not_found(format!("the cluster has no config, secret or uploaded file with digest {digest}"))
+            })?;
             Ok::<_, Status>(self.sealer.unseal(&blob))
         };
         let opened = match read()? {
@@ -219,12 +225,14 @@ impl Agents for Dispatcher {
         let state = self.inner.state.borrow().clone();
         let note = mounted(&call, &state, node, &digest).or_else(|| served(&call, &self.table(), node, &digest));
         let Some(note) = note else {
-            let why = Status::permission_denied(format!("no task of node {node} mounts config or secret {digest}"));
+            let why = Status::permission_denied(format!(
+                "the node's request was denied: no task of node {node} mounts config or secret {digest}"
+            ));
             return Err(call.refused("", format!("content/{digest}"), why));
         };
-        let blob = state
-            .blob(&digest)
-            .ok_or_else(|| Status::not_found(format!("the cluster has no content with digest {digest}")))?;
+        let blob = state.blob(&digest).ok_or_else(|| {
+            Status::not_found(format!("the cluster has no config, secret or uploaded file with digest {digest}"))
+        })?;
         if blob.kind == BlobKind::Secret {
             self.inner.note_secret(&call, note).await?;
         }
@@ -333,7 +341,8 @@ fn outgoing(
             let next = tokio::select! {
                 biased;
                 () = fence.cancelled() => {
-                    let _ = sender.send(Err(Status::aborted("this session was replaced by a newer session from the same node"))).await;
+                    let why = "the server closed this connection; if this repeats, check the server's log";
+                    let _ = sender.send(Err(Status::aborted(why))).await;
                     return;
                 }
                 message = receiver.recv() => message,

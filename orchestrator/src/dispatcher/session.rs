@@ -75,12 +75,15 @@ pub(super) async fn open(
     sender: mpsc::Sender<v1::ServerMessage>,
     receiver: mpsc::Receiver<v1::ServerMessage>,
 ) -> Result<Outgoing, Status> {
-    let first = incoming
-        .next()
-        .await
-        .ok_or_else(|| Status::invalid_argument("the stream closed before the agent sent its `hello` message"))??;
+    let first = incoming.next().await.ok_or_else(|| {
+        Status::invalid_argument(
+            "the connection closed before the agent identified itself; the agent reconnects automatically",
+        )
+    })??;
     let Some(FromAgent::Hello(hello)) = first.message else {
-        return Err(Status::invalid_argument("protocol error: the agent's first message was not `hello`"));
+        return Err(Status::invalid_argument(
+            "the agent did not begin the connection with a `hello` message; this is a bug in Wherry",
+        ));
     };
     let wants_token = hello.wants_join_token && *caller == Caller::Local;
     let knows_streams = has_feature(hello.hello.as_ref(), proto::hello::STREAMS);
@@ -282,7 +285,11 @@ impl Session {
         match enrolment::offer(raft, authority, self.node, clock.wall(), servers).await {
             Ok(offer) => drop(self.send(ToAgent::JoinOffer(offer)).await),
             Err(error) => {
-                tracing::warn!(node = %self.node, %error, "cannot create a join token for the agent, so the agent cannot fail over to another server")
+                tracing::warn!(
+                    node = %self.node, %error,
+                    "cannot give this host's agent access to the other servers, so the agent depends on this \
+                     server for now. The agent asks again when it reconnects"
+                )
             }
         }
     }
@@ -298,7 +305,10 @@ impl Session {
                 break;
             }
             if let Err(problem) = self.take(message, &reports).await {
-                tracing::warn!(node = %self.node, problem, "rejected a message from the agent");
+                tracing::warn!(
+                    node = %self.node, problem,
+                    "rejected a message from the agent; disconnecting the agent, which reconnects automatically"
+                );
                 break;
             }
         }
@@ -330,7 +340,10 @@ impl Session {
                     self.dispatcher.loaded().insert(self.node, has.1);
                 }
                 if self.delivery().beat(has.0, has.1) {
-                    tracing::warn!(node = %self.node, "the agent missed an assignment or endpoint update; resending");
+                    tracing::warn!(
+                        node = %self.node,
+                        "the node missed a change to its tasks or to service addresses; resending automatically"
+                    );
                     self.news.notify_one();
                 }
                 // Every node sends this every second: copy State only for one that shuts down.
@@ -388,7 +401,10 @@ impl Session {
                 }
             };
             if let Err(problem) = logged {
-                tracing::warn!(node = %self.node, problem, "rejected a report from the agent");
+                tracing::warn!(
+                    node = %self.node, problem,
+                    "rejected a report from the agent; disconnecting the agent, which reconnects automatically"
+                );
                 self.fence.cancel();
                 return;
             }
@@ -438,7 +454,7 @@ impl Session {
             Ok(())
         } else {
             // Conditions are not acknowledged: a new session sends them again.
-            Err("cannot save the node's conditions in the cluster state".to_owned())
+            Err("cannot save the node's health report in the cluster state".to_owned())
         }
     }
 
@@ -470,7 +486,11 @@ impl Session {
         match self.dispatcher.raft.propose(None, command).await {
             Ok(_) => true,
             Err(error) => {
-                tracing::warn!(node = %self.node, %error, "cannot save the agent's report in the cluster state");
+                tracing::warn!(
+                    node = %self.node, %error,
+                    "cannot save the agent's report in the cluster state; the agent sends the report again \
+                     automatically"
+                );
                 false
             }
         }

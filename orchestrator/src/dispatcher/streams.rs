@@ -20,8 +20,9 @@ impl AgentStreams for Dispatcher {
     ) -> Result<Response<Self::ServeStream>, Status> {
         let from = CallContext::of(request.extensions())?.caller().node()?;
         let input = self.inner.switchboard.accept_stream(from, request.into_inner()).await;
-        let input =
-            input.ok_or_else(|| Status::not_found("the agent opened a stream that no client is waiting for"))?;
+        let input = input.ok_or_else(|| {
+            Status::not_found("a request, such as `ctl exec`, was cancelled or timed out before this node responded")
+        })?;
         Ok(Response::new(ReceiverStream::new(input).map(Ok).boxed()))
     }
 }

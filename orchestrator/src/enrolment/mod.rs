@@ -69,7 +69,9 @@ impl EnrolmentService {
     }
 
     fn certificate(&self, state: &State, subject: Subject, key: &[u8]) -> Result<v1::EnrolResponse, Status> {
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
+        let cluster = state
+            .cluster()
+            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
         let now = self.clock.wall();
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
         let authority = self.authority.now()?;
@@ -99,13 +101,16 @@ impl EnrolmentService {
     }
 
     fn check(&self, state: &State, request: &v1::EnrolRequest, who: Enrolling, hash: &str) -> Result<(), Status> {
-        let cluster = state.cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
+        let cluster = state
+            .cluster()
+            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
         let proved =
             proves_enrolment(&request.public_key, &request.proof, cluster, request.token, &request.kind, &request.node);
         let may_be_p256 = who == Enrolling::Operator && state.version() >= P256_KEYS;
         if !proved || (request.public_key.len() != KEY_BYTES && !may_be_p256) {
             return Err(Status::permission_denied(format!(
-                "{KEY_NOT_PROVED} that it holds a private key of a supported kind"
+                "{KEY_NOT_PROVED} that it holds a private key of a supported kind. Join with the same version of \
+                 Wherry as the servers run"
             )));
         }
         let token = state.token(request.token).ok_or_else(|| refused(&Rejection::NoToken(request.token)))?;
@@ -139,7 +144,7 @@ impl Enrolment for EnrolmentService {
             "server" => Enrolling::Server(ServerId(node(&request.node)?.0)),
             "operator" if request.node.is_empty() => Enrolling::Operator,
             _ => {
-                let wrong = "kind: must be `agent` with a node, `server` with an ID, or `operator` with neither";
+                let wrong = "the join request has an invalid `kind`. Join with the servers' version of Wherry";
                 return Err(Status::invalid_argument(wrong));
             }
         };
@@ -179,5 +184,9 @@ impl Enrolment for EnrolmentService {
 
 fn node(text: &str) -> Result<NodeId, Status> {
     let parsed = text.parse::<NodeId>().ok().filter(|node| node.to_string() == text && node.0 != 0);
-    parsed.ok_or_else(|| Status::invalid_argument("the join request's node ID must be 16 hexadecimal digits"))
+    parsed.ok_or_else(|| {
+        Status::invalid_argument(
+            "the join request's node ID must be 16 hexadecimal digits. Join with the servers' version of Wherry",
+        )
+    })
 }

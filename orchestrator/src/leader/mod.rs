@@ -124,7 +124,7 @@ async fn raise_version(raft: &RaftHandle, command: Command) -> bool {
         Ok(_) => tracing::info!("upgraded the format version of the cluster state"),
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => return false,
         Err(error) => {
-            tracing::warn!(%error, "cannot upgrade the format version of the cluster state");
+            tracing::warn!(%error, "cannot upgrade the format version of the cluster state; retrying");
             tokio::time::sleep(Duration::from_millis(PAUSE_MS)).await;
         }
     }
@@ -139,22 +139,25 @@ enum PlanOutcome {
 
 async fn propose(raft: &RaftHandle, plan: Plan) -> PlanOutcome {
     for planned in &plan.changes {
-        tracing::info!(change = %planned.change, reason = %planned.reason, "decided");
+        tracing::info!(change = planned.change.to_string(), reason = planned.reason.to_string(), "decided");
     }
     match raft.propose(None, Command::ApplyPlan { plan }).await {
         Ok(Applied { outcome: Outcome::Plan { accepted, rejected, .. }, .. }) => {
-            for (index, why) in &rejected {
-                tracing::debug!(index, why, "a scheduling decision was rejected because the cluster state has changed");
+            for (_, why) in &rejected {
+                tracing::debug!(why, "skipped an outdated scheduling decision; Wherry decides again automatically");
             }
             if accepted > 0 { PlanOutcome::Made } else { PlanOutcome::Pause }
         }
         Ok(Applied { outcome, .. }) => {
-            tracing::error!(?outcome, "internal error while saving the scheduling decisions");
+            tracing::error!(?outcome, "internal error while saving the scheduling decisions; retrying");
             PlanOutcome::Pause
         }
         Err(ProposeError::NotLeader { .. } | ProposeError::Stopped) => PlanOutcome::Lost,
         Err(error) => {
-            tracing::warn!(%error, "cannot save the scheduling decisions in the cluster state");
+            tracing::warn!(
+                %error,
+                "cannot save the scheduling decisions in the cluster state, so changes to tasks are delayed; retrying"
+            );
             PlanOutcome::Pause
         }
     }

@@ -120,7 +120,8 @@ impl Conn {
         }
         Err(io::Error::new(
             io::ErrorKind::ConnectionAborted,
-            "the server closed the connection, because it was idle for too long or to make room for a new connection",
+            "the server closed the connection, because it was idle for too long or to make room for a new \
+             connection; the client can reconnect",
         ))
     }
 

@@ -173,7 +173,7 @@ impl ConnectionTable {
         let said = words.due(counts, self.now());
         drop(state);
         if let Some(said) = said {
-            tracing::warn!("{said}");
+            tracing::warn!("some clients could not connect; act only if your agents or users are affected ({said})");
         }
     }
 }

@@ -81,7 +81,8 @@ pub fn listen(
         tracing::warn!(
             connections = fitting.connections,
             asked = limits.connections,
-            "the open file limit is low, so the listener accepts fewer connections; raise systemd's LimitNOFILE"
+            "the open file limit is low, so this server accepts fewer connections; raise LimitNOFILE in its \
+             systemd unit"
         );
     }
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;

@@ -81,7 +81,7 @@ pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
             continue;
         }
         if let Err(error) = step(&raft, &state).await {
-            tracing::warn!(%error, "cannot update the Raft membership; retrying");
+            tracing::warn!(%error, "cannot update the cluster's list of servers; retrying");
         }
     }
 }
@@ -97,7 +97,7 @@ async fn step(raft: &RaftHandle, state: &State) -> Result<(), RaftError> {
             raft.set_voters(voters).await
         }
         Some(MembershipStep::Drop(id)) => {
-            tracing::info!(server = %id, "dropping a removed server from the Raft group");
+            tracing::info!(server = %id, "no longer replicating the cluster state to a removed server");
             raft.drop_learner(id).await
         }
     }
@@ -110,7 +110,10 @@ async fn admit_one(raft: &RaftHandle, state: &State) -> Result<bool, RaftError> 
         let info = &server.info;
         let is_right = members.iter().any(|peer| peer.id == info.id && peer.address == info.peers);
         if !is_right {
-            tracing::info!(server = %info.id, address = info.peers, "adding or updating a Raft member");
+            tracing::info!(
+                server = %info.id, address = info.peers,
+                "replicating the cluster state to a server that is new or has a new address"
+            );
             raft.admit(info.id, &info.peers).await?;
             return Ok(true);
         }

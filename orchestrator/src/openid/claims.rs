@@ -39,7 +39,11 @@ pub(super) fn of_id_token(token: &str, issuer: &str, client: &str, nonce: &str, 
 /// Adds the answer of the UserInfo endpoint.
 pub(super) fn joined(mut claims: Claims, user_info: Claims) -> Result<Claims, String> {
     if claims.get("sub") != user_info.get("sub") {
-        return Err("the provider's UserInfo response is for a different user than the ID token".to_owned());
+        return Err(
+            "the sign-in provider returned the details of a different user than the one who signed in; sign in \
+             again"
+                .to_owned(),
+        );
     }
     if user_info.get("email").is_some_and(|email| Some(email) != claims.get("email")) {
         claims.remove("email_verified");
@@ -56,16 +60,18 @@ pub fn user(claims: &Claims, provider: &OpenIdProvider) -> Result<ConsoleUser, S
     let chosen = trusted("preferred_username").into_iter().map(|name| name.replace('@', "+"));
     let [email, subject] = ["email", "sub"].map(|claim| trusted(claim).into_iter().map(str::to_owned));
     let mut names = email.chain(chosen).chain(subject);
-    let name =
-        names.find(|name| is_user_name(name)).ok_or("the OpenID Connect provider did not return a usable user name")?;
+    let name = names.find(|name| is_user_name(name)).ok_or(
+        "the OpenID Connect provider did not return a usable user name; ask its admin to include a verified \
+         `email` or a `preferred_username`",
+    )?;
     let (claim, groups) = (&provider.groups_claim, trusted(&provider.groups_claim));
     match provider.groups.iter().find(|mapped| groups.contains(&mapped.group.as_str())) {
         Some(mapped) => Ok(ConsoleUser { name, role: mapped.role, project: mapped.project.clone() }),
         None => {
             let found = if groups.is_empty() { "no usable value".to_owned() } else { groups.join(", ") };
             Err(format!(
-                "{name} is not in any group that is allowed to use this console; the provider's claim `{claim}` \
-                 has {found:.200}"
+                "{name} is not in any group that is allowed to use this console. The sign-in provider reported \
+                 these groups (claim `{claim}`): {found:.200}"
             ))
         }
     }

@@ -92,7 +92,11 @@ async fn authority(raft: &RaftHandle, sealer: &Sealer, clock: &dyn Clock) -> Res
             match Authority::open(kept, cluster, sealer) {
                 Err(AuthorityError::Seal(error @ SealError::OtherKey { .. })) => {
                     if !std::mem::replace(&mut is_told, true) {
-                        tracing::warn!(%error, "cannot decrypt the cluster's CA key yet");
+                        tracing::warn!(
+                            %error,
+                            "cannot decrypt the cluster's CA key yet; this server cannot issue certificates \
+                             until it has the right sealing key"
+                        );
                     }
                 }
                 opened => return opened.map(Arc::new),
@@ -185,7 +189,8 @@ impl CertificateRenewal {
     }
 
     async fn certify(&self, key: PrivateKey, hosts: &[String]) -> Result<PeerIdentity, AuthorityError> {
-        let unknown = || AuthorityError::Tls("the cluster has not been initialized yet".to_owned());
+        let unknown =
+            || AuthorityError::Tls("the cluster has not been initialized yet; try again in a moment".to_owned());
         let authority = self.authority.wait().await.ok_or_else(unknown)?;
         let state = self.raft.state().borrow().clone();
         let cluster = state.cluster().ok_or_else(unknown)?;

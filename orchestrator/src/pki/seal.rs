@@ -28,8 +28,8 @@ pub enum SealError {
     Exposed { path: PathBuf, mode: u32 },
     /// The content was encrypted with a key that this server does not have.
     #[error(
-        "content {digest} was encrypted with sealing key {key_id}, which is not the current key; restore that key \
-         file"
+        "secret data {digest} was encrypted with sealing key {key_id}, which this server does not have. Restore \
+         the key file (--seal-key) from another server or from your backup, and keep a copy of the current file"
     )]
     OtherKey {
         digest: BlobDigest,
@@ -38,17 +38,20 @@ pub enum SealError {
     },
     /// This server lacks the key that new content must be encrypted with.
     #[error(
-        "the cluster encrypts secrets with sealing key {0}, which this server does not have yet; the server is \
-         requesting the key from the leader"
+        "the cluster encrypts secrets with sealing key {0}, which this server does not have yet. The server \
+         fetches the key automatically, so try again in a moment"
     )]
     NotHeld(String),
     /// The key file already holds the maximum number of keys.
     #[error(
-        "the sealing key file {path} already contains the maximum of {keys} keys; try again after the old keys \
-         have been deleted"
+        "the sealing key file {path} already contains the maximum of {keys} keys. Wherry deletes old keys \
+         automatically once they are unused"
     )]
     TooMany { path: PathBuf, keys: usize },
-    #[error("content {digest} failed its integrity check: it was modified after it was encrypted")]
+    #[error(
+        "secret data {digest} failed its integrity check and cannot be used: it was modified after it was \
+         encrypted. Check this server's disk for errors"
+    )]
     Broken { digest: BlobDigest },
     /// A joining server received no sealing key.
     #[error(
@@ -58,8 +61,8 @@ pub enum SealError {
     NotGiven,
     /// A joining server's key file already holds a different key.
     #[error(
-        "{path} contains a sealing key that does not belong to this cluster; specify another file with \
-         --seal-key, or move the existing file elsewhere"
+        "{path} contains a sealing key that does not belong to this cluster. Move that file elsewhere, then \
+         join again"
     )]
     AnotherIsThere { path: PathBuf },
     #[error("cannot get random bytes from the operating system: {0}")]

@@ -84,7 +84,11 @@ impl Reader {
         if let Some(rival) = rival {
             self.problem(path, &format!("cannot be set together with `{}`", rival.name()));
         } else if message.has_field(field) && *message.get_field(field) != value {
-            self.problem(path, "is given twice, with different values");
+            self.problem(
+                path,
+                "is given twice, with different values; set this field only once in the request's path, query and \
+                 body",
+            );
         } else if message.try_set_field(field, value).is_err() {
             self.problem(path, "cannot be set through the REST API; use gRPC");
         }

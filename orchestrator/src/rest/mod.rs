@@ -93,7 +93,9 @@ async fn translate<E>(
     answer: impl Future<Output = Result<Response<Body>, E>>,
 ) -> Result<Response<Body>, E> {
     let Ok(answer) = tokio::time::timeout(ANSWER_WITHIN, answer).await else {
-        return Ok(response::error(&Status::deadline_exceeded("the request timed out, so its outcome is unknown")));
+        return Ok(response::error(&Status::deadline_exceeded(
+            "the request timed out, so its outcome is unknown; check whether it took effect before you repeat it",
+        )));
     };
     let answer = answer?;
     Ok(match (errors::in_headers(answer.headers()), route) {

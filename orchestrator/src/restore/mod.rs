@@ -46,8 +46,9 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     let (mut state, new_key) = match preparation {
         Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
         Preparation::Recover(_) if crate::servers::fenced(data_dir).is_some() => bail!(
-            "this server is fenced (excluded from the cluster), because its state is damaged or out of date; \
-             recover another server, or restore a backup. If neither is possible, delete {} and try again",
+            "this server is fenced (excluded from the cluster), because its state is damaged or out of date. Run \
+             the recovery on another server. If no other server is left, restore a backup. As a last resort, \
+             delete {} and try again",
             data_dir.join(crate::servers::FENCED).display()
         ),
         Preparation::Recover(key) => (log.replay()?, key.new_key),
@@ -108,6 +109,6 @@ fn kept(paths: [Option<PathBuf>; 2]) -> Vec<String> {
     paths
         .into_iter()
         .flatten()
-        .map(|path| format!("kept the previous data in {}; delete that copy once the cluster works", path.display()))
+        .map(|path| format!("kept the previous data in {}; delete that data once the cluster works", path.display()))
         .collect()
 }

@@ -68,8 +68,14 @@ impl Keys {
             }
         }
         Err(match problems.is_empty() {
-            true => format!("sealing key {id} is missing on this server, and no other server is known to have it"),
-            false => format!("this server lacks sealing key {id}, which cannot be fetched: {}", problems.join("; ")),
+            true => format!(
+                "sealing key {id} is missing on this server, and no other server is known to have it. Restore the \
+                 key file (--seal-key) from your backup, and keep a copy of the current file"
+            ),
+            false => format!(
+                "this server lacks sealing key {id}, which cannot be fetched from the other servers: {}",
+                problems.join("; ")
+            ),
         })
     }
 

@@ -47,7 +47,7 @@ pub async fn hold(raft: RaftHandle, sealer: Arc<Sealer>, peers: Arc<Peers>, stop
         if let Err(problem) = &settled
             && *problem != last_problem
         {
-            tracing::warn!(problem, "cannot update this server's sealing keys; retrying");
+            tracing::warn!(problem, "cannot update this server's sealing keys, which encrypt secrets; retrying");
             last_problem.clone_from(problem);
         }
         let is_settled = matches!(settled, Ok(true));
@@ -89,7 +89,11 @@ pub async fn lead(raft: RaftHandle, sealer: Arc<Sealer>, stuck: watch::Sender<St
             let is_new =
                 stuck.send_if_modified(|last_problem| std::mem::replace(last_problem, problem.clone()) != *problem);
             if is_new {
-                tracing::warn!(problem, "the sealing key rotation is blocked; retrying");
+                tracing::warn!(
+                    problem,
+                    "a step in replacing the sealing key, which encrypts secrets, failed. Wherry retries \
+                     automatically until the replacement has ended"
+                );
             }
         }
         tokio::select! {

@@ -25,7 +25,8 @@ pub(super) async fn take(
             let to = sealer.draw(|id| state.sealing().is_retired(id)).map_err(|e| e.to_string())?;
             tracing::info!(
                 key = to,
-                "generated a new sealing key, because the key prepared for this rotation was lost or invalidated"
+                "generated a new sealing key, because the key prepared for this rotation was lost or invalidated; \
+                 the rotation continues automatically"
             );
             propose(raft, Command::BeginKeyRotation { to }).await
         }
@@ -82,7 +83,7 @@ async fn propose(raft: &RaftHandle, command: Command) -> Result<(), String> {
     match raft.propose(None, command).await {
         Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(why.to_string()),
         Ok(Applied { outcome: Outcome::Done { changed: true, .. }, .. }) => Ok(()),
-        Ok(_) => Err("the key rotation made no progress".to_owned()),
+        Ok(_) => Err("the last attempt left the cluster state unchanged".to_owned()),
         Err(error) => Err(error.to_string()),
     }
 }

@@ -39,8 +39,8 @@ pub enum JoinError {
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
     #[error(
-        "the identity in {path} cannot be used: {source}. Restore the identity from a backup. Alternatively, \
-         remove the server from the cluster, empty the directory and join the server again"
+        "the identity in {path} cannot be used: {source}. If the file is damaged, restore it from a backup. \
+         Without a backup, remove the server from the cluster, empty its data directory and join again"
     )]
     StoredIdentity { path: PathBuf, source: IdentityFileError },
     #[error(transparent)]

@@ -99,7 +99,10 @@ pub enum ServerError {
     Seal(#[from] SealError),
     #[error("cannot {verb} {path}: {source}")]
     File { verb: &'static str, path: PathBuf, source: std::io::Error },
-    #[error("another server is already listening on {path}; stop that server, or choose another directory")]
+    #[error(
+        "another server is already listening on {path}; stop that server first. To run both, give this one its \
+         own --run-dir"
+    )]
     Running { path: PathBuf },
     #[error("a restore of this server was interrupted; run `wherry server recover` to finish the restore")]
     Restoring,
@@ -128,9 +131,15 @@ pub enum ServerError {
     JoinsUnreached,
     #[error("cannot listen on {address}: {source}; choose another address with --listen")]
     Port { address: SocketAddr, source: std::io::Error },
-    #[error("this build of Wherry has a bug: the permission table does not match the gRPC methods: {0}")]
+    #[error(
+        "this build of Wherry cannot start because of a bug; please report it. The permission table does not \
+         match the gRPC methods: {0}"
+    )]
     Rights(String),
-    #[error("this server did not become leader within {LEAD_WITHIN_S} s; see the server's log")]
+    #[error(
+        "this server cannot start, because it did not become leader within {LEAD_WITHIN_S} s; look for earlier \
+         errors in its log"
+    )]
     NotLeading,
 }
 
@@ -354,7 +363,10 @@ impl RunningServer {
             let _ = tokio::time::timeout(Duration::from_secs(2), task).await;
         }
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "the Raft log did not shut down cleanly");
+            tracing::warn!(
+                %error,
+                "the cluster state's storage did not close cleanly; the server checks the storage at its next start"
+            );
         }
         for socket in &self.sockets {
             let _ = std::fs::remove_file(socket);
@@ -406,9 +418,9 @@ fn with_neighbour(containers: Cidr, used: &[Cidr]) -> Result<ranges::Ranges, Ser
     if !(8..=28).contains(&containers.prefix()) {
         return Err(wrong("the prefix length must be between 8 and 28".to_owned()));
     }
-    let behind = u32::from(containers.last())
-        .checked_add(1)
-        .ok_or_else(|| wrong("service addresses need an equally large range after it, but none fits".to_owned()))?;
+    let behind = u32::from(containers.last()).checked_add(1).ok_or_else(|| {
+        wrong("an equally large range for service addresses must follow this range, but none fits".to_owned())
+    })?;
     let services = Cidr::containing(behind.into(), containers.prefix()).map_err(|e| wrong(e.to_string()))?;
     match used.iter().find(|net| net.overlaps(containers) || net.overlaps(services)) {
         Some(net) => Err(wrong(format!(

@@ -90,7 +90,11 @@ impl Agreement {
         let text = cause.clone();
         let written = tokio::task::spawn_blocking(move || disk::write_whole(&data_dir, FENCED, text.as_bytes())).await;
         if let Ok(Err(error)) = written {
-            tracing::error!(%error, "cannot record that this server is fenced (excluded from the cluster)");
+            tracing::error!(
+                %error,
+                "cannot save to disk that this server is fenced (excluded from the cluster); the server stops \
+                 anyway, and must join again as a new server"
+            );
         }
         raft.halt(&cause);
     }
@@ -157,7 +161,11 @@ impl Alarms {
     async fn raise(&mut self, raft: &RaftHandle, mismatches: BTreeMap<ServerId, u64>) {
         for (server, index) in mismatches {
             if self.raised.insert(server, index).is_none() {
-                tracing::error!(%server, index, "another server's state differs from this server's state");
+                tracing::error!(
+                    %server, index,
+                    "another server's state differs from this server's state. Whichever server disagrees with the \
+                     majority stops itself. Run `ctl get servers` to see whether one has stopped"
+                );
             }
         }
         let members = raft.metrics().members;

@@ -31,14 +31,20 @@ pub(super) async fn take(
     let request = request.into_inner();
     let id: ServerId = request.id.parse().map_err(|e| Status::invalid_argument(format!("id: {e}")))?;
     if *call.caller() != Caller::Server(id) {
-        return Err(Status::permission_denied(format!("only server {id} may announce its own details")));
+        return Err(Status::permission_denied(format!(
+            "only server {id} may announce its own details, but the request came with a different certificate"
+        )));
     }
     let texts = [&request.hostname, &request.peers, &request.operators, &request.program];
     if texts.into_iter().chain(&request.sealing_keys).any(|text| text.len() > TEXT_MAX) {
-        return Err(Status::invalid_argument(format!("the server reported a value longer than {TEXT_MAX} bytes")));
+        return Err(Status::invalid_argument(format!(
+            "the server reported a value longer than {TEXT_MAX} bytes; check its host name and addresses"
+        )));
     }
     if request.sealing_keys.len() > KEYS_MAX {
-        return Err(Status::invalid_argument(format!("the server reported more than {KEYS_MAX} sealing keys")));
+        return Err(Status::invalid_argument(format!(
+            "the server reported more than {KEYS_MAX} sealing keys; this is a bug in Wherry"
+        )));
     }
     let info = ServerInfo {
         id,
@@ -141,9 +147,10 @@ async fn ask(peers: &Peers, address: &str, info: &ServerInfo) -> Result<(), Stri
     };
     match tokio::time::timeout(ANSWER_WITHIN, client.announce(request)).await {
         Ok(Ok(_)) => Ok(()),
-        Ok(Err(status)) if status.code() == Code::Unauthenticated => {
-            Err(format!("{}; this server is no longer a member of the cluster", status.message()))
-        }
+        Ok(Err(status)) if status.code() == Code::Unauthenticated => Err(format!(
+            "{}; this server is no longer a member of the cluster. If it was removed on purpose, stop it",
+            status.message()
+        )),
         Ok(Err(status)) => Err(proto::peer::explain_status(&status)),
         Err(_) => Err(format!("no response within {} s", ANSWER_WITHIN.as_secs())),
     }

@@ -68,7 +68,10 @@ impl Servers for ServersService {
 
     async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Result<Response<v1::TakeLeadResponse>, Status> {
         if ServerId(request.get_ref().server) != self.receiver.id() {
-            return Err(Status::failed_precondition("the request to become leader reached the wrong server"));
+            return Err(Status::failed_precondition(
+                "the request to become leader reached the wrong server; check the servers' addresses with `ctl \
+                 get servers`",
+            ));
         }
         let call = CallContext::of(request.extensions())?;
         let Caller::Server(from) = call.caller() else {
@@ -102,7 +105,8 @@ impl Servers for ServersService {
     ) -> Result<Response<v1::FetchSealingKeyResponse>, Status> {
         // Any member may fetch any key: a server that joined now would receive them all anyway.
         let found = self.sealer.key(&request.get_ref().id);
-        let key = found.ok_or_else(|| Status::not_found("this server does not have that sealing key"))?;
+        let key =
+            found.ok_or_else(|| Status::not_found("the server at this address does not have that sealing key"))?;
         Ok(Response::new(v1::FetchSealingKeyResponse { key: key.bytes().to_vec() }))
     }
 }

@@ -41,7 +41,8 @@ impl NodeCall {
             Ok(()) = self.stream.input.send(input.into()) => return Ok(()),
             () = tokio::time::sleep(SILENCE_MAX) => None,
         };
-        self.meaning(message).and(Err(self.failed(&"the agent responded before it had received all of the data")))
+        self.meaning(message)
+            .and(Err(self.failed(&"the agent ended the transfer before it had received all of the data; try again")))
     }
 
     pub fn failed(&self, why: &dyn Display) -> Status {

@@ -24,7 +24,7 @@ type AgentEnd = (mpsc::Sender<v1::StreamInput>, Streaming<v1::StreamOutput>);
 pub enum StreamError {
     #[error("is not responding; try again when `ctl get nodes` shows the node as ready")]
     Silent,
-    #[error("has an agent that is too old for this operation; upgrade the agent")]
+    #[error("has an agent that is too old for this operation; upgrade the agent with `ctl cluster upgrade`")]
     TooOld,
     #[error(
         "cannot accept more streams (such as exec sessions or volume copies): the limit is {PER_NODE_MAX} per \

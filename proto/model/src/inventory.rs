@@ -156,8 +156,8 @@ pub fn is_generated_name(name: &str) -> bool {
 /// that lacks the data, and does not find anonymous volumes.
 pub fn leaving_by_hand(ctl: &str, project: &str) -> String {
     format!(
-        "to go back to Compose, first move all the project's data to one node and name its anonymous volumes in the \
-         file (`{ctl} volume list -p {project}` shows both); then run `{ctl} delete project {project}`, and `docker \
-         compose up -d --force-recreate` on that node"
+        "to go back to Compose, first list the project's data with `{ctl} volume list -p {project}`. Move all of \
+         it to one node, and name any anonymous volumes in the file. Then run `{ctl} delete project {project}`. \
+         Finally, run `docker compose up -d --force-recreate` on that node"
     )
 }

@@ -95,7 +95,11 @@ impl OverlayNode {
 
     pub fn tunnel_address(&self) -> Result<Ipv4Addr, String> {
         self.address.ok_or_else(|| {
-            format!("{} has no IPv4 address for tunnels; upgrade its agent, or start it with --advertise-ip", self.name)
+            format!(
+                "{} has no IPv4 address for tunnels; start its agent with --advertise-ip (an older agent must be \
+                 upgraded first)",
+                self.name
+            )
         })
     }
 

@@ -55,7 +55,10 @@ impl Target {
             _ => 80,
         };
         if !is_https && !receiver.ca.is_empty() {
-            return Err("a CA certificate needs a URL that starts with https://".to_owned());
+            return Err(
+                "a CA certificate was given, but the URL does not use TLS; use a URL that starts with https://"
+                    .to_owned(),
+            );
         }
         let mut headers = parse_headers(&receiver.headers)?;
         if let Some(aws) = &receiver.aws {

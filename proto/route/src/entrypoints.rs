@@ -47,7 +47,7 @@ impl Entrypoints {
     pub fn remedy(&self, name: &str) -> String {
         let with = |known: &[String]| [known, &[name.to_owned()]].concat().join(",");
         format!(
-            "`ctl gateway settings https-entrypoints={}` (for plain HTTP, `http-entrypoints={}`), which \
+            "`ctl gateway settings https-entrypoints={}` (for plain HTTP, `http-entrypoints={}`). That setting \
              serves the entrypoint on all addresses of the nodes",
             with(&self.https),
             with(&self.http)
@@ -76,7 +76,7 @@ pub(crate) fn check_entrypoints(names: &[String]) -> Result<(), String> {
     if names.len() <= ENTRYPOINTS_MAX && names.iter().all(is_valid) {
         Ok(())
     } else {
-        Err(format!("write at most {ENTRYPOINTS_MAX} entrypoints, with names of letters, digits, `-` and `_`"))
+        Err(format!("list at most {ENTRYPOINTS_MAX} entrypoints, and use only a-z, 0-9, `-` and `_` in their names"))
     }
 }
 

@@ -84,7 +84,10 @@ pub(crate) fn check_headers<'a>(middlewares: impl IntoIterator<Item = &'a Middle
         }
     }
     if headers > HEADERS_MAX || header_bytes > HEADERS_MAX_BYTES {
-        return Err(format!("a route can set at most {HEADERS_MAX} headers, of {} KiB", HEADERS_MAX_BYTES >> 10));
+        return Err(format!(
+            "a route can set at most {HEADERS_MAX} headers, with a total size of {} KiB",
+            HEADERS_MAX_BYTES >> 10
+        ));
     }
     Ok(())
 }

@@ -127,14 +127,17 @@ impl Route {
         };
         let faults = [
             (!is_word(&self.name), "a route's name may hold only letters, digits, `-`, `_` and `.`"),
-            (!self.sticky_cookie.as_deref().is_none_or(is_word), "the name of the sticky cookie is not valid"),
+            (
+                !self.sticky_cookie.as_deref().is_none_or(is_word),
+                "the sticky cookie's name must be 1 to 128 letters, digits, `-`, `_` or `.`",
+            ),
             (
                 self.port == 0 && !self.port_from_image && !redirects && self.refused.is_none(),
-                "the container's port is not known",
+                "the route has no container port to send requests to; set a port",
             ),
-            (self.middlewares.len() > MIDDLEWARES_MAX, "it has too many middlewares"),
+            (self.middlewares.len() > MIDDLEWARES_MAX, "the route has too many middlewares"),
             (self.idle_timeout_ms.is_some_and(|ms| ms < 1_000), "the idle timeout must be at least 1s"),
-            (self.proxy_protocol > 2, "the PROXY protocol has versions 1 and 2"),
+            (self.proxy_protocol > 2, "the PROXY protocol version must be 1 or 2"),
             (self.proxy_protocol > 0 && !passes_through, "only TLS passthrough can send a PROXY header"),
             (
                 passes_through
@@ -143,9 +146,13 @@ impl Route {
                         || self.backend_tls
                         || self.sticky_cookie.is_some()
                         || self.idle_timeout_ms.is_some()),
-                "TLS passthrough sees only the host and the client's address",
+                "TLS passthrough sees only the host and the client's address, so remove the route's HTTP \
+                 settings, such as paths and headers",
             ),
-            (!self.certificate.is_empty() && !self.scheme.needs_certificate(), "this scheme uses no certificate"),
+            (
+                !self.certificate.is_empty() && !self.scheme.needs_certificate(),
+                "a route with plain HTTP or TLS passthrough cannot have a certificate",
+            ),
         ];
         faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
     }

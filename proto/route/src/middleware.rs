@@ -154,11 +154,11 @@ impl Middleware {
             | Middleware::BasicAuth(BasicAuth { users: list, .. })
                 if list.is_empty() =>
             {
-                Err(format!("the list of `{}` is empty", self.kind()))
+                Err(format!("`{}` is empty; add at least one entry", self.kind()))
             }
             Middleware::Allow(ranges) => address_ranges(ranges).map(drop),
             Middleware::RateLimit(limit) if limit.average == 0 || limit.burst == 0 || limit.period_ms == 0 => {
-                Err("a rate limit needs numbers above 0".to_owned())
+                Err("a rate limit's average, burst and period must be above 0".to_owned())
             }
             Middleware::BasicAuth(auth) => {
                 auth.challenge().and(auth.users.iter().try_for_each(|line| check_user(line)))
@@ -182,7 +182,9 @@ impl Middleware {
                 if (1..=NAME_MAX_BYTES).contains(&name.len()) && name.bytes().all(is_valid) {
                     return Ok(());
                 }
-                Err(format!("`{name:.100}` is not a middleware's name of lower-case letters, digits, `-` and `_`"))
+                Err(format!(
+                    "`{name:.100}` is not a valid middleware name; use lower-case letters, digits, `-` and `_`"
+                ))
             }
             Middleware::RateLimit(_)
             | Middleware::BodyLimit(_)
@@ -230,7 +232,8 @@ fn check_user(line: &str) -> Result<(), String> {
         ["", "apr1", salt, sum] if salt.len() <= 8 && sum.len() == 22 => Ok(()),
         ["", "2a" | "2b" | "2y", cost, sum] if is_cost(cost) && sum.len() == 53 && sum.is_ascii() => Ok(()),
         _ => Err(format!(
-            "a user must be NAME:HASH, by apr1 or bcrypt (cost up to {BCRYPT_COST_MAX}), with each `$` written as `$$`"
+            "a basic auth user must be NAME:HASH (apr1, or bcrypt with cost up to {BCRYPT_COST_MAX}). Create the \
+             entry with `htpasswd -n NAME`, with each `$` written as `$$`"
         )),
     }
 }

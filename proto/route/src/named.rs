@@ -18,7 +18,7 @@ pub fn middleware_name(reference: &str) -> String {
 pub fn check_named(name: &str, steps: &[Middleware]) -> Result<(), String> {
     Middleware::Named(name.to_owned()).check()?;
     if steps.len() > MIDDLEWARES_MAX {
-        return Err(format!("it has more than {MIDDLEWARES_MAX} steps"));
+        return Err(format!("the middleware combines more than {MIDDLEWARES_MAX} middlewares"));
     }
     check_headers(steps)?;
     steps.iter().try_for_each(Middleware::check)
@@ -43,7 +43,9 @@ impl<'a> Expansion<'a> {
         let mut all = Expansion::default();
         all.add(steps, None, definitions);
         if all.steps.len() > MIDDLEWARES_MAX {
-            all.fault.get_or_insert(format!("with its named middlewares, it has more than {MIDDLEWARES_MAX} steps"));
+            all.fault.get_or_insert(format!(
+                "the route has more than {MIDDLEWARES_MAX} middlewares, including those that it refers to by name"
+            ));
         } else if let Err(why) = check_headers(all.steps.iter().map(|(step, _)| *step)) {
             all.fault.get_or_insert(format!("{why}, including the headers that its named middlewares set"));
         }
@@ -57,7 +59,10 @@ impl<'a> Expansion<'a> {
                 continue;
             };
             if self.names.len() == MIDDLEWARES_MAX {
-                self.fault = Some("there are too many middlewares, or a chain contains itself".to_owned());
+                self.fault = Some(
+                    "too many named middlewares are used, possibly because a middleware chain contains itself"
+                        .to_owned(),
+                );
                 return;
             }
             self.names.push(name);
@@ -86,7 +91,9 @@ impl Route {
         Cow::Owned(if let Some(why) = fault {
             self.refusing(why)
         } else if !has_port && !steps.iter().any(|(step, _)| step.may_redirect()) {
-            self.refusing("it leads to no port, and its named middlewares do not redirect".to_owned())
+            self.refusing(
+                "the route has no port to send requests to, and its middlewares do not redirect; set a port".to_owned(),
+            )
         } else {
             Route { middlewares: steps.into_iter().map(|(step, name)| marked(step, name)).collect(), ..self.clone() }
         })

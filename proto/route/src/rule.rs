@@ -219,7 +219,8 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
     let each = |one: fn(&str) -> Result<Rule, String>| {
         Ok(joined(Rule::Any, values.iter().map(|value| one(value)).collect::<Result<_, _>>()?))
     };
-    let header = |name: &str| name.parse::<HeaderName>().map_err(|_| format!("`{name}` is not a header's name"));
+    let header =
+        |name: &str| name.parse::<HeaderName>().map_err(|_| format!("`{name}` is not a valid HTTP header name"));
     match (name.to_ascii_lowercase().as_str(), values) {
         ("host" | "hostheader" | "hostsni", _) => each(|value| host_name(value).map(Rule::Host)),
         ("hostregexp" | "hostsniregexp", [value]) => regex(&host_pattern(value)).map(Rule::HostRegexp),
@@ -234,12 +235,12 @@ fn matcher(name: &str, values: &[String]) -> Result<Rule, String> {
         ("pathprefix", _) => each(|value| path(value).map(Rule::PathPrefix)),
         ("pathregexp", _) => each(|value| regex(value).map(Rule::PathRegexp)),
         ("method", _) => {
-            each(|value| value.parse().map(Rule::Method).map_err(|_| format!("`{value}` is not a method")))
+            each(|value| value.parse().map(Rule::Method).map_err(|_| format!("`{value}` is not an HTTP method")))
         }
         ("header" | "headers", [name, value]) => Ok(Rule::Header(header(name)?, value.clone())),
         ("headerregexp" | "headersregexp", [name, value]) => Ok(Rule::HeaderRegexp(header(name)?, regex(value)?)),
         ("clientip", _) => address_ranges(values).map(Rule::ClientIp),
-        _ => Err(format!("the matcher `{name:.40}` is not supported in this form")),
+        _ => Err(format!("the matcher `{name:.40}` is not supported, or has the wrong number of arguments")),
     }
 }
 
@@ -267,7 +268,9 @@ pub fn host_name(text: &str) -> Result<String, String> {
 /// A path as clients send it: spaces and what is not ASCII are escaped.
 pub fn path(text: &str) -> Result<String, String> {
     if !text.starts_with('/') || text.contains(['{', '?', '#', '%', '*', '`', '\\', ';']) || text.contains("//") {
-        return Err(format!("`{text:.80}` is not a plain path such as /api"));
+        return Err(format!(
+            "`{text:.80}` is not a plain path such as /api (begin with `/`, and use no wildcards or special characters)"
+        ));
     }
     Ok(text.bytes().map(|b| if b.is_ascii_graphic() { char::from(b).into() } else { format!("%{b:02X}") }).collect())
 }

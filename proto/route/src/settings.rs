@@ -221,9 +221,11 @@ impl GatewaySettings {
                 self.trusted_headers = given.map(|list| comma_list(&list.to_ascii_lowercase())).unwrap_or_default();
                 let is_valid = |name: &String| name.starts_with("x-forwarded-") && name.parse::<HeaderName>().is_ok();
                 if !self.trusted_headers.iter().all(is_valid) {
-                    return Err("use header names that begin with X-Forwarded-, or `off`; other headers are \
-                         forwarded without this setting"
-                        .to_owned());
+                    return Err(
+                        "use header names that begin with X-Forwarded-, or `off`. Other headers do not need to be \
+                         listed, because they are forwarded anyway"
+                            .to_owned(),
+                    );
                 }
             }
             ("memory", _) => {
@@ -266,8 +268,8 @@ impl GatewaySettings {
                             .to_owned(),
                     );
                 } else if self.local_dns.hosts.iter().any(|host| host.rsplit('.').next() == Some("localhost")) {
-                    return Err("inside a container, a name that ends in .localhost always resolves to the container \
-                         itself"
+                    return Err("inside a container, a name that ends in .localhost always resolves to the \
+                        container itself; use another host name"
                         .to_owned());
                 }
             }

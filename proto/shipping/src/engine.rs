@@ -138,7 +138,7 @@ impl Engine {
     }
 
     async fn ask_registry(&self, asked: Request<Body>) -> Result<Value, EngineError> {
-        let message = format!("the registry did not answer within {} s", REGISTRY_WITHIN.as_secs());
+        let message = format!("the image registry did not answer within {} s", REGISTRY_WITHIN.as_secs());
         let answer = tokio::time::timeout(REGISTRY_WITHIN, self.json(asked, LOOK_WITHIN)).await;
         answer.unwrap_or(Err(EngineError::Refused { status: 504, message }))
     }
@@ -184,7 +184,9 @@ impl Engine {
         let mut head = format!("POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n");
         for (name, value) in session.iter().flat_map(|session| session.headers()) {
             if value.contains(char::is_control) {
-                return Err(EngineError::Local(format!("the build session's {name} contains a control character")));
+                return Err(EngineError::Local(format!(
+                    "cannot start the build: the value `{name}` for Docker contains a control character"
+                )));
             }
             head.push_str(&format!("X-Docker-Expose-Session-{name}: {value}\r\n"));
         }

@@ -80,7 +80,9 @@ impl Write for SparingWriter<'_> {
 pub fn require_room(on: &File, bytes: u64) -> io::Result<()> {
     let Some(free) = crate::platform::free_bytes(on)? else { return Ok(()) };
     let needed = bytes.saturating_add(DISK_RESERVE_BYTES);
-    let why = || format!("the disk is too full: {} MiB are free, and {} MiB are needed", free >> 20, needed >> 20);
+    let why = || {
+        format!("the destination disk is too full: {} MiB are free, and {} MiB are needed", free >> 20, needed >> 20)
+    };
     if free < needed { Err(io::Error::new(io::ErrorKind::StorageFull, why())) } else { Ok(()) }
 }
 

@@ -94,7 +94,10 @@ fn check_config(config: &mut dyn Read, layers: &[String]) -> io::Result<()> {
     let is_ambiguous = keys.any(|key| ["ROOTFS", "DIFF_IDS"].contains(&key.to_uppercase().as_str()));
     match !is_ambiguous && rootfs.diff_ids.unwrap_or_default() == layers {
         true => Ok(()),
-        false => Err(io::Error::other("the image is invalid: its configuration does not match its actual layers")),
+        false => Err(io::Error::other(
+            "the image's configuration does not match its actual layers, so the image must first be rebuilt or \
+             pulled again",
+        )),
     }
 }
 

@@ -92,8 +92,11 @@ impl SavedImage {
                 by_path.insert(String::from_utf8_lossy(&entry.path_bytes()).into_owned(), part);
             }
         }
-        let missing =
-            |path: &str| io::Error::other(format!("`docker save` left out {path} when it exported the image"));
+        let missing = |path: &str| {
+            io::Error::other(format!(
+                "`docker save` left out {path} when it exported the image; build or pull the image again"
+            ))
+        };
         let blob = |path: &str| by_path.get(path).map(|part| Arc::new(part.clone()) as Arc<dyn Blob>);
         let listed = blob("manifest.json").ok_or_else(|| missing("manifest.json"))?.bytes()?;
         let listed: Option<Vec<Listed>> = serde_json::from_slice(&listed)?;

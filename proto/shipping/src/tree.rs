@@ -205,7 +205,10 @@ struct Rationed<'a, R> {
 impl<R: Read> Read for Rationed<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.left.get() == 0 && !buffer.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::InvalidData, "the header of an archive entry is too long"));
+            return Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "the upload is malformed (the header of an archive entry is too long)",
+            ));
         }
         let count = (&mut self.inner).take(self.left.get()).read(buffer)?;
         self.left.set(self.left.get() - count as u64);

@@ -75,7 +75,10 @@ fn state(w: &v1::Endpoint) -> Result<EndpointState, ConvertError> {
         Ok(v1::EndpointState::Draining) => Ok(EndpointState::Draining),
         Ok(v1::EndpointState::Unspecified) => Err(ConvertError::new("is missing").under("state")),
         Err(_) => {
-            let message = format!("{} is not a known value; the sender may run a newer version of Wherry", w.state);
+            let message = format!(
+                "{} is not a known value; check that ctl, servers and agents run the same version of Wherry",
+                w.state
+            );
             Err(ConvertError::new(message).under("state"))
         }
     }

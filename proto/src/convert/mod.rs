@@ -42,7 +42,9 @@ macro_rules! enumeration {
                 v1::$name::from(&self).into()
             }
             fn from_number(number: i32) -> Result<Self, ConvertError> {
-                let unknown = |_| ConvertError::new(format!("{number} is not a known value; the sender may run a newer version of Wherry"));
+                let unknown = |_| ConvertError::new(format!(
+                    "{number} is not a known value; check that ctl, servers and agents run the same version of Wherry"
+                ));
                 v1::$name::try_from(number).map_err(unknown)?.try_into()
             }
         }

@@ -66,8 +66,10 @@ fn scheme_to(scheme: &RouteScheme) -> i32 {
 
 fn scheme_from(field: &str, number: i32) -> Result<RouteScheme, ConvertError> {
     let unknown = || {
-        ConvertError::new(format!("{number} is not a known value; the sender may run a newer version of Wherry"))
-            .under(field)
+        ConvertError::new(format!(
+            "{number} is not a known value; check that ctl, servers and agents run the same version of Wherry"
+        ))
+        .under(field)
     };
     SCHEMES.iter().find(|pair| pair.1 as i32 == number).map(|pair| pair.0).ok_or_else(unknown)
 }
@@ -108,7 +110,8 @@ impl TryFrom<v1::Middleware> for Middleware {
     fn try_from(wire: v1::Middleware) -> Result<Self, ConvertError> {
         Ok(
             match wire.kind.ok_or_else(|| {
-                ConvertError::new("is missing; the sender may run a newer version of Wherry").under("kind")
+                ConvertError::new("is missing; check that ctl, servers and agents run the same version of Wherry")
+                    .under("kind")
             })? {
                 Kind::Allow(values) => Middleware::Allow(values.items),
                 Kind::RateLimit(limit) => Middleware::RateLimit(limit.try_into()?),

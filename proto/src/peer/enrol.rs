@@ -22,13 +22,13 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum EnrolError {
     /// No server could handle the call; a retry may succeed.
-    #[error("no server answers at {servers}: {cause}")]
+    #[error("the cluster at {servers} is unavailable: {cause}")]
     Unreachable { servers: String, cause: String },
     /// The server rejected the request; retrying will not help.
     #[error("{0}")]
     Refused(String),
     /// The response is invalid.
-    #[error("the server's response cannot be used: {0}")]
+    #[error("{0}")]
     Answer(String),
 }
 
@@ -100,14 +100,18 @@ async fn enrolled(
         let asked = asked.clone();
         async move { client.enrol(asked).await }
     };
-    let mut answer = asked_of_each(&remote, call).await?;
+    let mut answer = call_with_failover(&remote, call).await?;
     let first = std::mem::take(&mut answer.sealing_key);
     let others = std::mem::take(&mut answer.more_sealing_keys);
     let sealing_keys: Vec<Zeroizing<Vec<u8>>> =
         std::iter::once(first).chain(others).filter(|key| !key.is_empty()).map(Zeroizing::new).collect();
     let pinned: [u8; 32] = Sha256::digest(&answer.authority).into();
     if pinned != token.pin {
-        return Err(EnrolError::Answer("the server's CA certificate does not match the join token".to_owned()));
+        return Err(EnrolError::Answer(
+            "the server's CA certificate does not match the join token; check that \
+            the address and the token belong to the same cluster"
+                .to_owned(),
+        ));
     }
     let issued = issued(answer, token.cluster, token.id, began)?;
     Ok((StoredIdentity::new(servers, key, &issued), sealing_keys))
@@ -118,11 +122,11 @@ pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<Stored
     let wrong = |e: IdentityFileError| EnrolError::Answer(e.to_string());
     let began = now_ms();
     let call = |mut client: Client| async move { client.renew(v1::RenewRequest {}).await };
-    let answer = asked_of_each(remote, call).await?;
+    let answer = call_with_failover(remote, call).await?;
     let issued = issued(answer, kept.cluster().map_err(wrong)?, kept.token(), began)?;
     if issued.subject != kept.subject().map_err(wrong)? {
         return Err(EnrolError::Answer(format!(
-            "the certificate was issued for a different identity, {}",
+            "the certificate was issued for a different identity, {}; this is a bug in the server",
             issued.subject
         )));
     }
@@ -130,7 +134,10 @@ pub async fn renew(kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<Stored
 }
 
 /// Makes the call, failing over to the next server if one is unavailable, was removed, or knows no leader.
-async fn asked_of_each<F>(remote: &Arc<Remote>, call: impl Fn(Client) -> F) -> Result<v1::EnrolResponse, EnrolError>
+async fn call_with_failover<F>(
+    remote: &Arc<Remote>,
+    call: impl Fn(Client) -> F,
+) -> Result<v1::EnrolResponse, EnrolError>
 where
     F: Future<Output = Result<tonic::Response<v1::EnrolResponse>, Status>>,
 {
@@ -155,7 +162,7 @@ fn issued(answer: v1::EnrolResponse, cluster: ClusterId, token: u64, began_ms: u
     let life = answer.until_unix_ms.saturating_sub(answer.at_unix_ms);
     Ok(Issued {
         cluster,
-        subject: answer.subject.parse().map_err(|e| EnrolError::Answer(format!("{e}")))?,
+        subject: answer.subject.parse().map_err(|e| EnrolError::Answer(format!("invalid server response: {e}")))?,
         token,
         certificate: answer.certificate,
         authority: answer.authority,

@@ -69,7 +69,7 @@ pub enum IdentityFileError {
          upgrade the program"
     )]
     Newer(u32),
-    #[error("the file is not a valid identity file: {0}")]
+    #[error("the file is not a valid identity file ({0})")]
     Damaged(String),
 }
 

@@ -23,7 +23,7 @@ pub const KEY_NOT_PROVED: &str = "the caller did not prove";
 pub enum KeyError {
     #[error("cannot generate a key, because the system's random number generator failed")]
     Random,
-    #[error("the key is not a valid Ed25519 or P-256 key")]
+    #[error("the private key for connecting to the cluster is not a valid Ed25519 or P-256 key")]
     NotAKey,
 }
 

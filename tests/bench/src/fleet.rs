@@ -1,4 +1,4 @@
-//! What a change, a lost node and an idle minute cost three real servers with 100 and with 1 000 agents.
+//! What a change, a lost node and an idle minute cost three real servers with 100 agents, and with many more.
 //!
 //! One in 25 is the product's agent on an engine in memory, the others are a `bare_session`: on two processors some 350
 //! whole agents starve each other. All share the machine, so the servers' processor time and bytes say most.
@@ -25,6 +25,8 @@ use crate::scale::Figure;
 use crate::used::used;
 use crate::world::project;
 
+/// The agents run in this program. If it is unoptimised, their connections time out from about 700 on two cores.
+const MANY_AGENTS: usize = if cfg!(debug_assertions) { 500 } else { 1_000 };
 /// Agents that join at once. With them comes a project of two tasks for each.
 const WAVE: u32 = 25;
 const REPLICAS: u32 = 10;
@@ -34,7 +36,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 const IMAGE: &str = "img:2";
 
 pub fn run(report: &Report) -> anyhow::Result<()> {
-    report.part("fleet: 1 000 agents, three servers");
+    report.part(&format!("fleet: {MANY_AGENTS} agents, three servers"));
     proto::open_files::raise_limit();
     let runtime = Builder::new_current_thread().enable_all().build()?;
     let (lab, dir) = (runtime.block_on(Lab::of(3)), tempfile::tempdir_in("/dev/shm")?);
@@ -45,7 +47,7 @@ pub fn run(report: &Report) -> anyhow::Result<()> {
     let threads = [start()?, start()?, start()?];
     let mut fleet =
         Fleet { lab: &lab, dir: dir.path(), threads: &threads, agents: Vec::new(), sessions: Vec::new(), tasks: 0 };
-    let (small, large) = (runtime.block_on(fleet.measure(100))?, runtime.block_on(fleet.measure(1_000))?);
+    let (small, large) = (runtime.block_on(fleet.measure(100))?, runtime.block_on(fleet.measure(MANY_AGENTS))?);
     for (small, (what, unit, large)) in small.into_iter().zip(large) {
         report.against(&what, &large, "100 agents", &small.2, unit);
     }

@@ -111,6 +111,8 @@ fn two_hosts(report: &Report) {
             "create",
             &format!("--subnet=10.254.{own}.0/24"),
             "-o=com.docker.network.bridge.enable_ip_masquerade=false",
+            // Docker 28 otherwise drops packets that another host routes to a container.
+            "-o=com.docker.network.bridge.gateway_mode_ipv4=nat-unprotected",
             "plain",
         ]);
         host.engine.docker(&["run", "-d", "--network=plain", "--name=it", "--entrypoint=sleep", IMAGE, "9000"]);

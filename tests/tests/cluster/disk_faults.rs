@@ -241,6 +241,15 @@ async fn outrun(lab: &Lab, last: u64, of: &[usize]) {
         large.more(20).await;
     }
     large.stop().await;
+    // A leader puts off purging while it tries to send these entries, and would still send them.
+    until("the logs are purged", async || of.iter().all(|at| purged_up_to(lab, *at) > Some(last)).then_some(())).await;
+}
+
+/// The last entry that a server has purged, as openraft logs it: `purge_log ... purge_upto=Some(T1-N7-126)`.
+fn purged_up_to(lab: &Lab, at: usize) -> Option<u64> {
+    let log = lab.log(at);
+    let line = log.lines().rfind(|line| line.contains(" purge_log last_purged_log_id="))?;
+    line.rsplit_once('-')?.1.trim_end_matches(')').parse().ok()
 }
 
 /// Entries that a server keeps behind its newest snapshot.
@@ -277,7 +286,7 @@ async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
     assert_eq!(found.len(), 2, "{found:?}");
     rot(&lab, other, &found[1..]);
     lab.start(other).await;
-    assert!(lab.log(other).contains("snapshot is damaged; looking for an older snapshot"), "{}", lab.log(other));
+    assert!(lab.log(other).contains("snapshot is damaged; trying to recover automatically"), "{}", lab.log(other));
     same_state(&lab).await;
 
     // All of them: it says what to do, and changes nothing.
@@ -288,7 +297,7 @@ async fn a_snapshot_that_rots_is_neither_sent_nor_begun_with() {
     assert!(!lab.opens(other).await, "it began with a snapshot that has rotted");
     let log = lab.log(other);
     let told = log.lines().last().unwrap_or_default();
-    assert!(told.starts_with("error: ") && told.contains("remove the server from the cluster"), "no remedy: {told}");
+    assert!(told.starts_with("error: ") && told.contains("ctl server remove"), "no remedy: {told}");
     rot(&lab, other, &found);
     lab.start(other).await;
     same_state(&lab).await;

@@ -70,8 +70,7 @@ fn prepare_laptop(site: &mut SshCluster, pebble: &Pebble) {
     site.cluster.hosts[3].engine.add_default_bridge();
     let laptop = site.laptop();
     for image in ["python:3.11-slim", "redis:7"] {
-        laptop.engine.load_image(&format!("wherry-test/{image}"));
-        laptop.engine.docker(&["tag", &format!("wherry-test/{image}"), image]);
+        laptop.engine.load_server(image);
     }
     laptop.ok(&format!("mkdir shop; strip -o shop/program {}", laptop.program.display()));
     laptop.write("root.pem", &pebble.root);

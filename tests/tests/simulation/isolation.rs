@@ -41,11 +41,11 @@ const KEYS: [&[(&str, &str)]; 4] = [
     &[
         ("networks: [sso]", ""),
         ("networks: {sso: {aliases: [api]}}", ""),
-        ("networks: {sso: {aliases: [login]}}", "is already the name of the forward-auth service of `shop/web`"),
+        ("networks: {sso: {aliases: [login]}}", "`shop/web` already uses another service named"),
         ("networks: {sso: {aliases: [gate]}}", "would control access to a route"),
         ("networks: {sso: {aliases: [pay.example.com]}}", "would reach the service as pay.example.com"),
         ("networks: [theirs]", "would join `auth_default`"),
-        ("networks: [closed]", "would block another project's external network access"),
+        ("networks: [closed]", "would also cut off another project's services"),
     ],
     &[
         ("x-wherry: {http: {host: own.test, port: 1}}", ""),
@@ -326,7 +326,9 @@ fn an_automatic_rollback_cannot_make_the_name_of_a_login_ambiguous() {
         say(&mut state, None, put(project, &manifest, false));
     }
     plan(&mut state, Change::RollBack { service });
-    assert!(state.events().any(|event| event.kind == "rollout-paused" && event.message.contains("of `wiki/web`")));
+    assert!(
+        state.events().any(|event| event.kind == "rollout-paused" && event.message.contains("`wiki/web` already uses"))
+    );
 }
 
 #[test]

@@ -33,8 +33,9 @@ fn every_example_is_honoured_whole() {
         let named: Vec<&str> = loaded.spec.services.keys().map(|name| name.as_str()).collect();
         assert_eq!(named, services, "{path}");
         let notices: String = loaded.notices.iter().map(ToString::to_string).collect();
-        let default =
-            format!("services without a `restart` policy are restarted unless they exit with code 0: {silent}");
+        let default = format!(
+            "these services have no `restart` policy, so they are restarted unless they exit with code 0: {silent}"
+        );
         assert!(if silent.is_empty() { notices.is_empty() } else { notices.ends_with(&default) }, "{path}: {notices}");
         assert_eq!(loaded.notices.len(), usize::from(!silent.is_empty()), "{path}: {notices}");
     }

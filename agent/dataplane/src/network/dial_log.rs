@@ -46,8 +46,10 @@ impl DialLog {
         self.0.take_if(|(group, reader)| Some(*group) != wanted || reader.is_finished());
         let Some(group) = wanted.filter(|_| self.0.is_none()) else { return };
         let reader = bind(group).map(|socket| tokio::spawn(read(socket, Arc::clone(demand))));
-        let problem =
-            reader.as_ref().err().map(|error| format!("netfilter's log group {group} cannot be used: {error}"));
+        let problem = reader
+            .as_ref()
+            .err()
+            .map(|error| format!("the node cannot detect new connections to the service: {error}"));
         publish(&demand.problem, problem.unwrap_or_default());
         self.0 = reader.ok().map(|reader| (group, AbortOnDropHandle::new(reader)));
     }
@@ -88,7 +90,7 @@ fn group(network: &NodeNetwork) -> u16 {
 
 fn bind(group: u16) -> io::Result<UnixDatagram> {
     if !*KERNEL_CAN_LOG {
-        return Err(io::Error::other("the kernel lacks one of the modules nft_log, nft_limit and nfnetlink_log"));
+        return Err(io::Error::other("the host needs the kernel modules nft_log, nft_limit and nfnetlink_log"));
     }
     let (flags, protocol) = (SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, Some(rustix::net::netlink::NETFILTER));
     let socket = rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, protocol)?;

@@ -268,5 +268,5 @@ pub(super) fn generation() -> io::Result<u32> {
     replies
         .into_iter()
         .find_map(id)
-        .ok_or_else(|| io::Error::other("the kernel did not report the generation number of its nftables ruleset"))
+        .ok_or_else(|| io::Error::other("the kernel gave an incomplete answer to an nftables query"))
 }

@@ -31,8 +31,8 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         }
         (TunnelHealth::BadChecksums, ..) => {
             return Some(format!(
-                "packets to node {name} arrive only without checksum offload, so this host's network card or \
-                 hypervisor computes checksums incorrectly; run `ethtool -K {} tx off` on this host",
+                "packets to node {name} arrive only when checksum offload is not used, so this host's network card \
+                 or hypervisor computes checksums incorrectly; run `ethtool -K {} tx off` on this host",
                 seen.device
             ));
         }
@@ -40,22 +40,26 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         (_, _, None) => format!("this host has no route to {host}"),
         _ if !seen.has_own_address => {
             format!(
-                "{local} is not an address of this host: correct --advertise-ip, or add --encrypt if the address \
-             belongs to a NAT gateway"
+                "this node advertises {local}, which is not an address of this host. If the host is behind NAT, \
+                start its agent with --encrypt. Otherwise, correct the agent's --advertise-ip"
             )
         }
-        (_, _, Some((source, _))) if source != local => format!(
-            "{local} is not the source address of this host's route to that node, so a cloud provider's source \
-             check would drop the packets: use --advertise-ip {source}, or turn that check off; also allow UDP \
-             port {UDP_PORT}"
-        ),
-        (TunnelHealth::OneWay, ..) => format!(
-            "packets from that node arrive, so a firewall is dropping the packets that this node sends: allow UDP \
-             port {UDP_PORT} from {local} to {host}, and allow ping on that node's bridge"
-        ),
+        (_, _, Some((source, _))) if source != local => {
+            format!(
+                "this node sends from {local} instead of the host's outgoing address, so a cloud provider's source \
+                check would drop the packets. Start this node's agent with --advertise-ip {source}, and allow UDP \
+                port {UDP_PORT}"
+            )
+        }
+        (TunnelHealth::OneWay, ..) => {
+            format!(
+                "a firewall is dropping the packets that this node sends. In the firewall, allow UDP port \
+                {UDP_PORT} from {local} to {host}, and allow ping on the wh-* interface of {name}"
+            )
+        }
         _ => format!(
-            "allow UDP port {UDP_PORT} between this host and {host}, and allow ping on the bridges of both hosts; \
-             if there is NAT between the hosts, use --encrypt"
+            "allow UDP port {UDP_PORT} between this host and {host}, and allow ping on the wh-* interfaces \
+            of both hosts. If there is NAT between the hosts, also start the agent with --encrypt"
         ),
     };
     Some(format!("the tunnel to node {name} gets no answer; {remedy}"))
@@ -66,15 +70,14 @@ fn encrypted_remedy(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -> O
     let (host, port) = (called.address?, called.wireguard?.port);
     Some(if seen.had_handshake {
         format!(
-            "an earlier WireGuard handshake succeeded, so a firewall may be blocking traffic inside the tunnel: \
-             allow UDP port {UDP_PORT} on the ww-* devices of both hosts, allow ping on their bridges, and check \
-             UDP port {port} of {host}"
+            "a firewall may be blocking traffic inside the tunnel. On both hosts, allow UDP port {UDP_PORT} on \
+            the ww-* devices and ping on the wh-* devices. UDP port {port} of {host} must also stay open"
         )
     } else if own.behind_nat && peer.behind_nat {
         format!(
-            "both hosts are behind NAT: forward UDP port {port} to one host, and start its agent with \
-             --advertise-ip set to its public address; if the hosts share a network, allow that port in the \
-             firewall"
+            "both hosts are behind NAT. If they share a network, allow UDP port {port} in their firewalls. \
+            Otherwise, forward UDP port {port} to one host, and start its agent with --advertise-ip set to its public \
+            address"
         )
     } else {
         format!("allow UDP port {port} on {host}")

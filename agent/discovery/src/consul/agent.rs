@@ -69,8 +69,8 @@ pub fn register(caller: &Caller, body: &[u8], replaces_checks: bool) -> Result<C
     }
     if caller.is_other_service(&fields.get::<String>("Address")?) {
         return Err(Refusal::invalid(
-            "a task can register only itself; to list another service, add `expose` to that service in the \
-             Compose file",
+            "a task can register only itself, but `Address` names another service. To make that service discoverable, \
+             list its port under `expose` in the Compose file",
         ));
     }
     let name: String = fields.get("Name")?;

@@ -161,7 +161,7 @@ impl TaskMemory {
             return self.change(|status| {
                 status.phase = Phase::Exited;
                 status.health = Health::None;
-                status.message = "the container was stopped together with its node".into();
+                status.message = "the container was stopped because its node was shut down".into();
             });
         }
         let unhealthy_stop_reason = self.unhealthy_stop_reason.take();

@@ -85,8 +85,12 @@ impl Backlog {
                 stored = found;
             }
             Err(error) if error.kind() != ErrorKind::NotFound => {
-                health.count_loss(None, format!("the export's saved log positions could not be read, so the logs buffered on disk were dropped: \
-                 {error}"));
+                health.count_loss(
+                    None,
+                    format!(
+                        "buffered logs were dropped, because the export's progress file could not be read: {error}"
+                    ),
+                );
             }
             _ => {}
         }
@@ -172,7 +176,7 @@ impl Backlog {
     pub fn spool(&mut self, source: &Source, deadline: Instant) {
         let (origin, health) = (&source.origin, self.health.clone());
         let lose =
-            |why: String| health.count_loss(None, format!("{origin} was removed before its log was sent, and {why}"));
+            |why: String| health.count_loss(None, format!("{origin} was removed before its log was sent ({why})"));
         if let Err(why) = self.add(source) {
             return lose(format!("the log could not be read: {why}"));
         }

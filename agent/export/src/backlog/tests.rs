@@ -325,7 +325,7 @@ fn the_spool_holds_only_unsent_bytes_and_keeps_the_newest_when_full() {
     db.rotate_and_print("newest\n");
     node.remove(&db);
     assert_eq!(node.send_all(), ["bye", "newest"]);
-    node.assert_gaps(1, "shop/db.1 was removed before its log was sent, and the export's disk buffer was full");
+    node.assert_gaps(1, "shop/db.1 was removed before its log was sent (the export's disk buffer was full)");
 }
 
 #[test]

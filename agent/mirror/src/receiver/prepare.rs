@@ -58,7 +58,7 @@ fn pin(store: &Store, data: &Inode, id: Id, patch: &Patch<'_>) -> Result<()> {
     sys::linkat(data.below(parent)?, name, &store.dir, pinned(id), AtFlags::empty())?;
     // The apply sets size and mtime, which would hide such a change for good.
     if !has_content_of(&Stat::at(&store.dir, pinned(id).as_bytes())?.attributes, &patch.old.attributes) {
-        return Err(Error::other("another process changed the copy; the next sync will repair the copy"));
+        return Err(Error::other("another process changed the copy of the volume; copying again will repair it"));
     }
     if patch.old == patch.new { Ok(()) } else { create(store, &format!("{PROBES}/{id}"), patch.new) }
 }

@@ -90,6 +90,8 @@ impl Sender<'_> {
     /// Returns the instant of the copy, and the longest pause.
     fn copy_consistently(&mut self, writers: &mut dyn Writers, max_pause: Duration) -> Result<(Instant, Duration)> {
         let (mut longest, mut reason) = (Duration::ZERO, String::new());
+        let seconds = max_pause.as_secs().saturating_mul(2).max(SUGGESTED_PAUSE_SECONDS);
+        let hint = format!("Allow a longer pause with `x-wherry: {{max_pause: {seconds}s}}` on the volume");
         for attempt in 0..MAX_PAUSES {
             if attempt > 0 {
                 self.back_off()?;
@@ -103,9 +105,9 @@ impl Sender<'_> {
             longest = longest.max(length);
             reason = match outcome {
                 Outcome::TooLong => {
-                    format!("reading the last changes took longer than the maximum pause of {max_pause:?}")
+                    format!("containers may be paused for only {max_pause:?}, and copying took longer. {hint}")
                 }
-                Outcome::NotHeld => "the containers that write to the volume did not stay paused".into(),
+                Outcome::NotHeld => format!("the containers that write to the volume did not stay paused. {hint}"),
                 Outcome::Captured(ref round, _) if let Some(path) = round.unstable_path() => {
                     format!(
                         "{:?} changed while the containers were paused; stop any other process that writes to it",
@@ -119,7 +121,7 @@ impl Sender<'_> {
                 }
             };
         }
-        Err(self.out_of_tries(&reason, max_pause))
+        Err(self.out_of_tries(&reason))
     }
 
     /// Lets the service catch up, and lets recently written files become old enough to be skipped in the next pause.
@@ -132,13 +134,9 @@ impl Sender<'_> {
         Ok(())
     }
 
-    fn out_of_tries(&self, reason: &str, max_pause: Duration) -> Error {
+    fn out_of_tries(&self, reason: &str) -> Error {
         let names = self.roots.iter().map(|root| &*root.source.name).collect::<Vec<_>>().join(", ");
-        let seconds = max_pause.as_secs().saturating_mul(2).max(SUGGESTED_PAUSE_SECONDS);
-        let text = format!(
-            "cannot make a consistent copy of {names} in {MAX_PAUSES} tries: {reason}. Allow a longer pause with \
-             `x-wherry: {{max_pause: {seconds}s}}` on the volume, or back up a dump instead"
-        );
+        let text = format!("cannot make a consistent copy of {names} in {MAX_PAUSES} tries: {reason}");
         Error::new(ErrorKind::TimedOut, text)
     }
 

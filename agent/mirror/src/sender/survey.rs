@@ -33,7 +33,8 @@ impl<'a> Root<'a> {
         let open = |source: &'a Source| {
             let name = source.name.as_bytes();
             if !is_segment(name) || !names.insert(name) {
-                let text = format!("the volume name {:?} must be unique and a single path segment", source.name);
+                let text =
+                    format!("Wherry tried to copy {:?} twice or under an invalid name; report this bug", source.name);
                 return Err(Error::new(ErrorKind::InvalidInput, text));
             }
             Ok(Self { source, dir: Inode::dir(&source.dir)?, name_hash: u128::from_le_bytes(checksum(name)) as u64 })

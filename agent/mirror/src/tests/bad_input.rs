@@ -66,7 +66,7 @@ fn other_versions_are_refused() {
     let head = b"WHMIRRD\x02";
     fs::write(rig.root().join("head"), [&head[..], &checksum(head)].concat()).unwrap();
     assert_eq!(settle(&rig.root()).unwrap_err().kind(), ErrorKind::Unsupported);
-    assert!(rig.try_pass().unwrap_err().to_string().contains("upgrade this node"));
+    assert!(rig.try_pass().unwrap_err().to_string().contains("ctl cluster upgrade"));
     assert_eq!(rig.copied_tree(), rig.tree());
 }
 

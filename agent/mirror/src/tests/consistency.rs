@@ -160,7 +160,7 @@ fn a_failed_pause_is_resumed_and_commits_nothing() {
         assert_eq!(resumes.get(), tries);
         rig.assert_holds(&before);
     };
-    fails(&|| {}, Some(true), Duration::ZERO, 3, "`x-wherry: {max_pause: 5s}` on the volume, or back up a dump");
+    fails(&|| {}, Some(true), Duration::ZERO, 3, "`x-wherry: {max_pause: 5s}` on the volume");
     fails(&|| {}, Some(false), NO_LIMIT, 3, "did not stay paused");
     fails(&|| {}, None, NO_LIMIT, 1, "no engine");
     fails(&|| rig.sh("rm -r b; mkdir b"), Some(true), NO_LIMIT, 1, "was replaced");

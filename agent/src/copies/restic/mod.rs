@@ -13,14 +13,16 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::step::{CopyError, LeaderStream, Result, problem, unless_cancelled};
+use super::step::{AGENT_TOO_OLD, CopyError, LeaderStream, Result, problem, unless_cancelled};
 use super::storage::{Mirror, Purpose, Storage, check_file_name, create_dir, save};
 use super::swap::{DirectoryId, sync};
+pub(super) use process::Limits;
 use process::{NO_BUCKET, Options, Restic};
 pub use program::Program;
-use snapshots::{exclusive, quick};
+use snapshots::exclusive;
 
 const SPARSE_SINCE: (u32, u32) = (0, 15);
+const NO_CONFIG: &str = "unable to open config file";
 
 /// Only a restore and the backup of a mirror use `name`.
 pub(super) async fn perform(
@@ -28,12 +30,13 @@ pub(super) async fn perform(
     name: &str,
     owner: &str,
     step: ResticStep,
+    limits: Limits,
     LeaderStream { inputs, outputs }: LeaderStream,
     cancel: &CancellationToken,
 ) -> Result<MirrorResult> {
-    let restic = Restic::new(storage, step.repository.unwrap_or_default(), outputs, cancel).await?;
+    let restic = Restic::new(storage, step.repository.unwrap_or_default(), limits, outputs, cancel).await?;
     let mut result = MirrorResult::default();
-    match step.command.ok_or_else(|| problem("the node's agent is too old for this operation; upgrade the agent"))? {
+    match step.command.ok_or_else(|| problem(AGENT_TOO_OLD))? {
         Command::Init(_) => result.created = init(&restic).await?,
         Command::List(_) => result.snapshots = snapshots::list(&restic).await?,
         Command::Backup(backup) if backup.file_name.is_empty() => {
@@ -51,7 +54,7 @@ pub(super) async fn perform(
             restore(&restic, &mirror, &wanted).await?;
         }
         Command::Check(check) => {
-            restic.run(&["unlock"], quick()).await?;
+            restic.run(&["unlock"], restic.quick()).await?;
             restic.run(if check.read_data { &["check", "--read-data"] } else { &["check"] }, exclusive()).await?;
         }
     }
@@ -60,15 +63,26 @@ pub(super) async fn perform(
 
 /// Returns whether the repository is new.
 async fn init(restic: &Restic) -> Result<bool> {
-    let options = quick();
+    let options = restic.quick();
     let Some(why) = restic.attempt(&["cat", "config", "--no-lock"], options).await?.failure else { return Ok(false) };
     // restic 0.14 says the same of a storage that it cannot reach. Then `init` fails, and it never overwrites.
-    if !why.contains("unable to open config file") && !why.contains(NO_BUCKET) {
+    if !why.contains(NO_CONFIG) && !why.contains(NO_BUCKET) {
         return Err(problem(why));
     }
     match restic.run(&["init"], options).await {
-        Err(_) if options.deadline.is_some_and(|deadline| !deadline.elapsed().is_zero()) => Err(problem(why)),
+        Err(CopyError::Problem(timeout)) if options.deadline.is_some_and(|deadline| !deadline.elapsed().is_zero()) => {
+            Err(problem(init_timeout(&timeout, &why)))
+        }
         other => other.map(|_| true),
+    }
+}
+
+/// Adds why the config could not be read, unless it was only absent, as it is in every new repository.
+pub(super) fn init_timeout(timeout: &str, config_failure: &str) -> String {
+    let cause = config_failure.split_once(NO_CONFIG).and_then(|(_, rest)| rest.split("; ").next());
+    match cause.filter(|cause| !cause.contains("no such file") && !cause.contains("does not exist")) {
+        Some(cause) => format!("{timeout}. Likely cause{cause}"),
+        None => timeout.to_owned(),
     }
 }
 

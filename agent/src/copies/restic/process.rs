@@ -39,11 +39,24 @@ const RESERVED: [&str; 4] = ["PATH", "LD_", "RESTIC_PASSWORD", "RESTIC_REPOSITOR
 /// Newer versions retry for a quarter of an hour after this.
 pub const NO_BUCKET: &str = "bucket does not exist";
 
+/// How much CPU and time restic gets. Each command derives a key first, which is slow at low priority on a busy host.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    pub niceness: u8,
+    /// For commands that move little data, so that an unreachable storage is reported soon.
+    pub quick_within: Duration,
+}
+
+impl Limits {
+    pub const ON_NODE: Limits = Limits { niceness: 10, quick_within: Duration::from_secs(38) };
+}
+
 /// restic, for one repository and one step.
 pub struct Restic {
     pub program: Program,
     pub repository: Repository,
     pub cache: PathBuf,
+    limits: Limits,
     scratch: Mirror,
     leader: mpsc::Sender<StreamOutput>,
     cancel: CancellationToken,
@@ -69,6 +82,7 @@ impl Restic {
     pub async fn new(
         storage: &Storage,
         repository: Repository,
+        limits: Limits,
         leader: mpsc::Sender<StreamOutput>,
         cancel: &CancellationToken,
     ) -> Result<Restic> {
@@ -84,7 +98,12 @@ impl Restic {
             Program::find().await.map_err(|why| problem(format!("{why}; install restic 0.14 or later on the node")))?;
         let (scratch, cache) = (storage.temporary().await?, storage.restic_cache());
         create_dir(&cache)?;
-        Ok(Restic { program, repository, cache, scratch, leader, cancel: cancel.clone() })
+        Ok(Restic { program, repository, cache, limits, scratch, leader, cancel: cancel.clone() })
+    }
+
+    /// For commands that move little data.
+    pub fn quick(&self) -> Options<'static> {
+        Options { deadline: Some(Instant::now() + self.limits.quick_within), ..Options::default() }
     }
 
     /// Returns the standard output.
@@ -111,7 +130,7 @@ impl Restic {
         let mut child = unless_cancelled(&self.cancel, self.spawn(words, options.dir)).await??;
         let (Some(pid), Some(mut stdout), Some(mut stderr)) = (child.id(), child.stdout.take(), child.stderr.take())
         else {
-            return Err(problem("cannot read the output of restic"));
+            return Err(problem("cannot read the output of restic; report this as a bug in Wherry"));
         };
         // If memory runs out, the kernel should kill restic rather than a service.
         let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "900");
@@ -134,7 +153,7 @@ impl Restic {
     }
 
     async fn spawn(&self, words: &[&str], dir: Option<&Path>) -> Result<Child> {
-        let mut command = self.program.command().await;
+        let mut command = self.program.command(self.limits.niceness).await;
         let inherited =
             std::env::vars_os().filter(|(name, _)| INHERITED.iter().any(|one| name.eq_ignore_ascii_case(one)));
         // `nice` counts only within the agent's cgroup, so half of the CPUs are left to the services.
@@ -186,7 +205,7 @@ impl Restic {
         let (mut progress_at, mut progress_bytes, mut reported) = (Instant::now(), 0, None);
         loop {
             if options.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                return "timed out while accessing the storage";
+                return "timed out (check that the node can reach the storage and is not overloaded)";
             }
             if options.fills_disk && agent_mirror::spare_bytes(&self.cache).is_ok_and(|spare| spare == 0) {
                 return "was stopped because the node's disk is nearly full; free some space";
@@ -213,7 +232,14 @@ impl Restic {
 
 async fn read_output(from: impl AsyncRead + Unpin, output: &mut Vec<u8>) -> Result<()> {
     let bytes = from.take(OUTPUT_MAX_BYTES).read_to_end(output).await? as u64;
-    if bytes < OUTPUT_MAX_BYTES { Ok(()) } else { Err(problem("produced too much output; remove old snapshots")) }
+    if bytes < OUTPUT_MAX_BYTES {
+        Ok(())
+    } else {
+        Err(problem(
+            "produced too much output, probably because the repository has too many snapshots; remove old \
+            snapshots",
+        ))
+    }
 }
 
 /// Does nothing if the child has been waited for.

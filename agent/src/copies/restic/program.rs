@@ -30,10 +30,10 @@ impl Program {
         }
     }
 
-    /// A command that runs it with low priority, and that does not outlive the agent if the host has `setpriv`.
-    pub async fn command(&self) -> Command {
+    /// A command that runs it under `nice`, and that does not outlive the agent if the host has `setpriv`.
+    pub async fn command(&self, niceness: u8) -> Command {
         let mut command = Command::new("nice");
-        command.args(["-n", "10"]);
+        command.arg("-n").arg(niceness.to_string());
         if let Some(setpriv) = on_path("setpriv")
             && output_of(&setpriv, &["--help"]).await.is_some_and(|help| help.contains("--pdeathsig"))
         {

@@ -5,7 +5,6 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::path::Path;
 use std::time::Duration;
-use tokio::time::Instant;
 
 use super::process::{Options, Outcome, Restic};
 use crate::copies::step::{Result, problem};
@@ -14,7 +13,6 @@ const TAG: &str = "--tag=wherry";
 const LIST_MAX: usize = 5_000;
 /// Bounds the length of a command line. The next backup removes more.
 const FORGET_MAX: usize = 1_000;
-const QUICK_WITHIN: Duration = Duration::from_secs(38);
 /// Another node may be pruning. A lock that a dead host has left is stale after 30 minutes.
 const BACKUP_LOCK_PATIENCE: Duration = Duration::from_secs(900);
 const EXCLUSIVE_LOCK_PATIENCE: Duration = Duration::from_secs(60);
@@ -43,13 +41,8 @@ struct ForgetGroup {
     remove: Option<Vec<Snapshot>>,
 }
 
-/// For commands that move little data, so that an unreachable storage is reported soon.
-pub fn quick() -> Options<'static> {
-    Options { deadline: Some(Instant::now() + QUICK_WITHIN), ..Options::default() }
-}
-
 pub async fn list(restic: &Restic) -> Result<Vec<ResticSnapshot>> {
-    find(restic, TAG, quick()).await
+    find(restic, TAG, restic.quick()).await
 }
 
 async fn find(restic: &Restic, filter: &str, options: Options<'_>) -> Result<Vec<ResticSnapshot>> {
@@ -66,9 +59,9 @@ async fn find(restic: &Restic, filter: &str, options: Options<'_>) -> Result<Vec
 /// Saves the entries of `dir` as the top level of a snapshot, and then applies the retention.
 pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Result<MirrorResult> {
     if backup.series.is_empty() || backup.tags.iter().any(|tag| tag.contains(',')) {
-        return Err(problem("a backup must have a series name, and its tags must not contain commas"));
+        return Err(problem("Wherry chose an invalid series name or tag for this backup; report this bug"));
     }
-    restic.run(&["unlock", "--cleanup-cache"], quick()).await?;
+    restic.run(&["unlock", "--cleanup-cache"], restic.quick()).await?;
     let summary = save(restic, dir, backup).await?;
     let snapshots = find(restic, &summary.snapshot_id, Options::default()).await?;
     let [made] = &snapshots[..] else { return Err(problem("restic cannot find the snapshot it saved; try again")) };
@@ -143,5 +136,7 @@ async fn prune_if_due(restic: &Restic) -> Result<()> {
 /// The last line that is a `T`. Some versions print other lines too.
 fn parse<T: DeserializeOwned>(output: &[u8]) -> Result<T> {
     let found = output.rsplit(|byte| *byte == b'\n').find_map(|line| serde_json::from_slice(line).ok());
-    found.ok_or_else(|| problem("cannot parse the output of this version of restic"))
+    found.ok_or_else(|| {
+        problem("cannot parse the output of this version of restic; report a bug that names the version")
+    })
 }

@@ -130,8 +130,8 @@ async fn a_repeat_never_succeeds_with_other_content() {
     volumes.assert_installs(&mirror).await;
     fs::remove_dir_all(volumes.at("a")).unwrap();
     fill(&volumes.at("a"), "other");
-    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "already been used");
-    assert_fails(mirror.whole_copy(0).await, "already been converted into a volume");
+    assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "is missing on this node");
+    assert_fails(mirror.whole_copy(0).await, "has already been used by an earlier");
     mirror.prepare_to_receive().await.unwrap();
     assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION).await, "no complete copy");
 }
@@ -143,7 +143,7 @@ async fn a_refused_install_changes_nothing() {
     assert_fails(volumes.install(&mirror, ["a", "b"], GENERATION + 1).await, "too old");
     fill(&volumes.at("b"), "in use");
     for (second, words) in
-        [("b", "in use"), ("c", "does not contain volume"), ("a", "twice"), ("..", "not a valid name")]
+        [("b", "in use"), ("c", "does not contain volume"), ("a", "only once"), ("..", "not a valid name")]
     {
         assert_fails(volumes.install(&mirror, ["a", second], GENERATION).await, words);
     }
@@ -223,7 +223,7 @@ async fn a_mix_that_something_else_has_changed_stays_blocked() {
         if volumes.contents() == ["new", ""] {
             volumes.calls_until_failure.store(-1, Ordering::Relaxed);
             let partial = volumes.install(&mirror, ["a", "other"], GENERATION).await.unwrap_err().to_string();
-            assert!(partial.contains("restore all of these volumes"), "{partial}");
+            assert!(partial.contains("restore every listed volume"), "{partial}");
             fill(&volumes.at("other"), "foreign");
             exchange(&volumes.at("a"), &volumes.at("other")).unwrap();
             let said = volumes.install(&mirror, ["a", "b"], GENERATION).await.unwrap_err().to_string();
@@ -267,13 +267,13 @@ async fn a_resumed_install_that_fails_says_why_until_it_is_repeated() {
     let mark = marks.list().unwrap().remove(0);
     assert_fails(
         crate::copies::install::resume(&volumes, &marks, NodeId(1), &mirror, &mark).await,
-        "already been used",
+        "is missing on this node",
     );
     fs::rename(&away, &source).unwrap();
     volumes.resume(&mirror).await;
     assert_eq!(volumes.contents(), ["old", ""]);
     let said = marks.check([&"a".to_owned()]).unwrap_err();
-    assert!(said.contains("failed and was rolled back: this node's copy has already been used"), "{said}");
+    assert!(said.contains("failed and was rolled back (the new data for"), "{said}");
     volumes.assert_installs(&mirror).await;
     assert_eq!(volumes.blocked(), [false; 3]);
 }

@@ -4,9 +4,14 @@ use proto::streams::Input;
 use proto::v1::restic_step::Command;
 use proto::v1::{MirrorResult, Repository, ResticBackup, ResticCheck, ResticRestore, ResticStep, Retention};
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use super::*;
+use crate::copies::restic::{Limits, init_timeout, perform};
 use crate::copies::step::{LeaderStream, Result};
+
+/// With a node's limits, other tests and builds starve restic's key derivation until the deadline passes.
+const LIMITS: Limits = Limits { niceness: 0, quick_within: Duration::from_secs(3600) };
 
 async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>) -> Result<MirrorResult> {
     let location = dir.join("repository").display().to_string();
@@ -15,7 +20,7 @@ async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>
     sent.into_iter().for_each(move |input| sender.try_send(input).unwrap());
     let step = ResticStep { repository, command: Some(command) };
     let leader = LeaderStream { inputs, outputs: tokio::sync::mpsc::channel(1).0 };
-    Box::pin(crate::copies::restic::perform(&storage_in(dir), "m", "us", step, leader, &CancellationToken::new())).await
+    Box::pin(perform(&storage_in(dir), "m", "us", step, LIMITS, leader, &CancellationToken::new())).await
 }
 
 async fn run(dir: &Path, command: Command) -> Result<MirrorResult> {
@@ -31,6 +36,17 @@ fn backup(series: &str, file_name: &str) -> Command {
         tags,
         generation: GENERATION,
     })
+}
+
+#[test]
+fn a_timeout_of_init_is_reported_as_a_timeout() {
+    let after = |cause: &str| {
+        let earlier = format!("restic failed: Fatal: unable to open config file: {cause}; Is there a repository?");
+        init_timeout("timed out", &earlier)
+    };
+    assert_eq!(after("stat /r/config: no such file or directory"), "timed out");
+    assert_eq!(after("Stat: The specified key does not exist."), "timed out");
+    assert_eq!(after("no route to host"), "timed out. Likely cause: no route to host");
 }
 
 #[tokio::test]

@@ -73,7 +73,7 @@ impl DockerRuntime {
         let bounds = translate::LOG_FILES.map(|(option, value)| format!("{option}={value}")).join(", ");
         tracing::info!(
             bounds,
-            "Docker does not limit log size; rotating the logs of services that have no `logging` setting"
+            "Docker has no log size limit on this node, so Wherry sets one for services without a `logging` setting"
         );
         self.remove_container(&made.id).await?;
         self.make(request, translate::create_body(request, &Facts { logs_without_end: true, ..facts })?).await

@@ -47,7 +47,7 @@ impl std::fmt::Display for Object<'_> {
             Object::Container(id) => write!(f, "container `{}`", short_id(id)),
             Object::Image(reference) => write!(f, "image `{reference}`"),
             Object::Network(name) => write!(f, "network `{name}`"),
-            Object::Volume(name) => write!(f, "volume `{name}`"),
+            Object::Volume(name) => write!(f, "Docker volume `{name}`"),
             Object::Exec(id) => write!(f, "exec `{}`", short_id(id)),
         }
     }
@@ -211,7 +211,7 @@ mod tests {
             ),
             (Object::Image("a:1"), 404, "No such image: a:1", "image `a:1` does not exist"),
             (Object::Network("n"), 404, "network n not found", "network `n` does not exist"),
-            (Object::Volume("v"), 404, "get v: no such volume", "volume `v` does not exist"),
+            (Object::Volume("v"), 404, "get v: no such volume", "Docker volume `v` does not exist"),
             (
                 c,
                 500,
@@ -237,7 +237,7 @@ mod tests {
                 "Conflict. The container name \"/x\" is already in use by container \"y\".",
                 "the container name is in use: Conflict. The container name \"/x\" is already in use by container \"y\".",
             ),
-            (Object::Volume("v"), 409, "volume is in use", "volume `v` is in use: volume is in use"),
+            (Object::Volume("v"), 409, "volume is in use", "Docker volume `v` is in use: volume is in use"),
         ] {
             assert_eq!(meaning(thing, status, words), expect);
         }

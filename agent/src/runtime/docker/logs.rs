@@ -25,9 +25,8 @@ impl DockerRuntime {
         let (log, labels) = (inspected.host_config.log_config, inspected.config.labels.unwrap_or_default());
         let ours = seen::identify(&inspected.id, &inspected.name, &labels, ContainerState::Created);
         let Some(ours) = ours.ok().filter(|_| log.driver != "none") else { return Ok(None) };
-        let unknown = || RuntimeError::Nonsense {
-            call: LOGS,
-            cause: "the response does not include Docker's data directory".to_owned(),
+        let unknown = || RuntimeError::Precondition {
+            cause: "cannot find Docker's data directory; check that `docker info` works on the node".to_owned(),
         };
         let dir = self.engine_dir().await.ok_or_else(unknown)?.join("containers").join(&ours.id);
         let files = LogFiles::locate(&dir, &log.driver, &log.config.unwrap_or_default());

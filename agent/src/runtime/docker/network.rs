@@ -146,11 +146,10 @@ impl DockerRuntime {
                 return Ok(translate::made_otherwise(&request.assignment, wanted, &found));
             }
             Err(RuntimeError::NotFound { .. }) if wanted.external => {
-                let what = format!(
-                    "external volume `{name}` (create it with `docker volume create {name}`, or remove `external: \
-                     true`)"
+                let cause = format!(
+                    "external volume `{name}` does not exist; create it on the node with `docker volume create {name}`"
                 );
-                return Err(RuntimeError::NotFound { what });
+                return Err(RuntimeError::Precondition { cause });
             }
             Err(RuntimeError::NotFound { .. }) => {}
             Err(other) => return Err(other),
@@ -192,7 +191,7 @@ impl DockerRuntime {
              or remove that container",
             container.trim_start_matches('/')
         );
-        Err(RuntimeError::Conflict { what: format!("volume `{name}`"), cause })
+        Err(RuntimeError::Conflict { what: format!("Docker volume `{name}`"), cause })
     }
 
     pub(super) async fn volume_gone(&self, name: &str) -> Result<(), RuntimeError> {
@@ -210,15 +209,17 @@ impl DockerRuntime {
 fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> Result<String, RuntimeError> {
     let conflict = |cause: String| {
         let name = identity.network_name();
-        let cause = format!("{cause}; if nothing uses the network, remove it with `docker network rm {name}`");
-        Err(RuntimeError::Conflict { what: format!("network `{name}`"), cause })
+        let cause = format!("{cause}. If you no longer need that network, run `docker network rm {name}`");
+        Err(RuntimeError::Conflict { what: format!("the name of network `{name}`"), cause })
     };
     let labels = found.labels.unwrap_or_default();
     let ours = [(label::CLUSTER, identity.cluster.to_string()), (label::NODE, identity.node.to_string())];
     for (key, value) in ours {
         let there = labels.get(key).map_or("", String::as_str);
         if there != value {
-            return conflict(format!("the existing network's label {key} is `{there}` instead of `{value}`"));
+            return conflict(format!(
+                "this node did not create the existing network ({key} is `{there}`, not `{value}`)"
+            ));
         }
     }
     let subnet = format!("{}/{}", wanted.subnet, wanted.prefix);
@@ -226,7 +227,7 @@ fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> 
     let there = (config.subnet.unwrap_or_default(), config.gateway.unwrap_or_default());
     if there != (subnet.clone(), wanted.gateway.to_string()) {
         return conflict(format!(
-            "the existing network has subnet {} with gateway {} instead of {subnet} with gateway {}",
+            "the existing network has subnet {} with gateway {}, but this node needs {subnet} with gateway {}",
             there.0, there.1, wanted.gateway
         ));
     }

@@ -51,7 +51,8 @@ impl DockerRuntime {
             let entries = homes.into_iter().filter_map(|home| std::fs::read_dir(home).ok()).flatten().flatten();
             for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("_data.wherry-")) {
                 if let Err(error) = std::fs::remove_dir_all(entry.path()) {
-                    tracing::warn!(%error, path = %entry.path().display(), "cannot remove an unfinished copy of a volume");
+                    tracing::warn!(%error, path = %entry.path().display(), "cannot remove an unfinished copy \
+                        of a volume, so it still takes up disk space");
                 }
             }
         };
@@ -109,16 +110,17 @@ impl DockerRuntime {
         let volume = self.call(OPEN, Object::Volume(name), self.deadlines().make, open).await?;
         if !is_plain(&volume) {
             let cause = format!(
-                "`{name}` has a driver or driver options; copy the volume with the tools of its storage system"
+                "Docker volume `{name}` has a driver or driver options, so Wherry cannot copy its data; use \
+                    the tools of its storage system"
             );
-            return Err(RuntimeError::Refused { call: OPEN, cause });
+            return Err(RuntimeError::Precondition { cause });
         }
         let states = ["running", "paused", "restarting"].map(str::to_owned).to_vec();
         let filters = HashMap::from([("volume".to_owned(), vec![name.to_owned()]), ("status".to_owned(), states)]);
         match self.listed(filters).await?.first() {
             None => Ok(volume.mountpoint.into()),
             Some(user) => Err(RuntimeError::Conflict {
-                what: format!("volume `{name}`"),
+                what: format!("Docker volume `{name}`"),
                 cause: format!("container {:.12} is using the volume; stop that container first", user.id),
             }),
         }

@@ -270,7 +270,7 @@ impl World {
         let mounts = |c: &FakeContainer| volumes(&c.request).values().any(|mounted| mounted == name);
         if self.containers.values().any(mounts) {
             let cause = "volume is in use".to_owned();
-            return Err(RuntimeError::Conflict { what: format!("volume `{name}`"), cause });
+            return Err(RuntimeError::Conflict { what: format!("Docker volume `{name}`"), cause });
         }
         self.volumes.remove(name);
         Ok(())

@@ -35,7 +35,6 @@ pub const MAIN_CONTAINER: &str = "main";
 pub const RESOLV_CONF: &str = "/etc/resolv.conf";
 /// Longest host name; the kernel takes 64, the engine checks for 63.
 const HOSTNAME_MAX: usize = 63;
-const CREATE: &str = "create a container";
 
 /// Facts about Docker and the image that `create_body` needs.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -83,7 +82,7 @@ pub fn image_references(project: &ProjectName, spec: &ContainerSpec) -> Vec<Stri
 /// The body of Docker's create request. Grants only the host access that the node allows, and leaves restarts to us.
 ///
 /// # Errors
-/// `Lacking` if the node lacks a permission or feature; `Refused` if a mounted volume or file is not in the request.
+/// `Lacking` if the node lacks a permission or feature; `Precondition` if the request lacks a mounted volume or file.
 pub fn create_body(request: &CreateRequest, facts: &Facts) -> Result<ContainerCreateBody, RuntimeError> {
     let assignment = &request.assignment;
     let spec = &*assignment.container;
@@ -244,8 +243,12 @@ fn network_mode(request: &CreateRequest) -> Result<String, RuntimeError> {
     let isolation = &request.assignment.container.isolation;
     match (&isolation.network_of, &request.network_container) {
         (Some(_), Some(container)) => Ok(format!("container:{container}")),
-        (Some(owner), None) => Err(RuntimeError::NotFound {
-            what: format!("a running container of `{owner}`, whose network this service uses,"),
+        (Some(owner), None) => Err(RuntimeError::Precondition {
+            cause: format!(
+                "this service uses the network of `{owner}`, which is not running on this node; see `ctl why \
+                 {}/{owner}`",
+                request.assignment.service.project
+            ),
         }),
         (None, _) if isolation.no_network => Ok("none".to_owned()),
         (None, _) if isolation.host_network => Ok("host".to_owned()),

@@ -13,7 +13,7 @@ use std::collections::HashMap;
 
 use super::super::{CreateRequest, Identity, RuntimeError};
 use super::kernel::some_map;
-use super::{CREATE, RESOLV_CONF, clamped};
+use super::{RESOLV_CONF, clamped};
 
 /// All mounts of a container, split into Docker's `Binds` strings and its newer `Mounts` objects.
 pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), RuntimeError> {
@@ -116,9 +116,8 @@ fn docker_mount(mount: &Mount, request: &CreateRequest) -> Result<DockerMount, R
 
 fn bind_mount(path: String, propagation: Option<&str>, plain: DockerMount) -> Result<DockerMount, RuntimeError> {
     let known = |word: &str| {
-        word.parse::<MountBindOptionsPropagationEnum>().map_err(|cause| RuntimeError::Refused {
-            call: CREATE,
-            cause: format!("cannot set the mount propagation of {path}: {cause}"),
+        word.parse::<MountBindOptionsPropagationEnum>().map_err(|_| RuntimeError::Precondition {
+            cause: format!("the mount of {path} has the unknown propagation `{word}`; correct the Compose file"),
         })
     };
     let options = MountBindOptions { propagation: propagation.map(known).transpose()?, ..MountBindOptions::default() };
@@ -126,19 +125,20 @@ fn bind_mount(path: String, propagation: Option<&str>, plain: DockerMount) -> Re
 }
 
 fn volume_of<'a>(assignment: &'a Assignment, name: &str) -> Result<&'a VolumeSpec, RuntimeError> {
-    assignment.volumes.get(name).ok_or_else(|| RuntimeError::Refused {
-        call: CREATE,
+    assignment.volumes.get(name).ok_or_else(|| RuntimeError::Precondition {
         cause: format!(
-            "task {} mounts volume `{name}`, but the server did not send the volume's definition",
+            "task {} mounts volume `{name}`, but the server did not send the volume's definition; report this bug",
             assignment.task
         ),
     })
 }
 
 fn not_here(name: &str, target: &str) -> RuntimeError {
-    RuntimeError::Refused {
-        call: CREATE,
-        cause: format!("`{name}`, to be mounted at {target}, is not on this node yet"),
+    RuntimeError::Precondition {
+        cause: format!(
+            "`{name}`, to be mounted at {target}, is not on this node yet; if this persists, run `ctl \
+            apply` again"
+        ),
     }
 }
 
@@ -212,8 +212,9 @@ pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Vo
     (!same_driver || found.options != options).then(|| {
         let name = &wanted.name;
         format!(
-            "volume `{name}` was created with another driver or other options, and is left unchanged; to recreate \
-             it, run `docker volume rm {name}` when no container uses it (this deletes its data)"
+            "Docker volume `{name}` was created with another driver or other options, and is left \
+                unchanged; to recreate it, run `docker volume rm {name}` when no container uses it \
+                (this deletes its data)"
         )
     })
 }

@@ -215,8 +215,7 @@ pub enum LabelError {
     },
     /// The container is ours, but uses a label format that this agent does not know.
     #[error(
-        "the container's labels have format version `{version}`, but this agent supports version {}; upgrade the \
-     agent",
+        "another version of Wherry created it (label format version `{version}`, not {}); upgrade the agent",
         label::VERSION
     )]
     OtherVersion { version: String },

@@ -208,7 +208,7 @@ fn conflict(cx: &mut Context<'_>, section: &str, own: &Entry, other: &Entry, inc
     let at = if own.at.file == included.file { own.at } else { included };
     let (here, there) = (cx.elsewhere(own.at, at), cx.elsewhere(other.at, at));
     let message = format!("`{section}.{}` has two different definitions: {here} and {there}", shorten(&own.key));
-    let hint =
-        "rename one of the definitions; to override an included file, write `path: [FILE, OVERRIDE]` in `include`";
+    let hint = "rename one of the definitions. If one is meant to override the other, put it in its own file, \
+     and include both files together, as in `path: [base.yaml, override.yaml]`";
     cx.problem(at, message, hint);
 }

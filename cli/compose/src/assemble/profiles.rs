@@ -91,13 +91,18 @@ fn say(cx: &mut Context<'_>, left_out: &[Skipped], services_at: Mark, is_all: bo
     if cx.checks_all_keys() && !is_all {
         for Skipped { kind, name, at, profiles } in left_out {
             cx.understood(format!("{kind}s.{}", shorten(name)), *at);
-            let profiles = profiles.join("` nor `");
-            cx.remark(*at, format!("this {kind} is skipped: its profile `{profiles}` is not active"));
+            let why = match &profiles[..] {
+                [profile] => format!("its profile `{profile}` is not active"),
+                _ => format!("none of its profiles (`{}`) is active", profiles.join("`, `")),
+            };
+            cx.remark(*at, format!("this {kind} is skipped: {why}"));
         }
         return;
     }
-    let shown =
-        left_out.iter().take(SHOWN).map(|Skipped { name, profiles, .. }| format!("{name} ({})", profiles.join(", ")));
+    let shown = left_out
+        .iter()
+        .take(SHOWN)
+        .map(|Skipped { name, profiles, .. }| format!("{name} (profile {})", profiles.join(" or ")));
     let mut names = shown.collect::<Vec<_>>().join(", ");
     if left_out.len() > SHOWN {
         names.push_str(&format!(", and {} more", left_out.len() - SHOWN));

@@ -321,7 +321,7 @@ impl Fields<'_> {
                 continue;
             }
             if let Some((_, hint)) = not_yet.iter().find(|(name, _)| *name == key) {
-                cx.problem(entry.at, format!("`{path}` is not supported yet"), hint);
+                cx.problem(entry.at, format!("`{path}` is not supported"), hint);
                 continue;
             }
             let known = self.asked.iter().copied().chain(not_yet.iter().map(|(name, _)| *name));

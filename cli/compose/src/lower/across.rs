@@ -190,6 +190,6 @@ fn restarts(cx: &mut Context<'_>, services: &mut [Service]) {
     silent.iter_mut().for_each(|s| s.spec.restart = RestartPolicy::UnlessComplete {});
     let Some(first) = silent.first() else { return };
     let names: Vec<&str> = silent.iter().map(|s| s.name.as_str()).collect();
-    let told = "services without a `restart` policy are restarted unless they exit with code 0";
+    let told = "these services have no `restart` policy, so they are restarted unless they exit with code 0";
     cx.remark(first.at, format!("{told}: {}", names.join(", ")));
 }

@@ -49,8 +49,8 @@ fn origin(cx: &mut Context<'_>, key: &str, field: &Field<'_>, kind: BlobKind) ->
         found.push((ContentSource::External(name.unwrap_or_else(|| key.to_owned())), f.at));
     }
     let unused = [
-        (name.filter(|_| !is_said), "the entry's key is used as its name"),
-        (keys.take("labels"), "these labels are not stored"),
+        (name.filter(|_| !is_said), "`name` is used only with `external: true`"),
+        (keys.take("labels"), "Wherry does not store labels on configs or secrets"),
     ];
     for (f, why) in unused.into_iter().filter_map(|(f, why)| Some((f?, why))) {
         cx.notice(f.at, format!("`{}` has no effect: {why}", f.path));
@@ -208,15 +208,19 @@ pub fn contents(cx: &mut Context<'_>, services: &[Service], origins: &Origins) -
         }
         let Some(content) = content(cx, kind, &name, origin, *at) else { continue };
         if content.len() > BLOB_MAX_BYTES {
-            too_large(cx, kind, &name, *at, format!("has {} bytes", content.len()));
+            too_large(cx, kind, &name, *at, Some(content.len()));
         }
         blobs.push(Blob { kind, name, content });
     }
     blobs
 }
 
-fn too_large(cx: &mut Context<'_>, kind: BlobKind, name: &str, at: Mark, size: String) {
-    let message = format!("the {} `{name}` {size}, but at most {BLOB_MAX_BYTES} are allowed", kind_word(kind));
+fn too_large(cx: &mut Context<'_>, kind: BlobKind, name: &str, at: Mark, size: Option<usize>) {
+    let excess = match size {
+        Some(size) => format!("has {size} bytes, but at most {BLOB_MAX_BYTES} are allowed"),
+        None => format!("is larger than the limit of {BLOB_MAX_BYTES} bytes"),
+    };
+    let message = format!("the {} `{name}` {excess}", kind_word(kind));
     cx.problem(at, message, "put large files into the image or on a volume");
 }
 
@@ -290,8 +294,8 @@ pub fn content(
                     }
                     Some(Zeroizing::new(bytes))
                 }
-                Err(ReadError::TooLarge { max_bytes }) => {
-                    too_large(cx, kind, name, at, format!("has more than {max_bytes} bytes"));
+                Err(ReadError::TooLarge { .. }) => {
+                    too_large(cx, kind, name, at, None);
                     None
                 }
                 Err(e) => {

@@ -107,8 +107,8 @@ fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     let platforms: Vec<String> = items.iter().filter_map(|item| images::platform(cx, item)).collect();
     if platforms.len() > 1 {
         let text = format!(
-            "`{}`: the image is built only for the platforms of the cluster's nodes, or for the service's \
-             `platform`",
+            "`{}` lists several platforms, so the list is ignored: the image is built for the service's `platform` \
+             if that is set, and otherwise for the platforms of the cluster's nodes",
             field.path
         );
         cx.notice(field.at, text);

@@ -68,10 +68,20 @@ pub fn depends_on(
 fn left_out(cx: &mut Context<'_>, at: Mark, name: &str, dependency: Dependency, profiles: &[String]) {
     let profile = profiles.first().map(String::as_str).unwrap_or_default();
     if dependency.required {
-        let message = format!("the service `{name}` is not enabled: its profile `{profile}` is not active");
-        cx.problem(at, message, &format!("use `--profile {profile}`, or write `required: false`"));
+        let message = format!("`depends_on` needs the service `{name}`, whose profile `{profile}` is not active");
+        cx.problem(
+            at,
+            message,
+            &format!("use `--profile {profile}`; if the dependency is optional, add `required: false` to it instead"),
+        );
     } else {
-        cx.remark(at, format!("the dependency on `{name}` is ignored, because its profile `{profile}` is not active"));
+        cx.remark(
+            at,
+            format!(
+                "the dependency on `{name}` is ignored, because `{name}` belongs to the inactive profile \
+             `{profile}`"
+            ),
+        );
     }
 }
 

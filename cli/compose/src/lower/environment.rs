@@ -50,7 +50,10 @@ fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
             let name = shorten(&name);
             cx.remark(
                 at,
-                format!("the variable `{name}` has no value: it is unset in the container, even if the image sets it"),
+                format!(
+                    "the variable `{name}` has no value here or in your environment, so it is unset in the \
+                 container, even if the image sets it"
+                ),
             );
         }
         variables.insert(name, value);
@@ -75,8 +78,8 @@ fn say_kept_as_text(cx: &mut Context<'_>, field: &Field<'_>) {
             cx.remark(
                 entry.at,
                 format!(
-                    "the value of `{name}` is passed exactly as written; Docker Compose would reformat this \
-                     value unless it is in quotes"
+                    "the value of `{name}` is passed exactly as written, whereas Docker Compose rewrites \
+                 such numbers and booleans (1.10 becomes 1.1); quote the value to get the same result in both"
                 ),
             );
         }
@@ -105,7 +108,7 @@ pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, S
         labels.extend(cx.labels(&field));
         if labels.contains_key("com.docker.compose.project") {
             let text = "with the label `com.docker.compose.project`, `docker compose down -v` can remove this \
-                 service's containers and data; remove the label, so that Wherry can set it to PROJECT.wherry";
+                 service's containers and data; remove the label to prevent that";
             cx.remark(field.at, text.to_owned());
         }
     }

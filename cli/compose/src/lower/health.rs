@@ -67,7 +67,8 @@ fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> 
         Some("CMD-SHELL") if items.len() == 2 => Some(Some(shell(&items[1]))),
         Some("CMD-SHELL") if items.len() > 2 => {
             let message = format!(
-                "`{}`: the shell runs only `{}`; the remaining items become the shell's arguments $0, $1, ...",
+                "`{}`: the shell runs only `{}`, because CMD-SHELL takes the whole command as one string; if \
+                 the remaining items belong to the command, join them into that string",
                 field.path,
                 shorten(&items[1])
             );

@@ -45,7 +45,14 @@ fn environment(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, Stri
     for (name, value, at) in cx.pairs(field) {
         match value.or_else(|| cx.variable(at, &name)) {
             Some(value) => _ = variables.insert(name, value),
-            None => cx.remark(at, format!("the variable `{}` has no value, so it is ignored", shorten(&name))),
+            None => cx.remark(
+                at,
+                format!(
+                    "the variable `{}` has no value here or in your environment, so this entry of the hook's \
+                     `environment` is ignored",
+                    shorten(&name)
+                ),
+            ),
         }
     }
     variables

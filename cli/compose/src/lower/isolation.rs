@@ -167,10 +167,13 @@ fn namespace(cx: &mut Context<'_>, field: &Field<'_>, choices: &[(&str, Namespac
         return Some(*namespace);
     }
     let words: Vec<&str> = choices.iter().map(|(word, _)| *word).collect();
-    let hint = format!("use {}, or remove the key", words.join(", "));
+    let hint = format!("set the key to `{}`, or remove it", words.join("` or `"));
     if text.starts_with("service:") || text.starts_with("container:") {
-        let message =
-            format!("`{}: {}` is not supported: the containers may be on different nodes", field.path, shorten(text));
+        let message = format!(
+            "`{}: {}` is not supported: containers cannot share this namespace, because they may be on different nodes",
+            field.path,
+            shorten(text)
+        );
         cx.problem(field.node.at, message, &hint);
     } else {
         cx.problem(field.node.at, format!("`{}`: `{}` is not a valid value", field.path, shorten(text)), &hint);

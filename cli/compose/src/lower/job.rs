@@ -144,6 +144,10 @@ pub fn check_volumes(cx: &mut Context<'_>, services: &[Service], section: Option
         let Some(volume) = named_volume(spec) else { continue };
         let key = section.and_then(|jobs| jobs.node.child(name.as_str())?.child("x-wherry")?.get("every_node"));
         let message = format!("`{name}` cannot run on every node, because it mounts the named volume `{volume}`");
-        cx.problem(key.map_or(*at, |key| key.at), message, "remove `every_node`, or mount a host path");
+        cx.problem(
+            key.map_or(*at, |key| key.at),
+            message,
+            "remove `every_node`; if the job must run on every node, replace the volume with a host path instead",
+        );
     }
 }

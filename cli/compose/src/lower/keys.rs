@@ -62,7 +62,4 @@ pub const SECRET: NotYet = &[
 ];
 
 /// Unsupported keys in a service's `x-wherry`.
-pub const X_WHERRY: NotYet = &[(
-    "fence_lease",
-    "use `lost_after` instead: with `on_lost: fence`, it sets how long a container may run on a disconnected node",
-)];
+pub const X_WHERRY: NotYet = &[("fence_lease", "rename this key to `lost_after`")];

@@ -190,16 +190,27 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         let (name, alias) = text.split_once(':').unwrap_or((&text, &text));
         if name == alias {
             let message = format!(
-                "`{}` has no effect: on a shared network, `{}` is already reachable by its name; to reach \
-                 a service of another project, use `SERVICE.PROJECT`",
+                "`{}` has no effect: services that share a network need no link. If `{}` is a service of \
+                 another project, connect to the host name SERVICE.PROJECT",
                 field.path,
                 shorten(name)
             );
             cx.notice(field.at, message);
         } else {
             let (name, alias) = (shorten(name), shorten(alias));
-            let message = format!("`{}`: `{name}` cannot be given the alias `{alias}`", field.path);
-            cx.problem(at, message, &format!("remove the alias `{alias}`, and reach `{name}` as `SERVICE.PROJECT`"));
+            let message = format!(
+                "`{}`: `{name}` cannot be given the alias `{alias}`, because Wherry does not support aliases in \
+                 external links",
+                field.path
+            );
+            cx.problem(
+                at,
+                message,
+                &format!(
+                    "remove the alias `{alias}`, and connect to `{name}` by its service and project name, \
+                 as in `db.shop`"
+                ),
+            );
         }
     }
 }

@@ -47,7 +47,7 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
             cx.problem(
                 field.node.at,
                 unsupported("no service of this project has that `container_name`"),
-                "write `service:NAME`",
+                "write `service:NAME`, where NAME is a service of this project",
             );
         }
         _ => cx.problem(field.node.at, unsupported("there is no such mode"), "use `none`, `host` or `service:NAME`"),
@@ -60,11 +60,9 @@ fn of_builtin_network(cx: &mut Context<'_>, service: &mut Service) {
     let mut names = connectivity.networks.values().filter_map(|on| on.name.clone());
     let Some(builtin) = names.find(|name| name == "host" || name == "none") else { return };
     if service.spec.networks.len() > 1 || builtin == "none" && !service.ports.is_empty() {
-        let message = format!(
-            "`{}` is on the network `{builtin}`, but `host` and `none` cannot be combined with other \
-             networks, and `none` does not allow published ports",
-            service.name
-        );
+        let other = if service.spec.networks.len() > 1 { "other networks" } else { "`ports`" };
+        let message =
+            format!("`{}` is on the network `{builtin}`, which cannot be combined with {other}", service.name);
         return cx.problem(service.at, message, "remove one of the conflicting settings");
     }
     connectivity.networks.clear();
@@ -85,8 +83,8 @@ fn of_host(cx: &mut Context<'_>, at: Mark, service: &mut Service) {
     if service.spec.replicas > 1 && service.spec.placement.max_per_node != 1 {
         cx.notice(
             at,
-            "replicas on the same node share the host's ports; if the replicas listen on a port, set \
-             `max_replicas_per_node: 1`",
+            "with host networking, replicas on the same node share the host's ports; if the replicas listen \
+             on a port, set `max_replicas_per_node: 1` under `deploy.placement`",
         );
     }
     Arc::make_mut(&mut service.spec.container).isolation.host_network = true;

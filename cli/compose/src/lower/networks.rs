@@ -34,10 +34,7 @@ const DEFAULT: &str = "default";
 /// What a network may say that has no effect here, each with why.
 const WITHOUT_EFFECT: [(&str, &str); 5] = [
     ("attachable", "only services of the cluster can join the network"),
-    (
-        "driver_opts",
-        "Wherry manages the cluster's network itself, and TCP connections use the MTU of the host's routes",
-    ),
+    ("driver_opts", "Wherry manages the cluster's network itself, including its MTU"),
     ("enable_ipv4", "each container always gets one IPv4 address"),
     ("enable_ipv6", "each container always gets one IPv4 address"),
     ("labels", "Wherry manages the cluster's network itself"),
@@ -101,7 +98,7 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
             _ => cx.problem(
                 driver.node.at,
                 format!("`{}: {}` is not supported yet", driver.path, shorten(text)),
-                "remove this key: the ports published with `ports` are reachable at the node's own addresses",
+                "remove this key: Wherry connects containers across nodes without a network driver",
             ),
         }
     }
@@ -118,7 +115,7 @@ fn cluster_name(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Option<String> {
 
 /// The network's first IPv4 subnet.
 fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
-    const BY_CLUSTER: &str = "the cluster chooses addresses in the subnet";
+    const BY_CLUSTER: &str = "Wherry assigns IP addresses itself";
     let mut keys = cx.map(field)?;
     say_without_effect(cx, &mut keys, &[("driver", BY_CLUSTER), ("options", BY_CLUSTER)]);
     let mut first = None;
@@ -134,10 +131,11 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
                 }
                 Ok(net) => {
                     first = Some(net);
-                    let limits = "outgoing connections come from addresses in the cluster's own IP range";
+                    let limits = "Outgoing connections from containers have a source address in the cluster's own \
+                         IP range, not in this subnet";
                     cx.notice(
                         subnet.at,
-                        format!("`{path}` is used only for the `ipv4_address` settings of services: {limits}"),
+                        format!("`{path}` is used only for the `ipv4_address` settings of services. {limits}"),
                     );
                 }
                 Err(_) => cx.mismatch(&subnet, "a subnet such as 10.211.5.0/24"),
@@ -221,7 +219,7 @@ fn joined_one(cx: &mut Context<'_>, name: &str, field: &Field<'_>, joined: &mut 
         let Some(text) = cx.filled_text(&field) else { continue };
         match text.parse::<IpAddr>() {
             Ok(ip) if ip.is_ipv4() != (key == "ipv4_address") => {
-                cx.mismatch(&field, "an IPv4 address for `ipv4_address`, or an IPv6 address for `ipv6_address`")
+                cx.mismatch(&field, if ip.is_ipv4() { "an IPv6 address" } else { "an IPv4 address" })
             }
             Ok(IpAddr::V4(ip)) => joined.settings.entry(name.to_owned()).or_default().ipv4_address = Some(ip),
             Ok(ip) => joined.addresses.push(FixedAddress { ip, path: field.path, at: field.at }),
@@ -301,8 +299,10 @@ pub fn check_ipv6_addresses(cx: &mut Context<'_>, services: &[Service]) {
         match services.iter().find(|s| names(s, *ip)) {
             None => cx.notice(*at, format!("`{path}` has no effect: services have IPv4 addresses only")),
             Some(other) => {
-                let message =
-                    format!("`{path}`: `{}` relies on {ip}, but services have IPv4 addresses only", other.name);
+                let message = format!(
+                    "`{path}`: the configuration of `{}` refers to {ip}, but services have IPv4 addresses only",
+                    other.name
+                );
                 cx.problem(*at, message, "refer to the service by its name instead, and remove the IPv6 address");
             }
         }

@@ -79,14 +79,22 @@ fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) -> Opt
             cx.notice(
                 item.at,
                 format!(
-                    "`{}` has no effect: every node is a worker, even if its host also runs a Wherry server",
+                    "`{}` has no effect: this `node.role` constraint selects workers, and in Wherry every node \
+                     is a worker",
                     item.path
                 ),
             );
             None
         }
         ("worker", false) | ("manager", true) => {
-            cx.notice(item.at, format!("`{}` selects the nodes whose host also runs a Wherry server", item.path));
+            cx.notice(
+                item.at,
+                format!(
+                    "`{}` selects Swarm managers. In Wherry, it selects the nodes that also run a Wherry server (the \
+                     control plane)",
+                    item.path
+                ),
+            );
             Some(Constraint { attribute: "node.role".to_owned(), equal: true, value: "manager".to_owned() })
         }
         _ => {

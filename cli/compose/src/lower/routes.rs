@@ -179,7 +179,12 @@ fn cors(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
         );
     }
     let credentials = is_on(cx, &mut keys, "credentials");
-    let origins = origins.iter().filter_map(|f| cx.word(f, "an origin", |s| origin(&s.text, credentials))).collect();
+    let origins = origins
+        .iter()
+        .filter_map(|f| {
+            cx.word(f, if credentials { "a specific origin" } else { "an origin" }, |s| origin(&s.text, credentials))
+        })
+        .collect();
     let [methods, headers, expose_headers] =
         ["methods", "headers", "expose_headers"].map(|key| keys.take(key).map(|f| texts(cx, &f)));
     let methods = methods.iter().flatten().map(|method| method.to_ascii_uppercase()).collect();

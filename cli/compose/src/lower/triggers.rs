@@ -78,7 +78,11 @@ fn job_cron(cx: &mut Context<'_>, field: &Field<'_>, timezone: Option<&Field<'_>
     };
     cx.notice(
         field.node.at,
-        format!("`{}` works in Wherry, but Docker Compose does not accept {extension}", field.path),
+        format!(
+            "`{}` works in Wherry. Change it only if you also use Docker Compose, which does not accept \
+             {extension}",
+            field.path
+        ),
     );
     Some(cron)
 }
@@ -103,7 +107,13 @@ fn concurrency(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Concurrency> {
         _ => Err("write `forbid`, `queue` or `allow`".to_owned()),
     });
     if concurrency == Some(Concurrency::Allow) {
-        cx.notice(field.at, format!("`{}: allow` works in Wherry, but Docker Compose does not accept it", field.path));
+        cx.notice(
+            field.at,
+            format!(
+                "`{}: allow` works in Wherry. Change it only if you also use Docker Compose, which does not accept it",
+                field.path
+            ),
+        );
     }
     concurrency
 }

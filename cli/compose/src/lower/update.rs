@@ -117,6 +117,12 @@ pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
 pub fn say_forced(cx: &mut Context<'_>, at: Option<Mark>, spec: &ServiceSpec) {
     let forced = spec.collision().filter(|collision| !matches!(collision, Collision::HostPath(_)));
     if let Some((at, collision)) = at.zip(forced) {
-        cx.notice(at, format!("`order: start-first` is ignored, and the old container stops first: {collision}"));
+        cx.notice(
+            at,
+            format!(
+                "`order: start-first` is ignored: an update stops the old container before it starts the new one, \
+                 because {collision}"
+            ),
+        );
     }
 }

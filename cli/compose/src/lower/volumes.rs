@@ -40,8 +40,8 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
             cx.remark(
                 item.at,
                 format!(
-                    "`{target}` is an anonymous volume, which Wherry keeps for this service; to use a \
-                     named volume instead, write `data:{target}` before the service first starts"
+                    "`{target}` is an anonymous volume, which Wherry keeps across updates, so no change is \
+                     needed. If you later replace it with a new named volume, its data is not copied"
                 ),
             );
         }
@@ -58,7 +58,11 @@ pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mou
     }
     cx.notice(
         field.at,
-        format!("`{}` mounts the Docker socket, but does not provide registry credentials", field.path),
+        format!(
+            "`{}` mounts the Docker socket, but the container gets no registry credentials. To use private \
+             images, it must log in to the registry itself",
+            field.path
+        ),
     );
     let path = "/var/run/docker.sock".to_owned();
     let source = MountSource::Bind { path: path.clone(), create: false, propagation: None };
@@ -188,13 +192,13 @@ impl Options {
                 Some(MountSource::Bind { path, create, propagation })
             }
             other if !of_volume && propagation.is_none() => Some(other),
-            _ => {
-                let message = format!(
-                    "`{}`: `nocopy` and `subpath` apply only to named volumes, and propagation applies \
-                     only to host paths",
-                    item.path
-                );
-                cx.problem(item.at, message, "remove the options that do not apply to this mount type");
+            other => {
+                let rule = if of_volume && !matches!(other, MountSource::Volume { .. }) {
+                    "`nocopy` and `subpath` apply only to named volumes"
+                } else {
+                    "a propagation mode, such as `rslave`, applies only to host paths"
+                };
+                cx.problem(item.at, format!("`{}`: {rule}", item.path), "remove the option from this mount");
                 None
             }
         }
@@ -251,7 +255,8 @@ fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Op
             let absolute = absolute.to_string_lossy().replace(MAIN_SEPARATOR, "/");
             if path.starts_with('~') {
                 let message = format!(
-                    "`{}` refers to {absolute} on the node; paths that begin with `~` are not uploaded",
+                    "`{}` is mounted from {absolute} on the node that runs the container. Your local files are not \
+                     uploaded, because the path begins with `~`",
                     shorten(path)
                 );
                 cx.remark(field.node.at, message);
@@ -360,7 +365,7 @@ fn long_source(
 
 fn unknown_type(cx: &mut Context<'_>, kind: &Field<'_>, written: &str) -> Option<MountSource> {
     let why = match written {
-        "cluster" => "volumes are local to their nodes",
+        "cluster" => "Wherry has no equivalent of Swarm's cluster (CSI) volumes",
         "npipe" => "this mount type applies only to Windows containers",
         _ => "",
     };

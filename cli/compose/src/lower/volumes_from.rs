@@ -74,7 +74,11 @@ fn take_over(cx: &mut Context<'_>, services: &mut [Service], to: usize, from: &V
     let nameless = all.iter().find(|mount| mount.source == MountSource::Anonymous);
     if nameless.is_some() || !all.iter().any(is_shared) {
         let what = match nameless {
-            Some(mount) => format!("the volume of `{}` at `{}` is anonymous", from.service, shorten(&mount.target)),
+            Some(mount) => format!(
+                "the volume of `{}` at `{}` is anonymous, so it cannot be shared",
+                from.service,
+                shorten(&mount.target)
+            ),
             None => format!(
                 "`{}` mounts no volumes in this file, and volumes declared by its image cannot be shared",
                 from.service

@@ -77,7 +77,7 @@ fn an_ipv6_address_is_ignored_unless_somebody_relies_on_it() {
     let loaded = world().load(manifest("fd00::20").as_str()).expect("another address");
     assert!(notices(&loaded).contains("ipv6_address` has no effect"), "{}", notices(&loaded));
     let relied = refused(&manifest("fd00::2"));
-    assert!(relied.contains("`web` relies on fd00::2"), "{relied}");
+    assert!(relied.contains("`web` refers to fd00::2"), "{relied}");
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn declared_volumes_and_networks() {
     assert_eq!(got["volumes"]["ext"], json!({"docker_name": "ext", "external": true, "labels": {}}));
     assert_eq!(
         notices(&loaded),
-        "compose.yaml:2:3: services without a `restart` policy are restarted unless they exit with code 0: a, b, c\n\
+        "compose.yaml:2:3: these services have no `restart` policy, so they are restarted unless they exit with code 0: a, b, c\n\
          compose.yaml:15:11: `networks.front.driver` has no effect: Wherry manages the cluster's network itself\n"
     );
 }
@@ -236,7 +236,7 @@ fn restart_policies_of_deploy() {
          compose.yaml:7:24: `services.web.deploy.restart_policy.delay` has no effect: the first restart is immediate, and the delay for later restarts grows from 100 ms to 60 s\n\
          compose.yaml:7:35: `services.web.deploy.restart_policy.window` has no effect: the failure count is reset after the container has been ready for some time\n\
          compose.yaml:7:47: `services.web.deploy.restart_policy.max_attempts` has no effect without `condition: on-failure`: restarts continue with backoff\n\
-         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: every node is a worker, even if its host also runs a Wherry server\n"
+         compose.yaml:8:33: `services.web.deploy.placement.constraints[0]` has no effect: this `node.role` constraint selects workers, and in Wherry every node is a worker\n"
     );
 }
 
@@ -330,7 +330,7 @@ fn configs_and_secrets() {
     assert!(!format!("{loaded:?}").contains("geheim"), "a secret is never shown");
     assert_eq!(
         loaded.with_digests(&BTreeMap::new()).expect_err("none").to_string(),
-        "the config `one` was not uploaded: its digest is missing"
+        "the config `one` was not uploaded because of a bug in Wherry; please report it"
     );
     let digests = loaded
         .blobs
@@ -430,7 +430,7 @@ fn notices_say_what_is_otherwise() {
          compose.yaml:8:5: `develop` is used only by Docker Compose: Wherry does not watch files\n\
          compose.yaml:9:5: `services.web.command` does not run in a shell, so `|` is passed to the program literally; to use a shell, write [\"sh\", \"-c\", \"...\"]\n\
          compose.yaml:11:22: `services.web.ports[0].app_protocol` has no effect: connections are forwarded unchanged\n\
-         compose.yaml:12:19: the variable `NOPE` has no value: it is unset in the container, even if the image sets it\n\
+         compose.yaml:12:19: the variable `NOPE` has no value here or in your environment, so it is unset in the container, even if the image sets it\n\
          compose.yaml:13:16: the variable `GONE` is not set: an empty string is used\n"
     );
 }
@@ -484,7 +484,7 @@ fn an_order_that_cannot_be_had_is_said() {
         )
     };
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data\"]\nvolumes: {data: {}}\n")));
-    let told = "6:9: `order: start-first` is ignored, and the old container stops first: both containers write to volume `data`";
+    let told = "6:9: `order: start-first` is ignored: an update stops the old container before it starts the new one, because both containers write to volume `data`";
     assert!(said.contains(told), "{said}");
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data:ro\"]\nvolumes: {data: {}}\n")));
     assert!(!said.contains("start-first"), "{said}");

@@ -77,17 +77,17 @@ fn files_that_are_not_yaml_text() {
         (
             world().file("big", vec![b'x'; 600 * 1024]),
             format!("{services}    secrets: [s]\nsecrets:\n  s:\n    file: big\n").into(),
-            "compose.yaml:7:11: the secret `s` has more than 512000 bytes, but at most 512000 are allowed\n  hint: put large files into the image or on a volume\n",
+            "compose.yaml:7:11: the secret `s` is larger than the limit of 512000 bytes\n  hint: put large files into the image or on a volume\n",
         ),
         (
             world().named("Shop!"),
             services.into(),
-            "compose.yaml: -p Shop!: project name `Shop!` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit\n",
+            "compose.yaml: -p Shop!: project name `Shop!` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use a name such as `my-shop`, with at most 63 characters\n",
         ),
         (
             world().env("COMPOSE_PROJECT_NAME", "A"),
             services.into(),
-            "compose.yaml: COMPOSE_PROJECT_NAME=A: project name `A` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use at most 63 characters from a-z, 0-9, `-` and `_`, and start with a letter or digit\n",
+            "compose.yaml: COMPOSE_PROJECT_NAME=A: project name `A` may contain only a-z, 0-9, `-` and `_`, and must start with a letter or digit\n  hint: use a name such as `my-shop`, with at most 63 characters\n",
         ),
     ];
     for (world, manifest, want) in cases {

@@ -91,13 +91,13 @@ fn what_is_not_translated_says_why_and_still_applies() {
     let (exec, cron) = (ofelia("job-exec", &["command=x"], ""), cronjob(&[], "replicas: 0"));
     for (manifest, why) in [
         (exec.replace("image: a", "image: 'mcuadros/ofelia:0.3'"), "runs its own ofelia"),
-        (exec.replace("enabled=true", "enabled=false"), "is not true"),
+        (exec.replace("enabled=true", "enabled=false"), "lacks the label `ofelia.enabled=true`"),
         (exec.replace("other:", "App-Tidy:"), "is already in use"),
         (exec.replace("tidy", &"t".repeat(70)), "will not run"),
         (exec.replace("@daily", "nightly"), "five fields"),
         (exec.replace("job-exec", "job-local"), "ofelia's own container"),
-        (ofelia("job-exec", &[], ""), "the label `command` is missing"),
-        (ofelia("job-exec", &["command=x", "magic=1"], ""), "`magic` is not supported"),
+        (ofelia("job-exec", &[], ""), "its `command` label is missing"),
+        (ofelia("job-exec", &["command=x", "magic=1"], ""), "`ofelia.job-exec.tidy.magic` is not supported"),
         (ofelia("job-exec", &["command=x", "container=other"], ""), "does not refer to this service"),
         (ofelia("job-run", &["image=a", "volume=/etc:/x"], ""), "host path"),
         (ofelia("job-run", &["image=a", "volume=data:/x"], ""), "must name a volume"),

@@ -86,9 +86,10 @@ pub(super) async fn targets(session: &mut Session, format: Format) -> Result<Exi
         ]);
     }
     if table.is_empty() {
-        session
-            .terminal
-            .say(&format!("there are no backup targets; add one with `{} backup target add`", session.ctl()));
+        session.terminal.say(&format!(
+            "there are no backup targets; add one with `{} backup target add NAME LOCATION`",
+            session.ctl()
+        ));
     }
     print(session, format, &list, &table).map(|()| Exit::Done)
 }

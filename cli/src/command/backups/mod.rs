@@ -38,9 +38,8 @@ async fn verify(session: &mut Session, only: Option<&str>, quick: bool) -> Resul
     }
     let targets = client.backup_targets().await?.ok_or_else(too_old)?;
     if targets.is_empty() {
-        return Err(
-            Failure::refused("there is no backup target").hint("add a backup target with `ctl backup target add`")
-        );
+        return Err(Failure::refused("there is no backup target")
+            .hint("add a backup target with `ctl backup target add NAME LOCATION`"));
     }
     let mut failed = Vec::new();
     for target in targets {

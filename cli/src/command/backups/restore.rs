@@ -38,7 +38,10 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     agree(
         session,
         args.yes,
-        &format!("Restore into {names}? Containers are stopped during the restore, and the previous content is kept."),
+        &format!(
+            "Restore into {names}? Containers are stopped during the restore, and the replaced data is kept in \
+             separate volumes."
+        ),
     )?;
     let rename = args.rename.clone().unwrap_or_default();
     for (index, one) in chosen.iter().enumerate() {
@@ -115,8 +118,8 @@ fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {
     let taken = chosen.before_empty_start.iter().filter(|(key, _)| chosen.volumes.contains_key(*key));
     let sentence = |(key, before)| {
         format!(
-            "snapshot {id} was taken after {project}/{key} was started as an empty volume; {before} is \
-             the last snapshot from before that"
+            "snapshot {id} was taken after volume {project}/{key} was replaced by an empty one; {before} is the \
+             last snapshot from before the replacement"
         )
     };
     taken.map(sentence).collect()
@@ -129,8 +132,8 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
     let left = Vec::from_iter(whole.volumes.keys().map(String::as_str).filter(|key| !is_taken(key))).join("`, `");
     if !left.is_empty() {
         warnings.push(format!(
-            "only part of snapshot {id} is restored: it also contains `{left}`, so the volumes may be \
-             inconsistent with each other afterwards"
+            "only part of snapshot {id} is restored. The current data in `{left}` stays as it is, and may not \
+             match the restored data"
         ));
     }
     let earlier = all.iter().filter(|b| b.at_unix_ms < chosen.at_unix_ms && b.volumes.keys().any(|key| is_taken(key)));

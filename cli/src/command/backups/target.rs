@@ -28,8 +28,8 @@ pub(super) async fn add(session: &mut Session, args: &TargetAddArgs) -> Result<E
     };
     follow(session, &client, CopyCall::PutTarget(request)).await.map_err(|failure| match new_file {
         Some(file) => failure.hint(format!(
-            "keep the new password, because the repository may already use it; run the command again with \
-             --password-file {}",
+            "keep the new password, because the repository may already use it. If you run the command again, \
+             replace --new-password-file with --password-file {}",
             shell_word(&file.to_string_lossy())
         )),
         None => failure,

@@ -13,7 +13,7 @@ pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<Exit, Fail
     match &args.command {
         None => serve::run(session, args).await,
         Some(_) if args.no_open || args.port.is_some() => Err(Failure::usage(
-            "--port and --no-open apply only to a console that runs on this machine; remove these flags",
+            "--port and --no-open apply only to `ctl console` without a subcommand; remove these flags",
         )),
         Some(ConsoleCommand::Publish(args)) => published::publish(session, args).await,
         Some(ConsoleCommand::Link(args)) => published::link(session, args).await,

@@ -43,7 +43,7 @@ impl Proxy {
             return error(
                 StatusCode::FORBIDDEN,
                 Code::PermissionDenied,
-                "open the link that `ctl console` has printed",
+                "the console cannot be used from this address; open the link that `ctl console` has printed",
             );
         }
         let shown = request.headers().get(AUTHORIZATION).and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
@@ -59,7 +59,8 @@ impl Proxy {
                 None => error(
                     StatusCode::CONFLICT,
                     Code::FailedPrecondition,
-                    "this link has already been used, or has expired",
+                    "this link has already been used, or has expired. For a new link, press Enter in the \
+                     terminal that runs `ctl console`",
                 ),
             },
             (_, None) => {

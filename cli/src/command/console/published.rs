@@ -124,9 +124,15 @@ fn describe(now: &v1::Publication) -> String {
         lines.extend([("Cause", now.cause.clone()), ("Next", now.next.clone())]);
     }
     match &now.provider {
-        None => lines.push(("Sign-in", "by links".to_owned())),
+        None => lines.push(("Sign-in", "with a link from `ctl console link`".to_owned())),
         Some(provider) => {
-            lines.push(("Sign-in", format!("by links, and at {} as client {}", provider.issuer, provider.client_id)));
+            lines.push((
+                "Sign-in",
+                format!(
+                    "with a link from `ctl console link`, or through {} (client id {})",
+                    provider.issuer, provider.client_id
+                ),
+            ));
             lines.push(("Claim", provider.groups_claim.clone()));
             lines.extend(
                 provider.groups.iter().map(|g| ("Group", format!("{}: {}", g.group, rights(&g.role, &g.project)))),

@@ -52,8 +52,8 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
         exceptions(&export)
     ));
     if args.sample_ppm.is_none() && !args.replace && signals(&export).any(|signal| signal == Signal::Traces) {
-        let note = "services that create their own traces now follow the gateway's sampling decisions; set \
-             the sampling rate with --sample";
+        let note = "by default, 1% of the gateway's requests are traced. This rate also applies to services \
+         that create their own traces. To change it, repeat this command with --replace --sample PERCENT";
         session.terminal.notes([note.to_owned()]);
     }
     if expires {
@@ -132,8 +132,9 @@ fn table(exports: &[v1::ExportSummary]) -> Table {
 
 fn troubles(export: &v1::ExportSummary) -> impl Iterator<Item = String> {
     let name = &export.name;
-    let loss = rfc3339(export.last_loss_at_unix_ms)
-        .map(|at| format!("export {name} last lost or missed data at {at}: {}", export.last_loss));
+    let loss = rfc3339(export.last_loss_at_unix_ms).map(|at| {
+        format!("export {name} did not deliver some data, most recently at {at}. Cause: {}", export.last_loss)
+    });
     export.problems.iter().map(move |problem| format!("export {name} is failing on {problem}")).chain(loss)
 }
 

@@ -28,9 +28,8 @@ pub(super) async fn run(
             .hint("specify fewer services or a shorter time range"));
     }
     if answer.logs.is_empty() {
-        return Err(Failure::refused("no node has logs of a matching previous container").hint(
-            "a container that crashed is restarted in place: its earlier output is in `ctl logs` without --previous",
-        ));
+        return Err(Failure::refused("--previous found no logs of containers that were replaced or removed")
+            .hint("to see the output from before a crash or restart, run `ctl logs` without --previous"));
     }
     Ok(Exit::Done)
 }
@@ -47,7 +46,7 @@ pub(super) fn print(
         let all: Vec<_> = log.lines.iter().flat_map(v1::LogLines::lines).collect();
         let skipped = args.tail.map_or(0, |tail| all.len().saturating_sub(tail as usize));
         if log.cut && skipped == 0 {
-            notes.push(format!("only the last {} lines of {source} {} were kept", all.len(), TaskId(log.task)));
+            notes.push(format!("only the last {} lines of {source} (task {}) were kept", all.len(), TaskId(log.task)));
         }
         for line in all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= args.since.unwrap_or(0)) {
             let mut one = v1::LogLines { source: source.clone(), task: log.task, ..v1::LogLines::default() };

@@ -138,8 +138,9 @@ pub(super) fn say_still_awaited(session: &mut Session, snapshot: &v1::Snapshot, 
         let service = other.services.iter().find(|service| done.services.contains(service))?;
         let (title, host) = (title(other), host(snapshot, other));
         Some(format!(
-            "{service} also uses volume {title} on {host}, and will wait for that volume unless it \
-             is on shared storage; restore or abandon that volume too"
+            "{service} also uses volume {title} on {host}, and will wait for it unless it is on shared \
+             storage. Restore that volume too. Only if its data cannot be recovered, give it up with `ctl \
+             volume abandon {title} --node {host}`"
         ))
     }));
 }

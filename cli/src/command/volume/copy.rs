@@ -87,7 +87,8 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
             .map_err(|failure| failure.hint("restore the volume onto another node with --to NODE"))?;
     } else if !is_lost(&snapshot, volume) {
         check_together(&snapshot, &chosen).map_err(|failure| {
-            failure.hint("move both volumes with `ctl volume move`, and then restore without --to")
+            failure
+                .hint("move both volumes with `ctl volume move VOLUME VOLUME --to NODE`, and then restore without --to")
         })?;
     }
     agree(
@@ -130,9 +131,9 @@ pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Re
         readable(&snapshot, &one)?;
         if snapshot.volumes.iter().any(|v| v.docker_name == one.volume.docker_name && v.node == to.id) {
             let (host, name) = (&to.hostname, &one.volume.docker_name);
-            session
-                .terminal
-                .notes([format!("{host} already has a copy of `{name}`; that copy will be kept under a new name")]);
+            session.terminal.notes([format!(
+                "{host} already has a Docker volume `{name}`; its content will be kept under a new name"
+            )]);
         }
         chosen.push(one);
     }
@@ -230,7 +231,10 @@ fn check_together(snapshot: &v1::Snapshot, chosen: &[ChosenVolume]) -> Result<()
         Vec::from_iter(chosen.iter().flat_map(|one| one.volume.services.iter().map(|s| (s, &one.volume.node))));
     for other in snapshot.volumes.iter().filter(|v| !is_chosen(v) && !v.kept && v.service.is_none()) {
         if let Some(service) = other.services.iter().find(|service| services.contains(&(service, &other.node))) {
-            return Err(Failure::refused(format!("{service} also needs volume {}", volumes::title(other))));
+            return Err(Failure::refused(format!(
+                "{service} also needs volume {}, and a service's volumes must stay on one node",
+                volumes::title(other)
+            )));
         }
     }
     Ok(())
@@ -314,7 +318,7 @@ async fn prepare(client: &Client, volumes: &[ChosenVolume], to_node: &str) -> Re
     let now = client.snapshot("", 0).await?;
     if any(&now, volumes, |_, v| v.state() == Some(VolumeState::Locked)) {
         return Err(Failure::refused("the volume is already being copied")
-            .hint("wait for the other copy to finish; if it was interrupted, its lock expires within 30 s"));
+            .hint("wait for the other backup, restore or move to finish; if that was interrupted, try again in 30 s"));
     }
     refuse_foreign_users(&inventory(client, "", false).await?.0, volumes, to_node)?;
     Ok(running_services(&now, volumes))
@@ -334,7 +338,8 @@ fn refuse_foreign_users(snapshot: &v1::Snapshot, volumes: &[ChosenVolume], to_no
     for volume in snapshot.volumes.iter().filter(is_copied) {
         if let Some(user) = volume.foreign_users.iter().find(|user| user.running) {
             let (name, host) = (&volume.docker_name, volumes::host(snapshot, volume));
-            let failure = Failure::refused(format!("the container `{}` on {host} is using volume `{name}`", user.name));
+            let failure =
+                Failure::refused(format!("the container `{}` on {host} is using Docker volume `{name}`", user.name));
             return Err(failure.hint("stop that container first; nothing was changed"));
         }
     }
@@ -349,7 +354,11 @@ async fn prolong(volumes: &[ChosenVolume]) -> Result<(), Failure> {
         let asked = now_ms();
         change_all(volumes, VolumeAction::Lock).await?;
         if now_ms().saturating_sub(std::mem::replace(&mut last, asked)) > LOCK_TRUSTED_MS {
-            return Err(Failure::refused("copy failed: ctl renewed its lock on the volume too late").hint("try again"));
+            return Err(Failure::refused(
+                "copy failed: ctl was out of contact with the cluster for too long, so \
+                 containers may have written to the volume meanwhile",
+            )
+            .hint("try again"));
         }
     }
 }

@@ -116,7 +116,12 @@ pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Re
                 return Err(Failure::new(Exit::TimedOut, format!("{title} is still being removed"))
                     .hint("see `ctl volume list`"));
             }
-            Some(_) => return Err(Failure::refused(format!("{title} was not removed, because a container mounts it"))),
+            Some(_) => {
+                return Err(Failure::refused(format!(
+                    "{title} was not removed, because a container mounts it; find the container with `ctl \
+                     volume list`, remove it, and try again"
+                )));
+            }
         }
     }
     let (snapshot, _) = inventory(&client, "", false).await?;

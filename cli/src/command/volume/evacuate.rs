@@ -52,7 +52,10 @@ pub async fn run(session: &mut Session, client: &Client, node: &str, waits: bool
         let has_left = |v: &&v1::Volume| !movable(&after, node).any(|other| other.docker_name == v.docker_name);
         let moved = Vec::from_iter(movable(&before, node).filter(has_left).map(chosen));
         if waits && until_running(session, running_services(&before, &moved)).await? != Exit::Done {
-            return Err(Failure::new(Exit::Interrupted, "interrupted after a volume move; the drain was not started"));
+            return Err(Failure::new(
+                Exit::Interrupted,
+                "interrupted after a volume move; the drain was not started. Run the same command again to continue",
+            ));
         }
     }
 }

@@ -23,7 +23,7 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
     let age = age_since(before.at_unix_ms, at);
     session.terminal.say(&format!(
         "the standby copy on {place} is {age} old. If you switch to it, the data written since then will be \
-         missing. The old copy, {title}, is kept"
+         missing. The original volume {title} is not deleted"
     ));
     agree(session, yes, "Switch to the standby copy?")?;
     let request = v1::PromoteVolumeRequest { project: volume.project.clone(), volume: chosen.api_name() };

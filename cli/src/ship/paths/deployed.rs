@@ -25,7 +25,7 @@ pub fn refuse_to_fill(key: &str, volume: &Directory) -> Failure {
     Failure::refused(format!(
         "cannot copy {key} into the volume {volume}, which already contains data; nothing was applied"
     ))
-    .hint(format!("to keep using the volume's existing data, use --directory {key}=empty"))
+    .hint(format!("to keep the volume's data, use --directory {key}=empty (here, `empty` means: copy nothing)"))
     .hint("to fill the volume again, first back it up and remove it; see `ctl volume --help`")
 }
 
@@ -51,12 +51,14 @@ pub fn host_path<'a>(
             Some(DirectoryMode::Host) => Ok(Some(old)),
             _ if leaves(old) => Ok(None),
             None if Path::new(old) == path.absolute => Ok(Some(old)),
-            _ => Err(Failure::refused(format!("host path {old} may contain the data of {key}; nothing was applied"))
-                .hint(format!("to keep using the existing data, add {}", flag("host")))
-                .hint(format!(
-                    "to continue without the data, or if you have moved it yourself, add {}; nothing is deleted",
-                    leave(old)
-                ))),
+            _ => Err(Failure::refused(format!(
+                "host path {old} may contain data that an earlier deployment wrote to {key}; nothing was applied"
+            ))
+            .hint(format!("to keep using the existing data, add {}", flag("host")))
+            .hint(format!(
+                "to continue without the data, or if you have moved it yourself, add {}; nothing is deleted",
+                leave(old)
+            ))),
         };
     };
     // After a rollback or a deletion, only the user knows which of the two is newer.
@@ -73,7 +75,11 @@ pub fn host_path<'a>(
     let on_host = if is_deleted { format!("{} {}", flag("host"), leave(&volume)) } else { flag("host") };
     Err(Failure::refused(format!("{key} has data both in {old} and in the volume {volume}; nothing was applied"))
         .hint(format!("to keep using the host path, use {on_host}"))
-        .hint(format!("to keep using the volume's existing data, use {} {}", flag("empty"), leave(old))))
+        .hint(format!(
+            "to keep the volume's data, use {} {} (here, `empty` means: copy nothing)",
+            flag("empty"),
+            leave(old)
+        )))
 }
 
 /// The host path that the present release mounts in place of this one. Another checkout has the project in another

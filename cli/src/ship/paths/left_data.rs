@@ -108,7 +108,9 @@ impl Change<'_> {
         if self.cluster.release.is_none() {
             let is_new = !matches!(self.mapping.decision, Decision::Keep(_));
             let left = self.cluster.volumes.iter().filter(|name| is_new && self.is_of_a_path(name) && !stays(name));
-            return left.map(|name| (name.clone(), "mount it with its previous path".to_owned())).collect();
+            return left
+                .map(|name| (name.clone(), "change the path in the Compose file back to what it was".to_owned()))
+                .collect();
         }
         let mut places = ours.iter().filter_map(|(service, target)| place(covering(self.rewritten, service, target)?));
         if places.any(|name| self.cluster.is_mounted(name)) {
@@ -129,7 +131,7 @@ impl Change<'_> {
         let is_this_path = path == *key || path == name && is_on_host && Path::new(name).ends_with(ending(key));
         let how = match (is_this_path, is_on_host) {
             (true, true) if self.mapping.mode() == Some(DirectoryMode::Host) => {
-                "move the directory back to its previous location".to_owned()
+                "move the project's directory back, so that the relative path points there again".to_owned()
             }
             (true, true) => format!("use --directory {}=host", shell_word(key)),
             (true, false) => keep_the_volume(key),

@@ -100,7 +100,7 @@ fn answers(
         }
         let known = Vec::from_iter(paths.iter().map(|path| path.key.as_str())).join(", ");
         let hint = if known.is_empty() {
-            "the Compose file has no relative paths".to_owned()
+            "the Compose file has no relative paths, so omit --directory".to_owned()
         } else {
             format!("the Compose file mounts {known}")
         };

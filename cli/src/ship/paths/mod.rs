@@ -74,11 +74,11 @@ impl Paths {
                 let mut failure = Failure::refused(why);
                 if was_volume && volume.starts_with("dir-") {
                     failure = failure.hint(format!(
-                        "to configure the volume that an earlier apply created for {key}, replace {key} with \
+                        "if `{volume}` is meant to be the volume that already stores {key}, replace {key} with \
                          `{volume}` in the services' `volumes`; its data is kept"
                     ));
                 }
-                return Err(failure.hint("if the two are unrelated, rename the path or the volume"));
+                return Err(failure.hint("if the volume is meant for other data, rename it in the Compose file"));
             }
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
@@ -90,8 +90,9 @@ impl Paths {
         }
         for (name, volume) in loaded.spec.volumes.iter().filter(|_| shipment.cluster.here().is_none()) {
             let is_local = |device: &&String| Path::new(device).starts_with(&loaded.dir) || device.starts_with('.');
-            let note =
-                |device| format!("the device {device} of volume {name} is a path on the node, and is not uploaded");
+            let note = |device| {
+                format!("volume {name} has `device: {device}`, which is not uploaded; that path must exist on the node")
+            };
             session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
         }
         Ok(paths)
@@ -205,7 +206,7 @@ impl Paths {
         }
         let tree = self.list(session, mapping)?;
         for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
-            session.terminal.notes([format!("the upload of {key} includes {private}")]);
+            session.terminal.notes([format!("the upload of {key} includes {private}, which may contain secrets")]);
         }
         let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
@@ -237,7 +238,10 @@ impl Paths {
     fn list(&self, session: &mut Session, mapping: &Mapping) -> Result<Tree, Failure> {
         let key = &mapping.path.key;
         if let Some(outside) = &mapping.path.leads_to {
-            let why = format!("{key} points outside the project's directory, to {}", outside.display());
+            let why = format!(
+                "{key} follows a symbolic link that points outside the project's directory, to {}",
+                outside.display()
+            );
             return Err(Failure::refused(why)
                 .hint("to upload the link's target, use the target's relative path in the Compose file"));
         }
@@ -268,9 +272,9 @@ impl Paths {
         let is_other = || known.fingerprint == NO_CONTENT || now().ok().is_none_or(|now| now != known.fingerprint);
         if has_content && !known.fingerprint.is_empty() && is_other() {
             session.terminal.notes([format!(
-                "{key} has changed on this machine since it became a volume, and the changes are not uploaded. Use \
-                 `ctl cp` to copy files into the volume, or --directory {key}=send to replace the volume with this \
-                 machine's copy in every release"
+                "{key} has changed on this machine since it became a volume, and the changes are not uploaded. To \
+                 copy them into the volume once, use `ctl cp`. If {key} holds only configuration, add --directory \
+                 {key}=send to use this machine's copy instead of the volume in every release"
             )]);
         }
     }
@@ -328,8 +332,7 @@ fn unreadable(key: &str, error: &io::Error) -> Failure {
     let failure = Failure::refused(format!("{key} cannot be uploaded: {error}"));
     match error.kind() {
         io::ErrorKind::FileTooLarge => failure.hint(format!(
-            "put the files into an image, or copy them to a node. For files on a node, use their absolute path, or \
-             run ctl on that node with --directory {key}=host"
+            "copy the files to a node, and replace {key} in the Compose file with their absolute path on that node"
         )),
         _ => failure.hint("nothing was applied"),
     }

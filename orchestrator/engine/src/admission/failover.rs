@@ -18,7 +18,7 @@ pub(super) fn admit(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpe
     if failover.on_lost == Some(OnLost::Wait) && failover.lost_after_ms.is_some() {
         return Some(problem(
             &at,
-            "`on_lost: wait` waits without a time limit",
+            "`lost_after` cannot be combined with `on_lost: wait`, which waits without a time limit",
             "remove either `lost_after` or `on_lost`",
         ));
     }

@@ -30,7 +30,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
                 problems.push(problem(
                     &field,
                     &format!("{address} {fault}"),
-                    "choose another address, or use the service's name",
+                    "choose another address; if clients connect by service name, just remove `ipv4_address`",
                 ));
             }
         }

@@ -37,8 +37,10 @@ pub(crate) fn admit(before: &State, after: &State, spec: &ProjectSpec) -> Option
             return Some(problem(&field(key), &message, &hint));
         }
         let own = now.iter().find(|candidate| candidate.project == spec.name)?;
-        let message =
-            format!("on a shared network, `{name}` is already the name of the forward-auth service of `{key}`");
-        Some(problem(&field(own), &message, "choose another name, or remove the service from that network"))
+        let message = format!(
+            "`{key}` already uses another service named `{name}` for forward-auth, on a network that this service \
+             would join"
+        );
+        Some(problem(&field(own), &message, "choose another name, so that login checks cannot reach the wrong service"))
     })
 }

@@ -112,7 +112,7 @@ fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, 
     if networks.any(|on| matches!(on.name.as_deref(), Some("" | OPEN_NETWORK))) {
         problems.push(problem(
             &format!("services.{name}.networks"),
-            "a network's name is not valid",
+            "a network's name cannot be empty or `*`",
             "use letters and digits",
         ));
     }
@@ -128,9 +128,10 @@ fn admit_network(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, 
         Some(owner) if !owner.container.isolation.is_on_bridge() => {
             ("has a `network_mode` itself", "set the same `network_mode` for both services")
         }
-        Some(owner) if owner.mode == ServiceMode::Replicated && owner.replicas > 1 => {
-            ("must have one replica", "scale that service to 1, or use `mode: global` for both services")
-        }
+        Some(owner) if owner.mode == ServiceMode::Replicated && owner.replicas > 1 => (
+            "must have one replica to share its network, but has several",
+            "scale that service to 1, or use `mode: global` for both services",
+        ),
         Some(_) => return,
     };
     problems.push(problem(&at, &format!("`{name}` uses the network of `{named}`, which {fault}"), hint));

@@ -74,7 +74,8 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
         if has.clone().map(|claim| claim.2).sum::<u64>() > had.map(|claim| claim.2).sum() {
             let (service, ..) = has.min_by_key(|claim| before.contains(claim))?;
             let message = format!("the project has a quota of {}, so `{service}` needs a limit", in_words(allowed));
-            let hint = format!("set `deploy.resources.limits.{name}`; for a job, set `cpus` and `mem_limit`");
+            let hint =
+                format!("set `deploy.resources.limits.{name}` (in a job, the limit keys are `cpus` and `mem_limit`)");
             return Some(problem(&format!("services.{service}"), &message, &hint));
         }
         let total = Some(sum(resource, &after)).filter(|total| *total > allowed.max(sum(resource, &before)))?;

@@ -44,8 +44,8 @@ pub(crate) fn notices(state: &State, spec: &ProjectSpec) -> Vec<String> {
         .filter(|name| state.found_on(&spec.volumes[*name].name_in_docker(&spec.name, name)).next().is_none())
         .map(|name| {
             format!(
-                "volume `{name}` starts empty; its data may be on {missing}, which the cluster has not seen since the \
-             restore"
+                "volume `{name}` starts empty; its data may be on {missing}, which the cluster has not seen since \
+                 the restore. If you need that data, bring {missing} back before you use the volume"
             )
         })
         .collect()

@@ -45,7 +45,7 @@ fn of_cluster(state: &State) -> Users {
     let mut users = Users::new();
     users.extend(of_servers.map(|port| ((Protocol::Tcp, port), "the cluster's servers".to_owned())));
     let health = state.gateway().settings.health_port;
-    users.extend(health.map(|port| ((Protocol::Tcp, port), "the health URL of the nodes".to_owned())));
+    users.extend(health.map(|port| ((Protocol::Tcp, port), "the gateway's `health-port` setting".to_owned())));
     let tunnels = of_nodes.chain([VXLAN_PORT, WIREGUARD_PORT]);
     users.extend(tunnels.map(|port| ((Protocol::Udp, port), "the tunnels between nodes".to_owned())));
     users.retain(|(_, port), _| *port > 0);

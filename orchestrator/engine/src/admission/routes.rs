@@ -34,7 +34,7 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
         return problems.push(problem(
             "services",
             "the cluster's routes would be larger than 1 MiB",
-            "use wildcards, or fewer routes",
+            "use fewer routes; a wildcard host such as `*.example.com` can replace many",
         ));
     }
     let (mut names, mut conditions) = (BTreeSet::new(), BTreeMap::new());
@@ -46,8 +46,12 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
                 let message = format!("a service can have at most {ROUTES_PER_SERVICE_MAX} routes");
                 return problems.push(problem(&field(service, route), &message, "list several hosts in one route"));
             }
-            _ if !names.insert((service, &route.name)) => "the route name is used twice".to_owned(),
-            (_, Some(other)) if !route.from_labels => format!("`{other}` has a route for the same requests"),
+            _ if !names.insert((service, &route.name)) => {
+                "the route name is used twice; rename one of the routes".to_owned()
+            }
+            (_, Some(other)) if !route.from_labels => {
+                format!("`{other}` has a route for the same requests; change the host or path of one route")
+            }
             _ => continue,
         };
         problems.push(problem(&field(service, route), &format!("route `{:.128}`: {fault}", route.name), ""));
@@ -65,14 +69,18 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
     for (service, route) in routes_of(spec) {
         for (claim, owner) in claims(route).iter().filter_map(|claim| owners.remove_entry(claim)) {
             let message = match claim.as_str() {
-                ANY_HOST => format!("`{owner}` already has a route without a host"),
+                ANY_HOST => format!(
+                    "`{owner}` already has a route without a host name, and only one project can have such a \
+                     catch-all route"
+                ),
                 host => format!("host {host} belongs to `{owner}`"),
             };
             let hint = match route.from_labels {
                 true => {
-                    "choose another host; if your own proxy reads all labels, an admin can run `ctl gateway settings labels=off`"
+                    "choose another host name. If all routing labels in the cluster are meant for your own proxy, an \
+                     admin can make Wherry ignore them with `ctl gateway settings labels=off`"
                 }
-                false => "choose another host, or put both services into one project",
+                false => "choose another host name for this route; only services of the same project can share one",
             };
             problems.push(problem(&field(service, route), &message, hint));
         }
@@ -107,12 +115,9 @@ fn taken_labels(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
     let (user, _) = public_routes(state, spec).find(|(_, route)| gives_way && route.from_labels)?;
     Some(problem(
         &format!("services.{proxy}.image"),
-        &format!(
-            "the gateway routes requests to `{user}` based on its labels, and would stop doing so if this proxy \
-             were deployed"
-        ),
-        "run `ctl gateway settings labels=on` to keep these routes in the gateway, or set `labels=off` to let \
-         your proxy serve them",
+        &format!("this proxy reads routing labels, but Wherry's gateway already serves `{user}` from such labels"),
+        "choose which one serves these routes: run `ctl gateway settings labels=on` for the gateway, or use \
+         `labels=off` for your proxy",
     ))
 }
 
@@ -141,7 +146,7 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
     let lacks_acme = after.gateway().settings.acme.directory.is_none();
     let notice = |(key, route): (&ServiceKey, &Route)| match (now.to(route), key.project == spec.name) {
         (Some(why), is_own) if is_own || earlier.to(route).is_none() => {
-            Some(format!("the gateway does not serve {key}: {why}"))
+            Some(format!("the gateway does not serve {key}: {}", why.describe(Some(&spec.name))))
         }
         (None, true) if lacks_acme && !route.certificate_names().iter().all(|name| is_local_name(name)) => Some(
             "certificates are issued by the cluster's local CA, which browsers do not trust; to get trusted \
@@ -159,7 +164,11 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
     let lacking = lacking.filter_map(|(service, route)| {
         let why = after.gateway().resolve(route).refused.clone()?;
         let remedy = after.gateway().remedy(route);
-        Some(format!("route `{}` of `{service}` returns 503: {why}; an admin can run {remedy}", route.name))
+        Some(format!(
+            "route `{}` of `{service}` returns 503: {why}; to update the definitions from your Traefik \
+             configuration, an admin can run {remedy}",
+            route.name
+        ))
     });
     routes(after).filter_map(notice).chain(outdated).chain(lacking).chain(opened_early(before, after, spec)).collect()
 }
@@ -178,8 +187,9 @@ fn opened_early(before: &State, after: &State, spec: &ProjectSpec) -> Option<Str
             .filter(|route| route.refused.is_none() && !is_protected(route))
             .find(had_protection)?;
         Some(format!(
-            "route `{}` of `{}` loses its login or allowlist immediately, even for containers of the previous \
-             release; if they need that protection, remove it in a later apply",
+            "route `{}` of `{}` loses its login or allowlist immediately, while the old containers still serve \
+             requests. If they must stay protected, keep the login or allowlist in the file until the update has \
+             finished",
             route.name, now.key.service
         ))
     })

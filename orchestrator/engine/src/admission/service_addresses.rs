@@ -87,7 +87,9 @@ fn pool(
             // The range's first address is the nodes' own, for their self-test.
             if !range.contains(net.address()) || !range.contains(net.last()) || net == Cidr::host(range.address()) {
                 let message = format!("{text} is not within {range}, the range of this cluster's service addresses");
-                let hint = format!("choose addresses in {range}, or remove them and use the services' names");
+                let hint = format!(
+                    "choose addresses in {range}; if clients connect by service name, just remove this setting"
+                );
                 return Err(FieldProblem { field, message, hint });
             }
             if let Some(subnet) = on.subnet.filter(|subnet| !subnet.contains(net.address())) {

@@ -29,7 +29,11 @@ pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
     let allowed = &state.backup_target(name).ok_or_else(unknown)?.projects;
     for project in state.projects().filter(|project| allowed.is_empty() || allowed.contains(&project.name)) {
         if project.spec().copies.values().flat_map(|policy| &policy.backup).any(|backup| backup.target == name) {
-            return Err(format!("project {} is backed up to `{name}`; change its Compose file first", project.name));
+            return Err(format!(
+                "project {} is backed up to `{name}`; first remove that `backup` setting from its Compose file, and \
+                 apply",
+                project.name
+            ));
         }
     }
     forget_backups(state, name);

@@ -51,7 +51,10 @@ pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outco
     if !service.rollout.as_ref().is_some_and(Rollout::is_running) {
         return rollout::refused(key, format!("the update is paused; run `ctl rollout resume {key}` first"));
     } else if canary.phase == CanaryPhase::Starting && !full {
-        return rollout::refused(key, format!("{} has not begun, because its new tasks are not ready", canary.title()));
+        return rollout::refused(
+            key,
+            format!("{} has not begun, because its new tasks are not ready; try again when they are", canary.title()),
+        );
     } else if canary.phase != CanaryPhase::AwaitsPromotion {
         note_result(state, key, &mut canary, "canary-passed", "was ended early by an operator");
     }

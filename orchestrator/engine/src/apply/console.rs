@@ -74,15 +74,23 @@ fn publish(state: &mut State, host: &str, provider: Option<OpenIdProvider>) -> R
 fn check_publishable(state: &State, host: &str, service: &ServiceKey) -> Result<(), String> {
     let mut others = routes(state).filter(|(key, _)| *key != service);
     if state.project(&service.project).is_some() {
-        Err(format!("the console needs the project name {}; deploy your project under another name", service.project))
+        Err(format!(
+            "the console needs the project name {}, which one of your projects has; move that project and its data \
+             to another name first",
+            service.project
+        ))
     } else if let Some((owner, _)) = others.find(|(_, route)| route.claims().iter().any(|claim| claim == host)) {
         Err(format!("host {host} belongs to `{owner}`; choose another host"))
-    } else if let Some(why) = Obstacles::of(state).https {
+    } else if let Some(obstacle) = Obstacles::of(state).https {
+        let why = obstacle.describe(None);
         Err(format!(
-            "the gateway does not serve HTTPS: {why}; give it a free port with `ctl gateway settings https-port=PORT`"
+            "the gateway does not serve HTTPS: {why}; give the gateway a free port with `ctl gateway settings \
+             https-port=PORT`"
         ))
     } else if crate::console::servers(state).is_none() {
-        Err("this cluster's server has no TCP port open, so the gateway cannot reach it; use `ctl console`".to_owned())
+        Err("this cluster's server has no TCP port open, so the console cannot be published; run `ctl console` \
+             without `publish` to open it on this machine"
+            .to_owned())
     } else if let Some(node) = state.nodes().find(|node| !node.info.features.contains(FEATURE_GATEWAY_BUDGET)) {
         Err(format!("node {} cannot serve the console; upgrade the node first", node.info.hostname))
     } else {
@@ -115,7 +123,8 @@ fn add_token(state: &mut State, token: &Token) -> Result<bool, String> {
     remove_tokens(state, |token| token.expires <= now);
     if state.tokens().filter(|token| token.grant.console_user().is_some()).count() >= TOKENS_MAX {
         return Err(format!(
-            "the console has reached its limit of {TOKENS_MAX} links and sessions; revoke some with `ctl token revoke`"
+            "the console has reached its limit of {TOKENS_MAX} sign-in links and sessions; ask an admin to revoke \
+             some with `ctl token revoke`"
         ));
     }
     super::identity::put_token(state, token);

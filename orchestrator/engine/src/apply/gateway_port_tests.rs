@@ -72,3 +72,19 @@ fn a_publisher_in_another_project_is_not_named_to_a_restricted_caller() {
     assert_eq!(cause(&world, false), "port 443 is published by edge/nginx");
     assert_eq!(cause(&world, true), "port 443 is published by a service of another project");
 }
+
+fn apply_notices(world: &mut World, spec: ProjectSpec) -> String {
+    match world.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false }) {
+        Outcome::Project { notices, .. } => notices.join("\n"),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn apply_names_a_publisher_only_if_it_is_in_the_applied_project() {
+    let routes = || vec![Route { name: "web".to_owned(), port: 80, ..route() }];
+    let own = apply_notices(&mut published_by("shop", 443), project("shop", 443, routes()));
+    assert!(own.contains("port 443 is published by shop/nginx"), "{own}");
+    let foreign = apply_notices(&mut published_by("edge", 443), project("shop", 8080, routes()));
+    assert!(foreign.contains("port 443 is published by a service of another project"), "{foreign}");
+}

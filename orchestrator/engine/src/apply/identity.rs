@@ -148,11 +148,14 @@ fn token_unusable(token: &Token, why: TokenState) -> Rejection {
 fn taken(subject: Subject) -> Rejection {
     let remedy = match &subject {
         Subject::Operator(name) => {
-            format!("revoke it first (`ctl operator revoke {name}`), or create a token with another --name")
+            format!(
+                "if you are {name}, have an admin revoke the old key (`ctl operator revoke {name}`). Otherwise, ask \
+                 for a token with another --name"
+            )
         }
         Subject::Agent(node) => format!(
-            "restore the original key to the node's data directory, or allow a new key with `ctl node revoke \
-             {node}`; if the data directory was copied, remove it completely to join as a new node"
+            "if this node has lost its key, allow a new key with `ctl node revoke {node}`. If its data directory was \
+             copied from another node, remove that whole directory on this node to join as a new node"
         ),
         Subject::Server(_) => "start the server with an empty data directory, so that it gets a new id".to_owned(),
     };

@@ -125,9 +125,13 @@ fn fire(state: &mut State, job: &Service, (after, due): (Wall, Wall), missed: u3
     for only_on in start.map(|_| nodes_of_runs(state, job)).unwrap_or_default() {
         let order = RunOrder { only_on, ..order.clone() };
         match blocking_run(state, job, &order) {
-            Some(name) => {
-                omit(state, job, order, RunState::Skipped, format!("{name} was still active at the scheduled time"))
-            }
+            Some(name) => omit(
+                state,
+                job,
+                order,
+                RunState::Skipped,
+                format!("the earlier run {name} was still active at the scheduled time"),
+            ),
             None => request(state, job, None, order),
         }
     }

@@ -81,7 +81,7 @@ pub(super) fn start_containers(
         let tasks = services.flat_map(|service| state.tasks_of(&service.key));
         let is_stuck = |task: &&Arc<Task>| task.is_wanted() && (task.is_stopped_from_outside() || task.lacks_image());
         let (waiting, stopped): (Vec<_>, Vec<_>) = tasks.filter(is_stuck).cloned().partition(|task| task.lacks_image());
-        super::volume::replace_tasks(state, waiting, "an operator requested another attempt to get the image");
+        super::volume::replace_tasks(state, waiting, "its image was missing, and an operator asked to try again");
         stopped.iter().for_each(|task| note_update(&mut outcome, &task.service.service));
         super::volume::replace_tasks(state, stopped, "an operator started the service");
     }

@@ -107,8 +107,8 @@ fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) ->
             Err(problem(
                 name,
                 message,
-                "use the service name instead of its public host name, and apply its project first; or use \
-                 `--only` to skip this middleware",
+                "use the service name instead of its public host name; that service must already be deployed. To \
+                 import just the other middlewares, list them with `--only`",
             ))
         }
         [first, .., last] if first.project != last.project => {
@@ -122,11 +122,12 @@ fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) ->
         }
         [only, ..] if is_doubtful(only) => {
             let message = format!(
-                "the forward-auth host `{host}` resolves to `{only}`, whose project has been deployed by a user \
-                 with restricted permissions"
+                "the forward-auth host `{host}` resolves to `{only}`, which could be an impostor: a user with \
+                 restricted permissions has deployed that project"
             );
             let hint = format!(
-                "if that is your login service, write {}; otherwise apply your login service first",
+                "if that is your login service, write {} as the host to confirm it; otherwise apply your login \
+                 service first",
                 qualified(only)
             );
             Err(problem(name, message, &hint))
@@ -153,7 +154,8 @@ pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
         let fault = problem(
             chain,
             format!("the chain `{chain}` includes this middleware"),
-            "remove the chain too, or replace the chain first",
+            "first import the chain without this middleware, using --replace; if the chain is unused, remove the \
+             chain too",
         );
         return Outcome::Rejected(Rejection::Inadmissible(vec![fault]));
     }

@@ -97,7 +97,8 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     let leases = moves::active_on(state, id).filter_map(|(_, task)| failover::lease_end(state, task));
     if let Some(end) = leases.max().filter(|end| *end > state.clock) {
         let why = format!(
-            "a task with `on_lost: fence` may still be running on {name}; try again in {}",
+            "a task with `on_lost: fence` may still be running on {name}, and must have time to stop itself; try \
+             again in {}",
             span(end.since_ms(state.clock))
         );
         return Outcome::Rejected(Rejection::WrongState(why));
@@ -113,8 +114,8 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         let was_abandoned = super::volume::forget(state, key).is_some_and(|volume| volume.abandoned);
         // Servers of State 10 must record the same events.
         let (kind, what) = match was_abandoned && state.has_inventories() {
-            true => ("volume-forgotten", "an abandoned copy"),
-            false => ("volume-lost", "it"),
+            true => ("volume-forgotten", "an unused copy of the volume"),
+            false => ("volume-lost", "the volume's data"),
         };
         state.record(key.title(), kind, format!("{what} was on node {name}, which was removed"));
     }

@@ -57,7 +57,8 @@ fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool
     for (name, service) in &before.services {
         if !whole.services.contains_key(name) {
             let is_scheduled = service.job.as_ref().is_some_and(|job| !job.schedules.is_empty());
-            let (what, stays) = if is_scheduled { ("job", "still runs on its schedule") } else { ("service", "stays") };
+            let (what, stays) =
+                if is_scheduled { ("job", "still runs on its schedule") } else { ("service", "stays deployed") };
             notices.push(format!(
                 "{what} `{name}` is not in the file any more and {stays}; `ctl apply --prune` removes it"
             ));

@@ -24,7 +24,7 @@ pub(super) fn refused(key: &ServiceKey, message: &str, hint: String) -> Outcome 
 pub(super) fn one_off(key: &ServiceKey) -> Outcome {
     refused(
         key,
-        "this is a one-off container created by `ctl run`",
-        format!("run `ctl delete service {key}` to stop and remove it"),
+        "this is a one-off container created by `ctl run`, so it cannot be managed as a service",
+        format!("if you no longer need it, run `ctl delete service {key}` to stop and remove it"),
     )
 }

@@ -104,7 +104,7 @@ fn starting_empty(state: &State, spec: &ProjectSpec) -> Vec<String> {
             let Some(before) = state.volume_of_slot(&key, Slot(1), &mount.target).filter(|_| is_new) else { continue };
             if before.docker_name != wanted.name_in_docker(&spec.name, volume) {
                 notices.push(format!(
-                    "service `{name}` will find {} empty, because the previous data is in volume `{}`; to keep \
+                    "service `{name}` will find {} empty, because the previous data is in Docker volume `{}`; to keep \
                      using that data, set `name: {}` in `volumes.{volume}`",
                     mount.target, before.docker_name, before.docker_name
                 ));

@@ -181,7 +181,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     }
     // Otherwise a release that fails on purpose would bring back a host or name that is another project's by now.
     let before = (project.restricted_release > to).then(|| state.clone());
-    let message = format!("release {} is being rolled back to {to} because {cause} ({reason})", back.of);
+    let message = format!("release {} is being rolled back to {to} after a failure of {cause} ({reason})", back.of);
     state.record(key.to_string(), "rolling-back", message);
     let release = project.release + 1;
     for service in changed {
@@ -235,7 +235,8 @@ fn volume_conflict(state: &State, spec: &proto_model::spec::ProjectSpec, changed
         let volumes = from.map_or(&service.volumes, |from| &from.volumes);
         let (key, _) = volumes.iter().find(|(key, volume)| spec.volumes.get(*key) != Some(volume))?;
         Some(format!(
-            "volume `{key}` was defined differently in that release, and `{}` conflicts with that definition",
+            "service `{}` would then use a different definition of volume `{key}` than its project does. Apply a \
+             corrected Compose file",
             service.key.service
         ))
     })

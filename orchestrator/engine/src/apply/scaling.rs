@@ -21,7 +21,10 @@ pub(super) fn scale(state: &mut State, service: &Service, [from, to]: [u32; 2], 
 pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleSpec, to: u32) -> Outcome {
     let key = &service.key;
     if scale.limit(to) != to {
-        let hint = format!("change `x-wherry.scale` and apply; `ctl stop {key}` stops all replicas");
+        let hint = format!(
+            "for a count outside that range, change `x-wherry.scale` and apply. To stop the service, run `ctl stop \
+             {key}`"
+        );
         return refusal::refused(
             key,
             &format!("the service is autoscaled between {} and {} replicas", scale.min, scale.max),

@@ -42,7 +42,9 @@ pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
 pub(super) fn note_mismatch(state: &mut State, id: ServerId, index: u64) -> Outcome {
     let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
     let name = state.server_name(server);
-    let message = format!("the state of server {name} differs from the leader's after log entry {index}; see its log");
+    let message = format!(
+        "the state of server {name} differs from the leader's after log entry {index}; see the server log on {name}"
+    );
     state.record(format!("server/{id}"), "state-mismatch", message);
     done(state, true)
 }

@@ -150,11 +150,11 @@ fn record_kill_event(state: &mut State, task: &Task, status: &TaskStatus) {
     if task.desired != Desired::Stop || !is_news || status.oom_killed || asks.ends_with("KILL") || asks == "9" {
         return;
     }
-    let init = if task.container.init { "" } else { "set `init: true`, " };
+    let remedy = if task.container.init { "make it handle the signal" } else { "set `init: true`" };
     let grace = span(task.container.stop_grace_ms);
     let message = format!(
-        "the container had not exited {grace} after {asks}; {init}make the program handle the signal, or \
-         increase `stop_grace_period`"
+        "the container had not exited {grace} after {asks}. If the program ignores {asks}, {remedy}. If it needs \
+         more time, increase `stop_grace_period`"
     );
     state.record(format!("{}.{}", task.service, task.slot), "task-killed", message);
 }

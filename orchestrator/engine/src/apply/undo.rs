@@ -19,10 +19,13 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
     };
     let none = match skips {
         true => {
-            "the history has no successful release with a different configuration of this service; see `ctl rollout \
-             history`"
+            "the history has no successful release with a different configuration of this service; see `ctl \
+             rollout history SERVICE`"
         }
-        false => "the history has no release with a different configuration of this service; see `ctl rollout history`",
+        false => {
+            "the history has no release with a different configuration of this service; see `ctl rollout \
+             history SERVICE`"
+        }
     };
     let found = choose(project, to, is_earlier, none).and_then(|release| match release.spec.services.get(name) {
         Some(before) => Ok((release, before)),
@@ -54,7 +57,8 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
         let names = changes(release);
         !names.is_empty() && names.iter().all(|name| has_served(&project, release, name))
     };
-    let none = "the history has no successful release with different services; see `ctl rollout history SERVICE`";
+    let none = "the history has no successful release that differs from the current one; see `ctl rollout history \
+                SERVICE`";
     let release = match choose(&project, to, is_earlier, none) {
         Ok(release) => release,
         Err(problem) => return Outcome::Rejected(Rejection::WrongState(format!("project `{name}`: {problem}"))),
@@ -114,7 +118,7 @@ fn restore(spec: &mut ProjectSpec, earlier: &ProjectSpec, name: &ServiceName, be
 
 fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String {
     let rollback = match release.origin {
-        Origin::RolledBack { to, .. } => format!(" (the rollback to release {to})"),
+        Origin::RolledBack { to, .. } => format!(" (which had itself restored release {to})"),
         _ => String::new(),
     };
     format!("`{name}` is rolled back to release {}{rollback}, with image {}", release.number, spec.container.image)

@@ -8,6 +8,7 @@ use proto_model::spec::{BackupPolicy, Cron, Retention};
 use proto_schedule::Schedule;
 
 use super::group::{Group, groups};
+use super::promotion;
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog};
 use crate::model::{Node, Release, Volume};
 use crate::placement::filter::usable;
@@ -58,7 +59,12 @@ pub fn check_complete(state: &State, group: &Group) -> Result<(), String> {
             && group.services(state).any(|service| service.mounts(name))
     };
     let left = state.volumes_in(group.project()).find(|volume| is_left_behind(volume));
-    left.map_or(Ok(()), |volume| Err(format!("its service also needs {}, which is lost", volume.key.title())))
+    left.map_or(Ok(()), |volume| {
+        Err(format!(
+            "a service uses this volume together with {}, which is lost; restore that volume first",
+            volume.key.title()
+        ))
+    })
 }
 
 /// Since when the volume has existed with this kind of copy, as far as the kept releases tell.
@@ -141,4 +147,13 @@ pub fn any_node(state: &State, location: &str) -> Result<NodeId, String> {
     };
     let best = nodes.min_by_key(|node| rank(node)).ok_or("no node is ready")?;
     check_node(best, location).map(|()| best.info.id)
+}
+
+/// What to restore: the whole project if that brings more back, and cannot overwrite a volume that is not lost.
+pub(crate) fn restore_subject(state: &State, volume: &Volume) -> String {
+    let project = &volume.key.project;
+    let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
+    let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
+    let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
+    if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
 }

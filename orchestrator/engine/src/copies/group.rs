@@ -172,8 +172,8 @@ impl Group {
         if state.is_engine_down(self.node()) && !self.0.iter().all(|volume| state.is_volume_at_rest(volume)) {
             let (title, host) = (self.title(), state.node_name(self.node()));
             return Err(format!(
-                "a container is still using {title}, and Docker on {host} does not respond; restart Docker, or \
-                 power that host off"
+                "a container is still using {title}, and Docker on {host} does not respond; restart Docker there \
+                 and try again. If Docker does not recover, power that host off"
             ));
         }
         Ok(())
@@ -186,7 +186,11 @@ impl Group {
     /// Everything that can be known to fail before a move stops a task.
     pub fn check_move(&self, state: &State, to: NodeId) -> Result<(), String> {
         if to == self.node() || !state.is_node_up(to) {
-            return Err(format!("{} can only move to another node that is up", self.title()));
+            return Err(format!(
+                "{} can only move to another node that is up; `ctl volume list` shows its current node, and `ctl \
+                 get nodes` shows which are up",
+                self.title()
+            ));
         }
         for volume in &self.0 {
             let (title, name) = (volume.key.title(), &volume.docker_name);
@@ -194,7 +198,8 @@ impl Group {
                 [self.node(), to].into_iter().filter_map(|node| state.found(node, name)).flat_map(|found| &found.users);
             if volume.key.slot().is_some() {
                 return Err(format!(
-                    "volume {title} is anonymous: mount it as a named volume with `name: {name}`, which keeps its data"
+                    "volume {title} is anonymous, so it cannot be moved. In the Compose file, mount it as a named \
+                     volume with `name: {name}`, which keeps its data"
                 ));
             } else if volume.abandoned && state.copies(self.project(), name).iter().any(|copy| copy.is_live()) {
                 return Err(format!(
@@ -202,7 +207,7 @@ impl Group {
                 ));
             } else if let Some(user) = users.find(|user| user.running) {
                 return Err(format!(
-                    "the container `{}` is using volume `{name}`; stop that container first",
+                    "the container `{}` is using Docker volume `{name}`; stop that container first",
                     user.name
                 ));
             }

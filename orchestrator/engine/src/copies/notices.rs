@@ -40,8 +40,8 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
             notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
             if starts_empty(state, spec, key, &name) && backup::target(state, &spec.name, &policy.target).is_ok() {
                 notices.push(format!(
-                    "volume `{key}` starts empty; if {} has backups of it, `ctl backup restore {}/{key}` \
-                         restores its data",
+                    "volume `{key}` starts empty; if you want its earlier data from the backup target `{}`, run \
+                     `ctl backup restore {}/{key}`",
                     policy.target, spec.name
                 ));
             }
@@ -52,10 +52,14 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
     {
         let now = spec.copies.get(key).cloned().unwrap_or_default();
         notices.extend(
-            (was.standby.is_some() && now.standby.is_none()).then(|| format!("volume `{key}` loses its standby copy")),
+            (was.standby.is_some() && now.standby.is_none()).then(|| {
+                format!("volume `{key}` loses its standby copy, because the file does not set `standby` for it")
+            }),
         );
         notices.extend(
-            (was.backup.is_some() && now.backup.is_none()).then(|| format!("volume `{key}` is no longer backed up")),
+            (was.backup.is_some() && now.backup.is_none()).then(|| {
+                format!("volume `{key}` is no longer backed up, because the file does not set `backup` for it")
+            }),
         );
     }
     notices.extend(spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)));
@@ -115,8 +119,8 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
     let Some(key) = copied.first() else { return Vec::new() };
     let fence = service.failover.lease_ms().map(|lease_ms| {
         format!(
-            "with `on_lost: fence`, the standby copy of `{key}` takes over automatically, but `{name}` is also \
-             stopped whenever its agent or the servers are unreachable for {}",
+            "with `on_lost: fence`, the standby copy of `{key}` takes over automatically if the node is lost. To \
+             make that safe, `{name}` is stopped whenever its agent or the servers are unreachable for {}",
             span(lease_ms)
         )
     });

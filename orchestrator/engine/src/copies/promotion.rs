@@ -74,7 +74,7 @@ pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Resul
         let age_ms = volume.standby.last_good.as_ref().map_or(u64::MAX, |copy| copy.age_ms(since, since_wall));
         if age_ms > policy.max_age_ms() {
             return Err(format!(
-                "the copy was {} old when the node was lost, and `max_age` is {}",
+                "the standby copy was {} old when the node was lost, and `max_age` is {}",
                 span(age_ms),
                 span(policy.max_age_ms())
             ));

@@ -2,9 +2,8 @@
 
 use proto_model::id::{NodeId, ProjectName};
 
-use super::backup::check_node;
+use super::backup::{check_node, restore_subject};
 use super::group::{Group, takes_copies};
-use super::promotion;
 use super::standby::would_be_wasted;
 use crate::model::Volume;
 use crate::state::State;
@@ -27,10 +26,12 @@ pub fn destination(
     for name in names {
         let owner = state.recorded_owner(name).cloned().or_else(|| state.labelled_owner(name));
         if let Some(owner) = owner.filter(|owner| owner != project) {
-            return Err(format!("volume `{name}` belongs to project {owner}; restore it under another name with --as"));
+            return Err(format!(
+                "Docker volume `{name}` belongs to project {owner}; restore it under another name with `--as NAME`"
+            ));
         } else if state.records_of(name).any(|volume| volume.external || volume.removing) {
             return Err(format!(
-                "volume `{name}` is external or is being removed; restore it under another name with --as"
+                "Docker volume `{name}` is external or is being removed; restore it under another name with `--as NAME`"
             ));
         }
     }
@@ -44,7 +45,10 @@ pub fn destination(
     }
     let replaced = Group::of(live.iter().copied());
     if replaced.is_none() && !live.is_empty() {
-        return Err("these volumes are on several nodes now; restore them one by one, or with --as".to_owned());
+        return Err(
+            "these volumes are on several nodes now; restore them one by one with `ctl backup restore PROJECT/VOLUME`"
+                .to_owned(),
+        );
     }
     replaced.iter().try_for_each(|group| group.check_stoppable(state))?;
     let works = |node: NodeId| state.is_node_up(node) && !state.is_engine_down(node);
@@ -53,9 +57,10 @@ pub fn destination(
         check_node(ready.ok_or_else(|| format!("{} cannot be reached", state.node_name(node)))?, location)?;
         let Some(group) = replaced.as_ref().filter(|group| group.node() != node) else { return Ok(()) };
         match group.left_behind(state).filter(|_| works(group.node())) {
-            Some(what) => {
-                Err(format!("{what}; move both volumes with `ctl volume move`, and then restore without --to"))
-            }
+            Some(what) => Err(format!(
+                "{what}, so one volume alone cannot be restored to another node. First move both volumes with `ctl \
+                 volume move VOLUME VOLUME --to NODE`, and then restore without --to"
+            )),
             None => group.can_follow(state, node),
         }
     };
@@ -77,15 +82,6 @@ pub fn destination(
     Ok(Destination { node, replaced })
 }
 
-/// What to restore: the whole project if that brings more back, and cannot overwrite a volume that is not lost.
-pub(crate) fn subject(state: &State, volume: &Volume) -> String {
-    let project = &volume.key.project;
-    let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
-    let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
-    let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
-    if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
-}
-
 /// Why removing a node would start a service on an empty volume, although a backup has its data.
 pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
     // A restored State does not know the backups that were made after it.
@@ -96,13 +92,14 @@ pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
     let volume = state.volumes().find(|volume| volume.key.node == node && volume.is_live() && has_backups(volume))?;
     let (title, host) = (volume.key.title(), state.node_name(node));
     let keep = match state.is_volume_lost(volume) {
-        true => format!("backup restore {}", subject(state, volume)),
+        true => format!("backup restore {}", restore_subject(state, volume)),
         false => format!("volume move {title}"),
     };
     let give_up = if state.is_node_up(node) { "remove --force" } else { "abandon" };
     Some(format!(
-        "volume {title} is backed up, and would start empty without {host}; first run `ctl {keep} --to NODE`, \
-         or discard its data with `ctl volume {give_up} {title} --node {host}`"
+        "volume {title} would start empty if {host} were removed, because backups are not restored automatically. \
+         To keep its data, first run `ctl {keep} --to NODE`. To discard its data, run `ctl volume {give_up} \
+         {title} --node {host}`"
     ))
 }
 

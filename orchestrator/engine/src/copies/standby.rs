@@ -76,8 +76,11 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
     let command =
         if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
     let are_both_lost = !state.is_node_up(mirror.node) && !state.is_node_up(volume.key.node);
-    let restore =
-        if are_both_lost && volume.backups.last_good.is_some() { ", or `ctl backup restore` now" } else { "" };
+    let restore = if are_both_lost && volume.backups.last_good.is_some() {
+        format!(", or `ctl backup restore {}` now", super::backup::restore_subject(state, volume))
+    } else {
+        String::new()
+    };
     Some(format!(
         "has a standby copy on {host}; run `ctl volume {command}`{when}{restore}, or apply the file without \
          `standby` to discard that copy too"

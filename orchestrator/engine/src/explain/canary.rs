@@ -24,7 +24,8 @@ pub(super) fn next(key: &ServiceKey, canary: &Canary) -> String {
         CanaryPhase::Starting => "the canary step begins once the new tasks are ready".to_owned(),
         CanaryPhase::AwaitsPromotion => format!("to accept or reject the new version, run {commands}"),
         _ => format!(
-            "the step passes after {} unless the new version performs worse; to end the step now, run {commands}",
+            "the step passes after {} unless the new version performs worse; to accept or reject it early, run \
+             {commands}",
             age(canary.spec.each_ms)
         ),
     }

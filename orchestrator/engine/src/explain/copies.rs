@@ -5,7 +5,7 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
-use crate::copies::{Group, backup, promotion, restore, standby};
+use crate::copies::{Group, backup, promotion, standby};
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use crate::model::{Service, Volume};
 use crate::state::State;
@@ -61,11 +61,13 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     let unusable = match node {
         _ if volume.locked_until.is_some() || volume.is_new => None,
         _ if let Err(why) = group.check_readable(state) => Some(why),
-        Some(node) if !node.is_up() => Some(format!("{}, which has the copy, cannot be reached", node.info.hostname)),
+        Some(node) if !node.is_up() => {
+            Some(format!("{}, which has the standby copy, cannot be reached", node.info.hostname))
+        }
         Some(node) => group
             .can_follow(state, node.info.id)
             .err()
-            .map(|why| format!("promoting the standby copy would not help: {why}")),
+            .map(|why| format!("promoting the standby copy would not help, because {why}")),
         None => standby::choose_node(state, &group).err(),
     };
     let late = match &last_good {
@@ -90,18 +92,25 @@ pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopySta
 fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {
     let late = due.filter(|due| wall.0.saturating_sub(due.0) > PATIENCE_MS);
     let failure = log.failure.as_ref().map(|failure| failure.cause.clone());
-    failure.or(late.map(|due| format!("the backup scheduled for {} is overdue (waiting or still running)", utc(due.0))))
+    failure.or(late.map(|due| {
+        format!("the backup scheduled for {} is overdue: it has not finished after more than an hour", utc(due.0))
+    }))
 }
 
 /// The commands that bring the volumes of a lost node back elsewhere.
 pub(super) fn ways_off(state: &State, node: NodeId) -> String {
-    const COMMANDS: [&str; 3] =
-        ["`ctl volume promote VOLUME`", "`ctl backup restore VOLUME`", "`ctl volume restore` from your backups"];
-    let best =
-        |volume: &Volume| [&volume.standby, &volume.backups].iter().take_while(|log| log.last_good.is_none()).count();
-    let volumes = state.volumes().filter(|volume| volume.key.node == node && volume.is_live());
-    let needed = std::collections::BTreeSet::from_iter(volumes.map(|volume| best(volume)));
-    Vec::from_iter(needed.into_iter().map(|at| COMMANDS[at])).join(" and ")
+    const NAMED_MAX: usize = 3;
+    let volumes = || state.volumes().filter(|volume| volume.key.node == node && volume.is_live());
+    let has_many = volumes().filter(|volume| volume.backups.last_good.is_some()).count() > NAMED_MAX;
+    // Promotions come first, because a restore is refused while a standby copy could take over.
+    let best = |volume: &Volume| match (&volume.standby.last_good, &volume.backups.last_good) {
+        (Some(_), _) => (0, "`ctl volume promote VOLUME`".to_owned()),
+        (None, Some(_)) if has_many => (1, "`ctl backup restore PROJECT/VOLUME`".to_owned()),
+        (None, Some(_)) => (1, format!("`ctl backup restore {}`", backup::restore_subject(state, volume))),
+        (None, None) => (2, "`ctl volume restore VOLUME FILE --to NODE` with your own backup".to_owned()),
+    };
+    let needed = std::collections::BTreeSet::from_iter(volumes().map(|volume| best(volume)));
+    Vec::from_iter(needed.into_iter().map(|(_, command)| command)).join(" and ")
 }
 
 /// How to go on from a copy of a volume that is lost.
@@ -112,8 +121,8 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let newer = if state.recovery().is_some() { ", or a newer backup" } else { "" };
     let restore = taken(&volume.backups).map(|when| {
         format!(
-            "`ctl backup restore {}` restores the backup that was taken {when}{newer}",
-            restore::subject(state, volume)
+            "`ctl backup restore {}` lets the service continue from the backup that was taken {when}{newer}",
+            backup::restore_subject(state, volume)
         )
     });
     let Some(when) = taken(&volume.standby) else { return restore };
@@ -122,17 +131,22 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),
     };
     let is_doubtful = volume.standby.is_used_up && volume.locked_until.is_none();
-    let doubt = if is_doubtful { ", unless an interrupted attempt has left it unusable" } else { "" };
+    let doubt = if is_doubtful { " (an interrupted promotion or move may have left it unusable)" } else { "" };
     let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
     let promote = match (promotion::automatic_at(state, &found), &volume.standby.failure) {
         (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
             format!("{}; the cluster keeps trying", failure.cause)
         }
-        (Ok(_), _) => format!("once the lease of `on_lost: fence` has expired, the service switches to {copy}"),
+        (Ok(_), _) => {
+            format!(
+                "once the old task has certainly stopped (`on_lost: fence`), the service automatically switches to \
+                 {copy}"
+            )
+        }
         (Err(why), _) => {
             format!(
-                "run `ctl volume promote {title}` to switch to {copy}; this does not happen automatically, because \
-                 {why}"
+                "run `ctl volume promote {title}` to switch to {copy}. The switch does not happen automatically, \
+                 because {why}"
             )
         }
     };

@@ -45,7 +45,8 @@ impl CrashLoop<'_> {
                 format!("raise the container's memory limit of {}, or make it use less memory", Bytes(limit))
             }
             (true, None) => {
-                "the container has no memory limit, so its host ran out of memory; see `ctl top`".to_owned()
+                "the host ran out of memory (the container has no memory limit). Run `ctl top` to see what uses it"
+                    .to_owned()
             }
         }
     }

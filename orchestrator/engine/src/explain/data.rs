@@ -14,23 +14,34 @@ pub(super) fn warning(state: &State, task: &Task) -> Option<String> {
     let mut needs = state.needs_of_task(task).into_iter().filter(|need| need.is_exclusive());
     let writer = needs.find_map(|need| {
         let container = state.foreign_writer(task.node, &need.name)?;
-        Some(format!("the container `{container}`, which Wherry does not manage, can write to {need} too"))
+        Some(format!(
+            "the container `{container}`, which Wherry does not manage, can write to {need} too; stop \
+             that container unless this is intended"
+        ))
     });
     let missing = || state.tying_volumes(task).into_iter().find(|volume| state.is_missing(volume));
     writer.or_else(|| missing().map(|volume| format!("{} has been deleted", describe(&volume.docker_name))))
 }
 
+/// The name of an orphaned container that must stop before the task starts, because it may write to the same data.
+pub(super) fn blocking_orphan<'a>(state: &'a State, task: &Task) -> Option<&'a str> {
+    task.container.written()?;
+    let orphans = &state.node(task.node)?.conditions.strangers;
+    orphans.iter().find(|orphan| orphan.running && orphan.service == task.service).map(|orphan| orphan.name.as_str())
+}
+
 /// The `next` line for a task that somebody else must act on.
-pub(super) fn next(state: &State, task: &Task) -> Option<String> {
+pub(super) fn next(task: &Task) -> Option<String> {
     if task.is_stopped_from_outside() {
         return Some(format!(
-            "the container stays stopped because of `restart: unless-stopped`; to start it, run `docker start` \
-             on {}, or `ctl start {}`",
-            state.node_name(task.node),
+            "the container stays stopped because of `restart: unless-stopped`; to start it, run `ctl start {}`",
             task.service
         ));
     }
-    (task.status.cause() == Cause::DataBlocked).then(|| "the task starts as soon as the cause is resolved".to_owned())
+    (task.status.cause() == Cause::DataBlocked).then(|| {
+        "the task starts as soon as you have resolved the cause; `ctl volume list` shows the state of its data"
+            .to_owned()
+    })
 }
 
 /// The `next` line for a task that waits for the lost node that has its data.
@@ -42,11 +53,13 @@ pub(super) fn waits_for_node(state: &State, task: &Task) -> String {
     let (title, host) = (volume.key.title(), state.node_name(task.node));
     let restore = match volume.is_path() || volume.external || volume.key.slot().is_some() {
         true => String::new(),
-        false => format!("`ctl volume restore {title} FILE --to NODE` restores a backup; "),
+        false => {
+            format!("If the node is gone for good, restore a backup with `ctl volume restore {title} FILE --to NODE`. ")
+        }
     };
     format!(
-        "the task waits for {host}, because {} is there; {restore}`ctl volume abandon {title}` starts it \
-         elsewhere without that data",
+        "the task waits for {host}, because {} is there. {restore}To start elsewhere without that data, run `ctl \
+         volume abandon {title}`",
         describe(&volume.key.name)
     )
 }

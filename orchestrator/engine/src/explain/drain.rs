@@ -28,7 +28,8 @@ pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
             _ if !task.is_wanted() || service.removing || service.is_stopped() => Ok((None, "is stopping".to_owned())),
             _ if service.is_one_off() => Ok((None, "is a one-off task: the drain waits for it to finish".to_owned())),
             true if all.iter().any(|other| other.stays) => {
-                Err("a global service's task stays as long as other tasks remain on the node".to_owned())
+                Err("the service is global, so this task stops only after all other tasks have left the node"
+                    .to_owned())
             }
             true => Ok((None, "global service: stops last".to_owned())),
             false => destination(state, &mut placer, service, task),

@@ -5,30 +5,19 @@
 
 use std::collections::BTreeSet;
 
-use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::id::ServiceKey;
 use proto_model::route::{ChallengeKind, LabelRoutes, Route, is_label_proxy, wildcard_of};
 use proto_model::spec::ProjectSpec;
 
 use crate::certificates::directory;
-use crate::routes::{Obstacles, publishes};
+use crate::routes::{Obstacles, ShownService, publishes};
 use crate::state::State;
 
-const FOREIGN: &str = "a service of another project";
-
-pub(super) fn publisher(state: &State, port: u16) -> Option<&ServiceKey> {
-    state.services().find(|service| publishes(&service.spec, port)).map(|service| &service.key)
-}
-
-/// The service's name, unless the answer is limited to another project.
-pub(super) fn name_within(key: &ServiceKey, project: Option<&ProjectName>) -> String {
-    if project.is_none_or(|project| *project == key.project) { key.to_string() } else { FOREIGN.to_owned() }
-}
-
-/// How to free the port. `service` is a result of `name_within`.
-pub(super) fn remedy(service: &str) -> &'static str {
+/// How to free the port.
+pub(super) fn remedy(service: ShownService<'_>) -> &'static str {
     match service {
-        FOREIGN => "ask an admin to remove that port from the service's `ports`",
-        _ => "remove that port from the service's `ports` and run `ctl apply`",
+        ShownService::Foreign => "ask an admin to remove that port from the service's `ports`",
+        ShownService::Named(_) => "remove that port from the service's `ports` and run `ctl apply`",
     }
 }
 
@@ -43,22 +32,23 @@ pub(super) fn needs_http(state: &State, name: &str) -> bool {
         && !is_covered
 }
 
-pub(super) fn blocked_challenge(service: &str, port: u16, name: &str) -> String {
+pub(super) fn blocked_challenge(service: ShownService<'_>, port: u16, name: &str) -> String {
     format!("{service} publishes port {port}, which the gateway needs for the certificate of {name}")
 }
 
 /// The warning for a project that is about to be applied. Admission already reports routes that are not served at all.
 pub fn notice(state: &State, spec: &ProjectSpec) -> Option<String> {
     let settings = &state.gateway().settings;
-    let holder = |port: u16| {
+    // `Obstacles` would still see the ports of the project's previous release.
+    let publisher = |port: u16| {
         let own = spec.services.iter().find(|(_, service)| publishes(service, port));
-        own.map(|(name, _)| format!("{}/{name}", spec.name)).or_else(|| {
-            state.services().any(|s| s.key.project != spec.name && publishes(&s.spec, port)).then(|| FOREIGN.to_owned())
+        own.map(|(name, _)| ServiceKey { project: spec.name.clone(), service: name.clone() }).or_else(|| {
+            state.services().find(|s| s.key.project != spec.name && publishes(&s.spec, port)).map(|s| s.key.clone())
         })
     };
     let port = settings.http_port?;
-    let taken_by = holder(port)?;
-    if holder(settings.https_port?).is_some() {
+    let taken_by = publisher(port)?;
+    if publisher(settings.https_port?).is_some() {
         return None;
     }
     let has_proxy = spec.services.values().any(|service| is_label_proxy(&service.container.image));
@@ -70,6 +60,7 @@ pub fn notice(state: &State, spec: &ProjectSpec) -> Option<String> {
         .filter(|route| reads_labels || !route.from_labels)
         .flat_map(|route| route.on_ports(&settings.entrypoints).certificate_names())
         .find(|name| needs_http(state, name) && !with_secret.contains(name))?;
-    let (cause, remedy) = (blocked_challenge(&taken_by, port, &name), remedy(&taken_by));
+    let service = ShownService::within(&taken_by, Some(&spec.name));
+    let (cause, remedy) = (blocked_challenge(service, port, &name), remedy(service));
     Some(format!("{cause}; {remedy}. Until then, the gateway does not redirect HTTP to HTTPS"))
 }

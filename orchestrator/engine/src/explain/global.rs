@@ -91,7 +91,10 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
     let Some(node) = state.nodes().find(|n| slot_of(n) == slot) else {
         return Some(Explanation {
             now: format!("{name} is not supposed to run"),
-            cause: format!("`{}` is global, and no node has replica {slot}", service.key.service),
+            cause: format!(
+                "`{}` is global (one replica for each node), and no node has replica number {slot}",
+                service.key.service
+            ),
             next: "nothing; each node that joins gets its own replica".to_owned(),
             detail: Vec::new(),
         });

@@ -43,7 +43,9 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
         let cause = match (reason(state, job, run), run.order.scheduled) {
             (reason, _) if !reason.is_empty() => reason,
             (_, Some(time)) => format!("the run was scheduled for {}", utc(time.0)),
-            (_, None) => "the run was started manually, or for a job that depends on it".to_owned(),
+            (_, None) => {
+                "the run was started on request (by a user or by a dependent job), not by a schedule".to_owned()
+            }
         };
         let now = format!("{key} {}", status(state, run, wall));
         return Some(Explanation { now, cause, next: advice(state, job, run), detail: Vec::new() });
@@ -96,9 +98,11 @@ fn advice(state: &State, job: &Service, run: &JobRun) -> String {
         RunState::Running => {
             format!("`ctl logs {key}` shows the run's output, and `ctl delete service {key}` cancels it")
         }
-        RunState::Skipped => "if runs hang, set `x-wherry.timeout`; to make a new run wait for the previous run, set \
-             `concurrency: queue`"
-            .to_owned(),
+        RunState::Skipped => {
+            "if runs hang, set `x-wherry.timeout`. If they are only slow, set `concurrency: queue` to \
+             make each run wait its turn"
+                .to_owned()
+        }
         RunState::Lost => "the run is not retried; check what it did before you run the job again".to_owned(),
         _ if run.started_at.is_some() => format!("`ctl logs {key}` shows the run's output"),
         _ => "the run never started, so it has no output".to_owned(),

@@ -38,7 +38,7 @@ pub(super) fn without_engine(state: &State, service: &Service, task: &Task) -> O
         Some(held) => held,
         None => "the task is replaced as soon as another node can run it".to_owned(),
     };
-    Some(format!("{what}; {}", start_docker(&node.info.hostname)))
+    Some(format!("{what}. To bring Docker back, {}", start_docker(&node.info.hostname)))
 }
 
 /// The reason beside a task on a lost node.
@@ -50,7 +50,11 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
                 "{host} has reported its running containers, and is waiting for you to run `ctl cluster adopt`"
             );
         }
-        Some(_) => return format!("{host} has not reported since the restore; see `ctl cluster adopt`"),
+        Some(_) => {
+            return format!(
+                "{host} has not reported since the restore of the cluster's state; see `ctl cluster adopt`"
+            );
+        }
         None => {}
     }
     let is_engine_down = state.node(task.node).is_some_and(|node| node.is_up() && node.engine_down_since.is_some());
@@ -58,9 +62,9 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
         return format!("the container is not running, and the Docker Engine of {host} does not respond");
     }
     let rest = match state.service(&task.service) {
-        _ if task.fenced_off => "; the task was killed when its `on_lost: fence` lease expired".to_owned(),
+        _ if task.fenced_off => "; the task was killed because of `on_lost: fence`".to_owned(),
         _ if super::data::keeps_slot_empty(state, task) => "; the task's data is on that node".to_owned(),
-        _ if !task.is_wanted() => format!("; the task stops when the node returns; {}", removal_hint(&host)),
+        _ if !task.is_wanted() => format!(", so the task stops when the node returns; {}", removal_hint(&host)),
         Some(service) if state.is_bound(service, task) => "; the task's data is on that node".to_owned(),
         Some(service) => held(state, service, task).map(|why| format!("; {why}")).unwrap_or_default(),
         None => String::new(),
@@ -85,7 +89,10 @@ pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<Stri
         }
         Hold::Brake => brake(),
         Hold::Fence => {
-            format!("the task is replaced when its `on_lost: fence` lease of {} has expired", span(task.lease_ms?))
+            format!(
+                "the task is replaced once it has certainly stopped, which takes about {} (`on_lost: fence`)",
+                span(task.lease_ms?)
+            )
         }
         Hold::Until(_) => {
             format!(
@@ -98,8 +105,8 @@ pub(super) fn held(state: &State, service: &Service, task: &Task) -> Option<Stri
 
 pub(super) fn brake() -> String {
     format!(
-        "most nodes stopped responding at the same time: no tasks are replaced for {}, or until you run `ctl \
-         node confirm-lost`",
+        "most nodes stopped responding at the same time, so no tasks are replaced for {}. To skip the wait for a \
+         node that is really down, run `ctl node confirm-lost NODE`",
         span(BRAKE_MS)
     )
 }

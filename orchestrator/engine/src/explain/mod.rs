@@ -101,8 +101,8 @@ pub fn task(state: &State, task: &Task) -> Summary<TaskState> {
         ),
         Phase::Starting if task.lease_ms.is_some() => Summary::new(
             TaskState::Starting,
-            "the task starts once it has its `on_lost: fence` lease, which guarantees that no earlier task \
-                 of this replica is still running",
+            "the task starts once the servers confirm that no earlier task of this replica is still running \
+             (`on_lost: fence`)",
         ),
         Phase::Starting => Summary::new(TaskState::Starting, "the container's process is starting"),
         Phase::Running if status.is_ready() => Summary::new(TaskState::Ready, warning(state, task).unwrap_or_default()),
@@ -129,17 +129,18 @@ fn misplaced(state: &State, node: &Node, task: &Task) -> Option<String> {
     let refusal = placement::filter::check_eligible(&service.spec, node)
         .err()
         .or_else(|| affinity::broken(state, service, task.node).map(placement::Refusal::Affinity))?;
-    Some(format!("the task would not be scheduled on {} now: {refusal}", node.info.hostname))
+    Some(format!(
+        "the task still runs on {}, but that node no longer meets its placement rules: {refusal}",
+        node.info.hostname
+    ))
 }
 
 fn pending_reason(state: &State, task: &Task) -> String {
-    let mut orphans = state.node(task.node).into_iter().flat_map(|node| &node.conditions.strangers);
-    if let Some(other) = orphans.find(|s| s.running && s.service == task.service && task.container.written().is_some())
-    {
-        let (name, node) = (&other.name, state.node_name(task.node));
+    if let Some(name) = data::blocking_orphan(state, task) {
+        let node = state.node_name(task.node);
         return format!(
             "container {name} belongs to no task and might write to this task's data; to let the task \
-                 replace that container, run `docker stop {name}` on {node}"
+             replace that container, run `docker stop {name}` on {node}"
         );
     }
     match state.node(task.node).map(|n| n.conditions.engine_problem.as_str()) {

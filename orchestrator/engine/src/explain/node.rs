@@ -25,12 +25,15 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
     if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
         return Summary::new(
             NodeState::Down,
-            "the node's containers keep running; the node is waiting for you to run `ctl cluster adopt`",
+            "the cluster's state was restored. The node's containers keep running, and the node is waiting for you \
+             to run `ctl cluster adopt`",
         );
     }
     if let Reachability::Down { since_wall, .. } = node.reachability {
         let more = match node.brake {
-            _ if state.is_node_revoked(id) => "; the node was revoked: join it again with a new token".to_owned(),
+            _ if state.is_node_revoked(id) => {
+                "; the node was revoked, so it can only come back if you join it again with a new token".to_owned()
+            }
             Brake::On => format!("; {}", super::lost::brake()),
             _ if node.is_shutting_down() => "; its host was shut down".to_owned(),
             _ if node.draining => "; it is drained".to_owned(),
@@ -103,8 +106,8 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         (Reachability::Up, problem) => (
             format!("the node's Docker Engine cannot be used: {problem}"),
             format!(
-                "running containers stay on this node; the others are replaced on other nodes, unless their \
-                 data is on this node; {}",
+                "running containers stay on this node. The others are replaced on other nodes, unless their data \
+                 is on this node. To bring Docker back, {}",
                 super::lost::start_docker(host)
             ),
         ),
@@ -185,13 +188,15 @@ fn next_of_lost(state: &State, host: &str, tasks: &[&Task]) -> String {
     match (moves, waits) {
         (0, 0) => format!("no tasks are waiting for this node; {host} is used again once its agent reconnects"),
         (_, 0) if tasks.iter().any(|t| is_held(t)) => {
-            "the node's tasks are replaced on other nodes, but some replacements are delayed".to_owned()
+            "the node's tasks are replaced on other nodes, but some only after a delay (`ctl ps` shows why)".to_owned()
         }
         (_, 0) => "the node's tasks are replaced as soon as another node can run them".to_owned(),
         (0, _) => format!("the node's tasks wait until {host} is back, because {because}"),
         (_, 1) => "the node's tasks are replaced on other nodes, except for one task that can run only on this node"
             .to_owned(),
-        _ => format!("the node's tasks are replaced on other nodes, except for {waits}, because {because}"),
+        _ => format!(
+            "the node's tasks are replaced on other nodes, except for {waits} tasks. Those wait because {because}"
+        ),
     }
 }
 
@@ -247,7 +252,10 @@ fn conditions(state: &State, node: &Node) -> Vec<String> {
     }
     for orphan in &node.conditions.strangers {
         let runs = if orphan.running { "runs" } else { "exists" };
-        lines.push(format!("container {} of {} {runs} but belongs to no task", orphan.name, orphan.service));
+        lines.push(format!(
+            "container {} of {} {runs} but belongs to no task (an orphaned container)",
+            orphan.name, orphan.service
+        ));
     }
     capped(lines, "see `ctl describe node`")
 }

@@ -41,7 +41,7 @@ pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option
 
 /// Whether a rollout that stands still no longer explains the service, because a task now waits for its node or its data.
 fn is_superseded(state: &State, service: &Service, rollout: &Rollout) -> bool {
-    let is_held = |task: &Task| super::lost::is_lost(state, task) || super::data::next(state, task).is_some();
+    let is_held = |task: &Task| super::lost::is_lost(state, task) || super::data::next(task).is_some();
     let is_replaced = |task: &Task| state.tasks_in(&task.service, task.slot).any(|t| t.is_wanted() && !is_held(t));
     let has_ended = matches!(rollout.state, RolloutState::Failed { .. } | RolloutState::Done);
     let is_down = !rollout.is_running() && counts(state, service).ready == 0;
@@ -80,7 +80,7 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     let cause = match (&rollout.state, &rollout.back) {
         (RolloutState::Paused { cause }, _) => format!("the rollout of release {} is paused: {cause}", rollout.release),
         (RolloutState::Failed { cause }, _) => format!("the rollout of release {} failed: {cause}", rollout.release),
-        (_, Some(back)) => format!("release {} was rolled back to {}, {began}: {}", back.of, back.to, back.cause),
+        (_, Some(back)) => format!("release {} was rolled back to {} ({began}): {}", back.of, back.to, back.cause),
         (_, None) => format!(
             "release {} started replacing the service's containers {began}; {}",
             rollout.release, summary.reason
@@ -95,12 +95,20 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
 fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
     let name = &service.key;
     match &rollout.state {
-        RolloutState::Done => "nothing happens automatically; fix the cause and apply again".to_owned(),
+        RolloutState::Done => {
+            "nothing happens automatically; correct the app or its Compose file and apply again".to_owned()
+        }
         RolloutState::Paused { .. } => {
-            format!("nothing happens automatically; run `ctl rollout resume {name}` or `ctl rollout undo {name}`")
+            format!(
+                "nothing happens automatically. To continue the update, run `ctl rollout resume {name}`. To return \
+                 to the previous version, run `ctl rollout undo {name}`"
+            )
         }
         RolloutState::Failed { .. } => {
-            format!("the agents keep retrying; fix the cause and apply again, or run `ctl rollout undo {name}`")
+            format!(
+                "the agents keep retrying; correct the app or its Compose file and apply again. To return to the \
+                 previous version meanwhile, run `ctl rollout undo {name}`"
+            )
         }
         RolloutState::Running => match rollout.unplaced.keys().next() {
             Some(slot) => format!(

@@ -2,13 +2,13 @@
 
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
-use proto_model::route::{ForwardAuth, Route, RouteScheme, wildcard_of};
+use proto_model::route::{ForwardAuth, Route, wildcard_of};
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::gateway_ports::{blocked_challenge, name_within, needs_http, publisher, remedy};
+use super::gateway_ports::{blocked_challenge, needs_http, remedy};
 use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
 use crate::model::gateway::ManagedCertificate;
-use crate::routes::{Obstacles, routes};
+use crate::routes::{Obstacle, Obstacles, ShownService, routes};
 use crate::state::State;
 use crate::words::span;
 
@@ -26,9 +26,7 @@ pub struct AllRoutes<'a> {
     hosts_with_secret: BTreeSet<String>,
     /// Projects may share a host while another proxy reads their labels, and still do when it is gone.
     by_host: BTreeMap<String, BTreeSet<&'a ServiceKey>>,
-    /// The services that publish the gateway's ports.
-    publishers: BTreeMap<u16, &'a ServiceKey>,
-    /// Whether a service that publishes a gateway port is named only to routes of its own project.
+    /// Whether a service that takes the gateway's port or labels is named only to routes of its own project.
     pub hides_foreign_publishers: bool,
 }
 
@@ -38,16 +36,7 @@ impl<'a> AllRoutes<'a> {
         for (key, route) in routes(state).filter(|(_, route)| obstacles.to(route).is_none()) {
             route.claims().into_iter().for_each(|host| _ = by_host.entry(host).or_default().insert(key));
         }
-        let settings = &state.gateway().settings;
-        let ports = [settings.http_port, settings.https_port].into_iter().flatten();
-        let publishers = ports.filter_map(|port| Some((port, publisher(state, port)?))).collect();
-        AllRoutes {
-            obstacles,
-            hosts_with_secret: hosts_with_secret(state),
-            by_host,
-            publishers,
-            hides_foreign_publishers: false,
-        }
+        AllRoutes { obstacles, hosts_with_secret: hosts_with_secret(state), by_host, hides_foreign_publishers: false }
     }
 
     /// The route's names whose certificates the cluster gets.
@@ -55,30 +44,26 @@ impl<'a> AllRoutes<'a> {
         route.certificate_names().into_iter().filter(|name| !self.hosts_with_secret.contains(name)).collect()
     }
 
-    fn publisher(&self, key: &ServiceKey, port: u16) -> Option<String> {
-        Some(name_within(self.publishers.get(&port)?, self.hides_foreign_publishers.then_some(&key.project)))
-    }
-
-    /// For an inactive route. One from labels may be meant for the proxy that publishes the port.
-    fn published_port(&self, state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
-        if route.from_labels && self.obstacles.labels.is_some() {
-            return None;
-        }
-        let settings = &state.gateway().settings;
-        let port = if route.scheme == RouteScheme::Http { settings.http_port? } else { settings.https_port? };
-        let service = self.publisher(key, port)?;
-        let cause = format!("port {port} is published by {service}");
-        Some(verdict("inactive", &cause, &format!("to let the gateway serve the route, {}", remedy(&service))))
+    fn inactive(&self, key: &ServiceKey, obstacle: &Obstacle) -> RouteVerdict {
+        let project = self.hides_foreign_publishers.then_some(&key.project);
+        let remedy = match obstacle {
+            Obstacle::Published { by, .. } => remedy(ShownService::within(by, project)),
+            Obstacle::LabelProxy(_) => {
+                "an admin can run `ctl gateway settings labels=on`; that proxy must then give up ports 80 and 443"
+            }
+            Obstacle::SettingOff(_) => "an admin must change that setting; see `ctl gateway settings`",
+        };
+        verdict("inactive", &obstacle.describe(project), &format!("to let the gateway serve the route, {remedy}"))
     }
 
     fn challenge_port(&self, state: &State, key: &ServiceKey, names: &[String]) -> Option<RouteVerdict> {
-        let port = state.gateway().settings.http_port.filter(|_| self.obstacles.http.is_some())?;
+        let Some(Obstacle::Published { port, by }) = &self.obstacles.http else { return None };
         let name = names.iter().find(|name| needs_http(state, name))?;
-        let service = self.publisher(key, port)?;
-        let (cause, remedy) = (blocked_challenge(&service, port, name), remedy(&service));
+        let service = ShownService::within(by, self.hides_foreign_publishers.then_some(&key.project));
+        let (cause, remedy) = (blocked_challenge(service, *port, name), remedy(service));
         let next = format!(
-            "{remedy}, wait 15 seconds, then run `ctl gateway retry`; to keep the port, an admin can run \
-             `ctl gateway settings acme-challenge=tls-alpn-01`"
+            "{remedy}, wait 15 seconds, then run `ctl gateway retry`. If the service must keep the port, an admin \
+             can instead run `ctl gateway settings acme-challenge=tls-alpn-01`"
         );
         Some(verdict("degraded", &cause, &next))
     }
@@ -115,10 +100,8 @@ pub fn certificate<'a>(state: &'a State, name: &str) -> Option<&'a ManagedCertif
 
 /// The gravest thing that is wrong with it.
 pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route: &Route, now: Wall) -> RouteVerdict {
-    if let Some(why) = all.obstacles.to(route) {
-        return all.published_port(state, key, route).unwrap_or_else(|| {
-            verdict("inactive", why, "the route is not served until the cause is resolved; see `ctl gateway settings`")
-        });
+    if let Some(obstacle) = all.obstacles.to(route) {
+        return all.inactive(key, obstacle);
     } else if let Some(why) = &route.refused {
         return verdict(
             "refused",
@@ -129,7 +112,10 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     let (written, route) = (route, &*state.gateway().resolve(route));
     if let Some(why) = &route.refused {
         let remedy = state.gateway().remedy(written);
-        let next = format!("requests get 503 until the route is corrected, or an admin has run {remedy}");
+        let next = format!(
+            "requests get 503 until this is fixed. If the route has a mistake, correct it and apply. Otherwise, an \
+             admin must run {remedy}"
+        );
         return verdict("refused", why, &next);
     }
     let unready = |key: &ServiceKey| {
@@ -140,9 +126,11 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     let of_auth = |auth: &ForwardAuth| {
         let unready = |service| unready(service).or_else(|| of_auth_port(state, service, auth.port()?));
         if let Some(service) = state.gateway().auth_service(&auth.url) {
-            let cause = format!("the route's named middleware calls {service}, which no longer exists");
-            let next =
-                "requests get 503 until that service is applied again, or the middleware is imported with `--replace`";
+            let cause = format!(
+                "the route's imported middleware authenticates requests with {service}, which no longer exists"
+            );
+            let next = "requests get 503 until that service is applied again. If another service has replaced it, \
+                 import the middleware again with `--replace`";
             return if state.service(service).is_some() {
                 unready(service)
             } else {
@@ -152,7 +140,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         let (cause, next) = match crate::gateway::auth_candidates(state, key, auth)[..] {
             [] => (
                 "the forward-auth URL does not point to a service in this project or on a shared network".to_owned(),
-                "requests get 503 until that service exists",
+                "requests get 503 until the URL points to such a service; check the URL and the services' networks",
             ),
             [first, .., last] if first.project != last.project => (
                 format!("the forward-auth URL matches both {first} and {last}"),
@@ -262,6 +250,6 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
     };
     let cause = format!("ordering the certificate for {name} failed: {}", failure.message);
     let wait = span(failure.retry_at.0.saturating_sub(now.0));
-    let next = format!("the order will be retried in {wait}; to retry now, run `ctl gateway retry`");
+    let next = format!("the certificate is requested again in {wait}; to retry now, run `ctl gateway retry`");
     Some(verdict(if is_renewal { "degraded" } else { "pending" }, &cause, &next))
 }

@@ -76,7 +76,7 @@ impl NoNode {
         }
     }
 
-    /// One line: the refusal itself where there is one node, the count of each filter where there are several.
+    /// One line: the refusal itself where there is one node, an example for each filter where there are several.
     pub fn one_line(&self) -> String {
         match (self.nodes, self.filters.as_slice()) {
             (0, _) => "there is no node".to_owned(),
@@ -85,8 +85,12 @@ impl NoNode {
                 format!("{} of {nodes} nodes can run it: {}", self.fit, only.refusal)
             }
             (nodes, filters) => {
-                let counts: Vec<String> = filters.iter().map(|f| format!("{} {}", f.filter, f.nodes)).collect();
-                format!("{} of {nodes} nodes can run it: {}", self.fit, counts.join(", "))
+                let describe = |f: &FilterCount| match f.nodes {
+                    1 => format!("on {}, {}", f.example, f.refusal),
+                    count => format!("on {}, {} (similar on {} more)", f.example, f.refusal, count - 1),
+                };
+                let reasons: Vec<String> = filters.iter().map(describe).collect();
+                format!("{} of {nodes} nodes can run it: {}", self.fit, reasons.join("; "))
             }
         }
     }
@@ -115,7 +119,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
     let now = match slots {
         [one] => format!("{}.{one} has no node", service.key),
         several => format!(
-            "{} of {} replicas of {} have no node: {}",
+            "{} of {} replicas of {} have no node (replicas {})",
             several.len(),
             service.replicas(),
             service.key,
@@ -128,8 +132,11 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
             "the task is scheduled as soon as a node can provide its data; `ctl volume list` shows where the data is"
         }
         _ if state.nodes().all(|node| is_constrained(service, node)) => {
-            "the task is scheduled as soon as a node meets its constraints: label a node (`ctl node label`), or \
-             change the constraints"
+            "the task is scheduled as soon as a node meets its constraints: label a node \
+             (`ctl node label NODE KEY=VALUE`), or change the constraints"
+        }
+        _ if none.filters.iter().all(|f| !matches!(f.filter.as_str(), "cpu" | "memory")) => {
+            "the task is scheduled as soon as a node can run it: resolve the cause on one node, or add a suitable node"
         }
         _ => {
             "the task is scheduled as soon as a node can run it: free some capacity, add a node, or reduce the \

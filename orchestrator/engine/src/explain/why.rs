@@ -161,10 +161,9 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     let now =
         format!("{} is {}: {} of {} ready", service.key, summary.state, counts(state, service).ready, set.count());
     if !set.has_any() {
-        let next =
-            "the task is scheduled as soon as a node is eligible: label a node (`ctl node label`), or relax the \
-             service's requirements"
-                .to_owned();
+        let next = "the task is scheduled as soon as a node is eligible: label a node \
+             (`ctl node label NODE KEY=VALUE`), or relax the service's requirements"
+            .to_owned();
         return Explanation { now, cause: summary.reason, next, detail: global::node_by_node(state, service) };
     }
     if let Some(problem) = port_problem(state, &service.key) {
@@ -219,10 +218,13 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         restarts if restarts > 0 && status.started_at.is_some() => format!(" (start {})", restarts + 1),
         _ => String::new(),
     };
+    let next = super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &summary, wall));
+    let cause = cause(state, of, &summary, wall);
     Explanation {
         now: format!("{}.{} is {} on {node}{since}{start}", service.key, of.slot, summary.state),
-        cause: cause(state, of, &summary, wall),
-        next: super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &summary, wall)),
+        // The reason of a lost task includes what happens next, for `ctl ps`.
+        cause: cause.replace(&format!("; {next}"), ""),
+        next,
         detail: warnings(of)
             .chain(status.last_log.iter().map(|line| format!("log | {line}")))
             .chain(why_not_elsewhere)
@@ -299,7 +301,7 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         (TaskState::Lost, _) if let Some(next) = super::lost::without_engine(state, service, of) => next,
         (TaskState::Stopping, _) if of.status.has_lost_process() => "the agent is querying Docker".to_owned(),
         (TaskState::Complete, _) => "nothing; the task has completed".to_owned(),
-        (TaskState::BackingOff | TaskState::Failed, _) if let Some(next) = super::data::next(state, of) => next,
+        (TaskState::BackingOff | TaskState::Failed, _) if let Some(next) = super::data::next(of) => next,
         (TaskState::BackingOff, Some(at)) => {
             let when = match at.0.saturating_sub(wall.0) {
                 0 => "now".to_owned(),
@@ -315,11 +317,14 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
         }
         (TaskState::Failed, _) if *phase == Phase::Exited => {
             format!(
-                "the container is not restarted because of `restart: {}`; fix the cause and apply again",
+                "the container is not restarted because of `restart: {}`; correct the app or its Compose \
+                 file and apply again",
                 policy(service.spec.restart)
             )
         }
-        (TaskState::Failed, _) => "nothing happens automatically; fix the cause and apply again".to_owned(),
+        (TaskState::Failed, _) => {
+            "nothing happens automatically; correct the app or its Compose file and apply again".to_owned()
+        }
         (TaskState::Unhealthy, _) if of.status.cause() == Cause::PostStart => {
             "the container keeps running; fix its `post_start` command and apply again".to_owned()
         }
@@ -338,6 +343,9 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
                 span(of.container.stop_grace_ms)
             )
         }
+        (TaskState::Pending, _) if super::data::blocking_orphan(state, of).is_some() => {
+            "the task waits until that container has stopped".to_owned()
+        }
         _ => "the node's agent is working on the task".to_owned(),
     }
 }
@@ -355,8 +363,8 @@ fn of_misplaced(state: &State, of: &Task) -> Option<String> {
         Err(_) if placement::affinity::broken(state, service, of.node).is_some() => {
             "the task moves once another node satisfies `x-wherry.placement`, unless it has local data".to_owned()
         }
-        Err(_) => "the task cannot move, so it stays on its node; correct the node's labels (`ctl node label`) or the \
-             service's constraints"
+        Err(_) => "the task keeps running there, because no other node can take it. If the node's labels are \
+             wrong, correct them with `ctl node label`; otherwise change the service's constraints"
             .to_owned(),
     })
 }
@@ -370,7 +378,7 @@ fn of_unhealthy(service: &Service, of: &Task) -> String {
         _ if of.was_ready => "the agent restarts the container".to_owned(),
         Some(what) => format!(
             "the container has never been healthy and writes to {what}, so it is left running in case its first \
-             start is slow; see `ctl logs {}`, or stop it with `ctl scale` or `ctl delete`",
+             start is slow. Check its progress with `ctl logs {0}`. If it is stuck, stop it with `ctl stop {0}`",
             service.key
         ),
         None => {
@@ -444,7 +452,7 @@ fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Ex
     Some(Explanation {
         now: format!("{}.{slot} has no node", service.key),
         cause: why.to_string(),
-        next: "the task is scheduled as soon as that node can run it, because no other node has its data".to_owned(),
+        next: "the task is scheduled as soon as the node that has its data can run it".to_owned(),
         detail: Vec::new(),
     })
 }

@@ -131,8 +131,9 @@ fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -
 }
 
 fn if_late(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Transition> {
-    let why =
-        |limit_ms| format!("the run did not start within {}: {}", span(limit_ms), waits_for(state, job, run, now));
+    let why = |limit_ms| {
+        format!("the run did not start within {} (last status: {})", span(limit_ms), waits_for(state, job, run, now))
+    };
     match now.since_ms(run.since) {
         OVERDUE_MS.. if !run.is_overdue => Some(Transition::Overdue(why(OVERDUE_MS))),
         START_WITHIN_MS.. => Some(Transition::End(RunState::Failed, why(START_WITHIN_MS))),
@@ -178,7 +179,9 @@ fn obstacle(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Obs
         )));
     }
     if state.service(&sibling(&job.key, &run.name)).is_some() {
-        return Some(Obstacle::Final("a service already uses the run's name".to_owned()));
+        return Some(Obstacle::Final(
+            "a service already uses the run's name; run the job again to get a new name".to_owned(),
+        ));
     }
     let is_crowded = || has_too_many_one_offs(state, &job.key.project);
     let unmet =
@@ -193,7 +196,9 @@ fn obstacle(state: &State, job: &Service, run: &JobRun, now: Time) -> Option<Obs
 fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) -> Option<Obstacle> {
     let name = &key.service;
     let Some(target) = state.service(&key).filter(|target| target.is_active()) else {
-        return how.required.then(|| Obstacle::Passing(format!("the run waits for `{name}`, which is stopped")));
+        return how.required.then(|| {
+            Obstacle::Passing(format!("the run waits for `{name}`, which is stopped; start it with `ctl start {key}`"))
+        });
     };
     let Some(record) = state.job(&key) else {
         let condition = match how.condition {

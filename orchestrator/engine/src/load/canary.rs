@@ -74,7 +74,9 @@ impl CanaryWatch {
     fn result(&self, canary: &Canary) -> String {
         let figures = describe_errors(&self.old, &self.new);
         match self.old.total.min(self.new.total) {
-            _ if canary.percent == 0 => "passed: the new tasks stayed healthy".to_owned(),
+            _ if canary.percent == 0 => {
+                "passed: the new tasks stayed healthy (this step gives them no share of the requests)".to_owned()
+            }
             ..ANSWERS_MIN => format!("passed on health checks alone, with too few requests to compare: {figures}"),
             _ => format!("passed: {figures}"),
         }

@@ -100,7 +100,9 @@ impl Readings {
     pub(super) fn wake_problem(&self, state: &State, now: Time) -> Option<String> {
         state.nodes().find_map(|node| {
             let problem = &self.of_node(node.info.id, now)?.wake_problem;
-            (!problem.is_empty()).then(|| format!("{} would be unable to wake it: {problem:.200}", node.info.hostname))
+            (!problem.is_empty()).then(|| {
+                format!("{} would be unable to wake the service on a request ({problem:.200})", node.info.hostname)
+            })
         })
     }
 }

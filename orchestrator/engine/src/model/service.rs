@@ -211,8 +211,8 @@ pub enum StopFirst {
 impl fmt::Display for StopFirst {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            StopFirst::Fenced => write!(f, "`on_lost: fence`"),
-            StopFirst::Asked => write!(f, "`order: stop-first`"),
+            StopFirst::Fenced => write!(f, "the service has `on_lost: fence`"),
+            StopFirst::Asked => write!(f, "the service has `order: stop-first`"),
             StopFirst::HostPort { port } => write!(f, "{}", Collision::HostPort(*port)),
             StopFirst::Volume { volume } => write!(f, "{}", Collision::Volume(volume.clone())),
             StopFirst::HostPath { path } => write!(f, "{}", Collision::HostPath(path.clone())),

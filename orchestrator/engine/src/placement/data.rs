@@ -291,11 +291,13 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     let (other, there) = located.find(|(_, nodes)| nodes.is_disjoint(here))?;
     let hint = match here.iter().chain(there).all(|node| state.is_node_up(*node)) {
         true => {
-            "see `ctl volume list`; if the other node has a copy, select it with `ctl volume use`, or replace \
-             it with `ctl volume move`"
+            "the service needs both on one node. Move one with `ctl volume move VOLUME --to NODE`. If that node \
+             already has a current copy, select it instead with `ctl volume use VOLUME --node NODE`"
         }
         false => {
-            "for the data on the lost node, run `ctl backup restore --to`, `ctl volume restore --to` or `ctl volume abandon`"
+            "the service needs both on one node. Restore the lost node's data with `ctl backup restore \
+             PROJECT/VOLUME --to NODE` (from a file: `ctl volume restore VOLUME FILE --to NODE`). If you have no \
+             backup, start without that data with `ctl volume abandon VOLUME`"
         }
     };
     let (here, there) = (node_names(state, here), node_names(state, there));
@@ -345,7 +347,7 @@ impl fmt::Display for DataRefusal {
                 write!(f, "the service shares data with `{other}`, which is on {nodes}")
             }
             DataRefusal::Partner(other, None) => {
-                write!(f, "the service shares data with `{other}`, which cannot run there")
+                write!(f, "the service shares data with `{other}`, and both must be able to run on the same node")
             }
         }
     }

@@ -303,7 +303,7 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Down => write!(f, "the node is lost"),
-            Refusal::Draining => write!(f, "the node is drained; run `ctl node activate` to use it again"),
+            Refusal::Draining => write!(f, "the node is drained; run `ctl node activate NODE` to use it again"),
             Refusal::ShuttingDown => write!(f, "the host is shutting down"),
             Refusal::DiskFull(problem) => write!(f, "{problem}"),
             Refusal::NoDiscovery => {

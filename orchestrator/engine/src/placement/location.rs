@@ -186,18 +186,23 @@ pub fn node_names(state: &State, nodes: &Nodes) -> String {
 /// What is wrong with `Location::Ambiguous`, and what to do.
 pub fn ambiguity(state: &State, project: &ProjectName, need: &Need, nodes: &Nodes) -> (String, String) {
     let problem = match nodes.len() {
-        1 => format!("{need} has only a copy that was abandoned earlier, on {}", node_names(state, nodes)),
+        1 => format!(
+            "the only copy of {need} is on {}, and may be out of date because it was abandoned earlier",
+            node_names(state, nodes)
+        ),
         _ => format!(
             "{need} exists on {}, and the cluster cannot determine which copy is current",
             node_names(state, nodes)
         ),
     };
     let title = title(project, &need.name);
-    let choose =
-        format!("compare the copies with `ctl volume list`, and choose one: `ctl volume use {title} --node NODE`");
+    let choose = format!("choose a copy from `ctl volume list`, then run `ctl volume use {title} --node NODE`");
     let or = match nodes.len() {
-        1 => "; to start the service without data, specify another node and add --empty".to_owned(),
-        _ => format!("; if the nodes share this storage, set `x-wherry: {{shared_storage: [{}]}}`", need.key),
+        1 => ". Only if you want to start without data, specify another node and add --empty".to_owned(),
+        _ => format!(
+            ". If all copies are the same network storage, set `x-wherry: {{shared_storage: [{}]}}` instead",
+            need.key
+        ),
     };
     (problem, choose + &or)
 }

@@ -74,7 +74,7 @@ impl LogStore {
         tokio::select! {
             covered = reach.wait_for(|next| *next > index) => match covered {
                 Ok(_) => Ok(()),
-                Err(_) => Err(AnyError::error("the Raft state machine has stopped")),
+                Err(_) => Err(AnyError::error("the background task that applies changes has exited")),
             },
             cause = self.fault.wait() => Err(AnyError::error(cause)),
         }

@@ -137,7 +137,7 @@ async fn who_does_not_lead_begins_no_election_and_sends_no_snapshot() {
     until("it knows who leads", || server.metrics().leader.is_some()).await;
     let term = server.metrics().term;
     let refused = receiver.take_lead(ServerId(3)).await.unwrap_err();
-    assert!(refused.to_string().contains("is not this server's leader"), "{refused}");
+    assert!(refused.to_string().contains("as the current leader"), "{refused}");
     let vote = Vote::new_committed(0, 3);
     let described = pack(server.id(), &Described { vote, meta: SnapshotMeta::default() }).unwrap();
     let part = v1::SnapshotPart { description: Some(described), content: Vec::new() };

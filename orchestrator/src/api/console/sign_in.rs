@@ -67,8 +67,10 @@ impl Api {
             true => self.user_of_provider(call, &request).await?,
             false => self.user_of_link(&request.code).ok_or_else(|| Status::failed_precondition(LINK_IS_OVER))?,
         };
-        let cluster =
-            self.present().cluster().ok_or_else(|| Status::unavailable("the cluster has not been initialized yet"))?;
+        let cluster = self
+            .present()
+            .cluster()
+            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
         let by = Asker { who: format!("console/{}", user.name), ..call.asker() };
         let (session, secret) = self.new_token(Grant::ConsoleSession { user, from_provider }, SESSION_MS)?;
         let (pin, expires_at_unix_ms) = (self.authority.now()?.pin(), session.expires.0);
@@ -94,8 +96,11 @@ impl Api {
         request: &v1::SignInRequest,
     ) -> Result<(ConsoleUser, SignInProof), Status> {
         let state = self.present();
-        let login = Login::of(&state, &request.verifier)
-            .ok_or_else(|| Status::failed_precondition("the console has no OpenID Connect provider"))?;
+        let login = Login::of(&state, &request.verifier).ok_or_else(|| {
+            Status::failed_precondition(
+                "the console has no OpenID Connect provider; sign in with a link from `ctl console link NAME`",
+            )
+        })?;
         let sealed = login.provider.client_secret.as_ref().and_then(|digest| state.blob(digest));
         let secret = sealed.map(|blob| self.sealer.unseal(blob).map(|content| unsalted(&content))).transpose();
         let secret = secret.map_err(|error| Status::unavailable(error.to_string()))?;

@@ -70,7 +70,7 @@ pub(super) async fn verify(api: &Api, call: &CallContext, request: v1::VerifyBac
             progress.cancellable(api.copier.verify(name, !request.quick, &progress)).await?;
         }
         Ok(format!(
-            "restic found no errors in the {} of {}",
+            "restic found no errors in the {} of the backups in {}",
             if request.quick { "structure" } else { "data" },
             names.join(", ")
         ))

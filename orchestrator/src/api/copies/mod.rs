@@ -109,12 +109,12 @@ impl Api {
         )
         .await;
         match self.present() {
-            state if state.version() < SCHEDULES => {
-                Err(Status::unimplemented("some servers are too old for this feature; upgrade those servers"))
-            }
-            state if state.is_paused() => {
-                Err(Status::failed_precondition("the cluster is paused after a restore; run `ctl cluster adopt`"))
-            }
+            state if state.version() < SCHEDULES => Err(Status::unimplemented(
+                "some servers are too old for this feature; upgrade those servers with `ctl cluster upgrade`",
+            )),
+            state if state.is_paused() => Err(Status::failed_precondition(
+                "the cluster is paused after a restore; run `ctl cluster adopt` to resume",
+            )),
             state => Ok(state),
         }
     }
@@ -143,7 +143,8 @@ impl Api {
             let deposed = async { leadership.wait_for(|now| *now != term || now.leading().is_none()).await.is_ok() };
             let ended = tokio::select! {
                 ended = work => ended,
-                _ = stop.run_until_cancelled(deposed) => Err(Status::unavailable("the cluster's leader changed during the operation")),
+                _ = stop.run_until_cancelled(deposed) => Err(Status::unavailable("the cluster's leader changed \
+                    during the operation, which may not have finished")),
             };
             let _ = sender.send(ended.map(|message| v1::CopyProgress { message, done: true, ..Default::default() }));
         });

@@ -38,7 +38,7 @@ pub(super) async fn relocate(api: &Api, call: &CallContext, request: v1::MoveVol
         [from, to].iter().filter_map(|id| state.node(*id)).find(|node| !node.info.features.contains(FEATURE_COPIES))
     {
         return Err(Status::unimplemented(format!(
-            "the agent on node {} is too old for this operation; upgrade the agent",
+            "the agent on node {} is too old for this operation; upgrade the agent with `ctl cluster upgrade`",
             old.info.hostname
         )));
     }
@@ -70,7 +70,10 @@ pub(super) async fn promote(api: &Api, call: &CallContext, request: v1::PromoteV
     api.with_progress(async move |api, progress| {
         Box::pin(api.copier.promote(&found, &progress)).await?;
         left.iter().for_each(|what| {
-            progress.warn(format!("{what}, which has no standby copy; move, restore or abandon that data too"))
+            progress.warn(format!(
+                "{what}, which has no standby copy and is still on the old node. Run `ctl \
+                why` on that service for the next step"
+            ))
         });
         Ok(format!("the standby copy of {} on {host} is now the active copy", found.group.title()))
     })

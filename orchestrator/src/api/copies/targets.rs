@@ -103,12 +103,17 @@ fn check(name: &str, repository: &v1::Repository) -> Result<(), Status> {
             "",
         ))
     } else if let Some(key) = environment.keys().find(|key| !is_allowed(key)) {
-        let hint = format!("variable names must begin with {}, and must not end in _FILE", VARIABLES.join(", "));
+        let hint =
+            format!("variable names must not end in _FILE, and must begin with one of: {}", VARIABLES.join(", "));
         Err(wrong_field("repository.environment", &format!("cannot contain `{key:.60}`"), &hint))
     } else if sealed_text(repository).len() > REPOSITORY_MAX_BYTES
         || environment.values().chain([password]).any(|text| text.contains('\0'))
     {
-        Err(wrong_field("repository", "is larger than 32 KiB, or has a NUL character", ""))
+        Err(wrong_field(
+            "repository",
+            "the password and variables must total at most 32 KiB and contain no NUL character",
+            "",
+        ))
     } else {
         Ok(())
     }

@@ -51,9 +51,11 @@ impl Exports for Api {
         self.change(&call, id, Command::ChangeExport { name: name.clone(), change }).await?;
         self.read_barrier().await?;
         let state = self.present();
-        let stored = state
-            .export(&name)
-            .ok_or_else(|| Status::not_found("the export was added, but was then removed by another request"))?;
+        let stored = state.export(&name).ok_or_else(|| {
+            Status::not_found(
+                "the export was added, but was then removed by another request; add the export again if you need it",
+            )
+        })?;
         Ok(Response::new(summary(&state, &name, stored)))
     }
 

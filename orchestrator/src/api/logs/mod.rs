@@ -139,7 +139,7 @@ impl Target {
         if wire.project.is_empty() || (wire.service.is_empty() && wire.slot.is_some()) {
             return Err(super::refusal::wrong_field(
                 "targets",
-                "each entry must be a project, a service or one replica of a service",
+                "each entry must include `project`, and an entry with `slot` must also include `service`",
                 "",
             ));
         }
@@ -238,7 +238,7 @@ impl Reading {
         let is_there = |t: &Target| state.services().any(|service| t.is_of(&service.key));
         if !self.targets.iter().any(is_there) {
             let names: Vec<String> = self.targets.iter().map(ToString::to_string).collect();
-            return Err(Status::not_found(format!("{} can no longer be found", names.join(", "))));
+            return Err(Status::not_found(format!("no deployed service matches {}", names.join(", "))));
         }
         for task in wanted(&state, &self.targets) {
             // A prepared replacement task has no output until it is started.

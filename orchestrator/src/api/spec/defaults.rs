@@ -26,7 +26,10 @@ pub(in crate::api) fn fill_defaults(project: &mut v1::ProjectSpec) -> Vec<String
             service.container.get_or_insert_default().stop_grace_ms.get_or_insert(STOP_GRACE_DEFAULT_MS);
             service.update.iter_mut().chain(&mut service.rollback).for_each(fill_update);
             if service.update.is_some_and(|update| update.parallelism.is_none()) {
-                notices.push(format!("service `{name}` updates all replicas at once; set `update.parallelism`"));
+                notices.push(format!(
+                    "service `{name}` updates all replicas at once; to update one at a time, \
+                    set `update.parallelism` to 1"
+                ));
             }
         }
         fill_service(service);

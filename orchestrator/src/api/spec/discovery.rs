@@ -20,8 +20,7 @@ pub(super) fn check(spec: &ProjectSpec, state: &State, prune: bool) -> Vec<Field
     let mut problems = discovery_problems(&whole);
     for of_kept in problems.iter_mut().filter(|problem| !spec.services.contains_key(&problem.service)) {
         of_kept.hint =
-            "the service is still in the cluster, although it is no longer in the Compose file; to remove the \
-             service, apply with --prune"
+            "this service is no longer in the Compose file, but is still deployed. Remove it with `ctl apply --prune`"
                 .to_owned();
     }
     let problems = problems.into_iter().chain(old_agent(spec, state));

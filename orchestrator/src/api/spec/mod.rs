@@ -141,7 +141,8 @@ fn oversized(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
         let fits = sizes().any(|(memory, cpu)| memory >= memory_bytes && cpu >= cpu_millis);
         if let Some((memory, cpu)) = sizes().max().filter(|_| is_new && !fits) {
             let message = format!(
-                "no node has {} MiB and {cpu_millis} millicores; the largest node has {} MiB and {cpu} millicores",
+                "no node is large enough to reserve {} MiB of memory and {cpu_millis} millicores of CPU; the largest \
+                 node has {} MiB and {cpu} millicores",
                 memory_bytes >> 20,
                 memory >> 20
             );

@@ -19,13 +19,13 @@ pub(super) fn check(spec: &ProjectSpec, state: &State) -> Vec<FieldProblem> {
 /// Autoscaling is only held back by such a node.
 pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
     let (why, _) = spec.services.values().find(|service| service.scale.is_some()).and_then(|_| old_agent(state))?;
-    Some(format!("{why}, so no service scales down or scales to zero until you upgrade the agent"))
+    Some(format!("{why}, so no service scales down automatically until you upgrade the agent"))
 }
 
 fn old_agent(state: &State) -> Option<(String, String)> {
     let node = state.nodes().find(|node| node.is_up() && !node.info.features.contains(FEATURE_LOAD))?;
     Some((
-        format!("the agent on node {} is too old to measure and split requests", node.info.hostname),
+        format!("the agent on node {} is too old for autoscaling and canaries", node.info.hostname),
         "upgrade the agent".to_owned(),
     ))
 }
@@ -36,7 +36,7 @@ fn volume_of_image(state: &State, key: &ServiceKey, service: &ServiceSpec) -> Op
     Some((
         format!("the old and the new version cannot run side by side: both write to the volume at `{path}`"),
         format!(
-            "remove `canary` or `blue_green`; or, if you do not need to keep the files in that volume, use \
+            "remove `canary` or `blue_green` if you need to keep the files in that volume. Otherwise add \
              `tmpfs: [{path}]`"
         ),
     ))

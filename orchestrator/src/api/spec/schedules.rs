@@ -42,7 +42,9 @@ fn of_cron(cron: &Cron) -> Option<String> {
 fn of_service(spec: &ProjectSpec, service: &ServiceSpec) -> Option<String> {
     let Some(job) = &service.job else {
         let job = service.depends_on.keys().find(|name| spec.services.get(*name).is_some_and(|s| s.job.is_some()))?;
-        return Some(format!("is missing: only a job can depend on the job `{job}`"));
+        return Some(format!(
+            "this service is not a job, and only a job can depend on the job `{job}`; remove that dependency"
+        ));
     };
     if service.replicas > 0
         || service.mode == ServiceMode::Global

@@ -72,7 +72,11 @@ pub(super) fn check(project: &v1::ProjectSpec) -> Vec<v1::FieldProblem> {
             checker.texts("docker_name", &volume.docker_name, VOLUME);
             checker.texts("seed.digest", volume.seed.iter().map(|seed| &seed.digest), UPLOAD);
             let is_plain = !volume.external && volume.driver.is_none() && volume.driver_opts.is_empty();
-            checker.require("seed", is_plain || volume.seed.is_none(), "can be set only for plain local volumes");
+            checker.require(
+                "seed",
+                is_plain || volume.seed.is_none(),
+                "cannot be combined with `external`, `driver` or `driver_opts`",
+            );
             checker.texts("driver", &volume.driver, WORD);
             checker.no_nul("driver_opts", volume.driver_opts.iter().flat_map(|(key, value)| [key, value]));
         });

@@ -352,13 +352,13 @@ impl fmt::Display for Lack {
                 let (what, words) = said(asked);
                 write!(
                     f,
-                    "the service requires {what}, which the project has no permission to use; an admin \
-                     can apply the project with --allow {words}"
+                    "the service requires {what}. The project has no permission for that; an admin can apply the \
+                     project with --allow {words}"
                 )
             }
             Lack::Denied(asked) => {
                 let (what, words) = said(asked);
-                write!(f, "the service requires {what}, which the node's agent forbids with --deny {words}")
+                write!(f, "the service requires {what}. The node's agent forbids that with --deny {words}")
             }
             Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys | Ability::Artifacts) => {
                 write!(

@@ -26,12 +26,12 @@ fn of_volume(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> {
     let mut others = spec.volumes.iter().filter(|(other, _)| *other != key);
     if volume.external {
         Some((
-            "Wherry does not copy an external volume".to_owned(),
+            "Wherry makes no backups or standby copies of an external volume".to_owned(),
             "replace `external: true` with `name:`, set to the volume's name in Docker",
         ))
     } else if volume.driver.as_deref().is_some_and(|driver| driver != "local") || !volume.driver_opts.is_empty() {
         Some((
-            "Wherry does not copy a volume with a driver or driver options".to_owned(),
+            "Wherry makes no backups or standby copies of a volume with a driver or driver options".to_owned(),
             "use the storage system's own tools to copy or back up the volume",
         ))
     } else {
@@ -65,7 +65,7 @@ fn of_services(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> 
     let mut hooks = policy.backup.iter().flat_map(|backup| backup.before.iter().chain(&backup.after));
     let stray = hooks.find(|hook| spec.services.get(&hook.service).is_some_and(|s| !mounts(s) || s.job.is_some()))?;
     Some((
-        format!("a hook cannot run in `{}`", stray.service),
+        format!("a backup hook cannot run in `{}`, which is a job or does not mount this volume", stray.service),
         "specify a long-running service that mounts this volume",
     ))
 }

@@ -66,7 +66,8 @@ fn fault(key: &'static str, message: impl Into<String>, hint: impl Into<String>)
 
 fn of_time(key: &'static str, ms: u64, range: RangeInclusive<u64>) -> Option<Fault> {
     let hint = format!("use a duration from {} to {}h", age(*range.start()), range.end() / 3_600_000);
-    fault(key, "this duration is out of range", hint).filter(|_| !range.contains(&ms))
+    let what = if key == "update" { "the duration under `blue_green`" } else { "this duration" };
+    fault(key, format!("{what} is out of range"), hint).filter(|_| !range.contains(&ms))
 }
 
 fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
@@ -82,7 +83,10 @@ fn of_range(service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     } else if min > max {
         fault("scale.min", format!("`min` is {min}, which is above `max` ({max})"), "lower `min`, or raise `max`")
     } else if !(min.max(1)..=max).contains(&first) {
-        let message = format!("the initial replica count must be between {} and {max}, not {first}", min.max(1));
+        let message = format!(
+            "`deploy.replicas` must be within the autoscaling range, between {} and {max}, not {first}",
+            min.max(1)
+        );
         fault("scale", message, "remove `deploy.replicas`")
     } else {
         of_time("scale.idle", scale.idle_ms(), QUIET_MS)
@@ -246,18 +250,18 @@ fn of_affinity(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) ->
         return fault(
             "placement",
             "only a replicated service can use `beside` or `away_from`",
-            "use placement constraints",
+            "choose the nodes with `deploy.placement.constraints` instead",
         );
     } else if rules.beside.len() + rules.away_from.len() > AFFINITIES_MAX {
         return fault("placement", format!("at most {AFFINITIES_MAX} services can be listed"), "use node labels");
     } else if rules.away_from.contains(name) {
-        let hint = "write `max_replicas_per_node: 1` under `deploy.placement`";
+        let hint = "to keep its replicas apart, write `max_replicas_per_node: 1` under `deploy.placement`";
         return fault("placement.away_from", "a service cannot list itself in its placement rules", hint);
     }
     let mut avoided = rules.away_from.iter().filter_map(|other| spec.services.get_key_value(other));
     if let Some((other, _)) = avoided.find(|(_, its)| its.job.is_some() || its.mode == ServiceMode::Global) {
         let message = format!("`{other}` is a job or a global service, so it cannot be listed in `away_from`");
-        return fault("placement.away_from", message, "use placement constraints");
+        return fault("placement.away_from", message, "choose the nodes with `deploy.placement.constraints` instead");
     }
     rules.beside.iter().filter_map(|other| spec.services.get_key_value(other)).find_map(|(other, its)| {
         let message = if rules.away_from.contains(other) || its.affinity.away_from.contains(name) {

@@ -103,7 +103,7 @@ fn is_in_change(state: &State, service: &Service, slot: Slot, now: Time) -> bool
         && !current().any(|t| t.is_satisfied() && (t.is_complete() || lasts(t.ready_since)))
 }
 
-fn is_at_work(state: &State, service: &Service) -> bool {
+fn has_busy_task(state: &State, service: &Service) -> bool {
     let mut own = state.tasks_of(&service.key).filter(|t| t.spec_hash == service.spec_hash && t.is_wanted());
     own.any(|t| t.status.phase == Phase::Running && !t.was_ready && t.written().is_some())
 }
@@ -121,7 +121,9 @@ fn ends_badly(state: &State, key: &ServiceKey, change: &Change) -> Result<(), St
         }
         (Change::PauseRollout { .. }, FailureAction::Pause) | (Change::FailRollout { .. }, _) => Ok(()),
         // To go back would cut short what a first start does with its data.
-        (Change::PauseRollout { .. }, FailureAction::Rollback) if may_go_back && is_at_work(state, service) => Ok(()),
+        (Change::PauseRollout { .. }, FailureAction::Rollback) if may_go_back && has_busy_task(state, service) => {
+            Ok(())
+        }
         (_, policy) => Err(format!("{key}: {change}, and its policy is {policy:?}")),
     }
 }

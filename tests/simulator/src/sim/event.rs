@@ -86,8 +86,8 @@ pub enum Event {
 pub enum Place {
     /// The leader's loop and its log.
     Loop,
-    /// The leader's doors.
-    Doors,
+    /// The leader's listeners.
+    Listeners,
     Host(usize),
 }
 
@@ -209,7 +209,7 @@ impl Event {
         match self {
             Event::Commit { .. } | Event::LeaderTurn { .. } => Some(Place::Loop),
             Event::Publish { .. } | Event::ToServer { .. } | Event::Closed { .. } | Event::Ask { .. } => {
-                Some(Place::Doors)
+                Some(Place::Listeners)
             }
             Event::ToAgent { agent, .. }
             | Event::Broken { agent, .. }

@@ -224,7 +224,7 @@ impl World {
             return Some(event);
         }
         let (seen, trouble) = match place {
-            Place::Loop | Place::Doors => (&mut self.leader.pause_seen, Trouble::LateLeader),
+            Place::Loop | Place::Listeners => (&mut self.leader.pause_seen, Trouble::LateLeader),
             Place::Host(host) => (&mut self.agents[host].suspend_seen, Trouble::Suspend),
         };
         if !std::mem::replace(seen, true) {
@@ -240,7 +240,7 @@ impl World {
     fn stands_until(&self, place: Place) -> u64 {
         match place {
             Place::Loop => self.leader.paused_until,
-            Place::Doors => self.leader.paused_until + self.leader.messages_after,
+            Place::Listeners => self.leader.paused_until + self.leader.messages_after,
             Place::Host(host) => self.agents[host].suspended_until,
         }
     }

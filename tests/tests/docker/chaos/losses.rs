@@ -109,7 +109,7 @@ fn all_servers_without_backup(cluster: &Cluster) {
     cluster.hosts.iter().for_each(lose_disk);
     assert!(on_host(host, "cluster init").expect(1).err.contains("--adopt"));
     restart_server(host);
-    assert!(on_host(host, "cluster init --adopt").expect(0).err.contains("join h1, h2 to the cluster again"));
+    assert!(on_host(host, "cluster init --adopt").expect(0).err.contains("join command below on h1, h2"));
     assert!(host.submit("apply", &blog()).expect(1).err.contains("ctl cluster adopt"));
     assert!(
         ctl(host, "cluster adopt --timeout 1ms").expect(4).err.contains("not reported their containers yet: h1, h2")
@@ -120,7 +120,7 @@ fn all_servers_without_backup(cluster: &Cluster) {
 
 fn the_quorum(cluster: &Cluster) {
     let host = &cluster.hosts[2];
-    assert!(on_host(host, "server recover").expect(1).err.contains("has a leader"));
+    assert!(on_host(host, "server recover").expect(1).err.contains("are still working"));
     cluster.hosts[..2].iter().for_each(lose_disk);
     let servers: Value = serde_json::from_str(&ctl(host, "get servers --stale -o json").expect(0).out).expect("JSON");
     let own = servers["items"].as_array().expect("a list").iter().find(|server| server.to_string().contains("\"h2\""));

@@ -169,7 +169,7 @@ fn recover_from_an_empty_start(host: &Host) {
     eventually("the volume is given up", || host.sh("ctl volume use p/a --empty --yes").exit == 0);
     eventually("the empty volume is saved", || host.sh("ctl backup run p").exit == 0);
     let before = marks();
-    host.refuses("ctl backup restore p --yes", &format!("p/a was started as an empty volume; {before} is the last"));
+    host.refuses("ctl backup restore p --yes", &format!("p/a was replaced by an empty one; {before} is the last"));
     host.ok(&format!("ctl backup restore p --snapshot {before} --yes; ctl backup run p"));
     assert_eq!(marks(), before);
 }

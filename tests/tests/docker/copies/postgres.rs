@@ -122,7 +122,7 @@ fn every_copy_is_consistent_and_takes_over() {
     eventually("the counter runs", || exec(host, "test -e /tmp/counting").is_ok());
     start_load(host);
     let settings = format!("{{x-wherry: {{max_pause: 5s, standby: {{every: {}s, max_age: 2m}}}}}}", 3 + scale / 15);
-    assert!(apply(first, &settings).contains("`db` is also stopped"));
+    assert!(apply(first, &settings).contains("`db` is stopped"));
 
     let (mut pauses, mut last, mut bytes) = (Vec::new(), 0, 0);
     while (pauses.len() as u64) < amount("WHERRY_COPIES", 2) {

@@ -80,7 +80,7 @@ fn other_containers_never_write_beside_a_task_unasked() {
 
 fn a_container_that_a_tool_stopped_stays_so(host: &mut Host) {
     host.ok("docker stop p-db-1");
-    until_says(host, "ctl why p/db", "to start it, run `docker start`");
+    until_says(host, "ctl why p/db", "to start it, run `ctl start p/db`");
     assert_eq!(in_volume(host, "p_data", "sleep 2; cat row"), "kept");
     assert_eq!(row(host, "p-db-1"), None);
     assert!(host.ok("ctl events").contains("stopped from outside"));

@@ -69,7 +69,7 @@ fn the_same_labels_give_the_same_answers_but_for_the_documented_differences() {
     let labels = Vec::from_iter(labels.map(|label| label.replace('$', "$$")).chain(["traefik.enable=true".to_owned()]));
     let host = Host::alone(EngineKind::Classic);
     let said = host.apply(&project("p", &[idle("web", &format!("labels: {}", serde_json::json!(labels)))]));
-    assert!(!said.err.contains("refused"), "{}", said.err);
+    assert!(!["refused", "will reject", "` is ignored"].iter().any(|text| said.err.contains(text)), "{}", said.err);
     backend::start(&host.task("p-web-1").net, "0.0.0.0:9000");
     let _traefik = Traefik::start(&host);
     for ports in [OURS, TRAEFIKS] {

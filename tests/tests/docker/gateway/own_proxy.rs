@@ -29,7 +29,7 @@ fn the_gateway_takes_over_only_when_it_is_told_to() {
     // As after a reboot, the gateway is first.
     drop(proxy);
     host.end("dataplane", Signal::KILL);
-    until_explained("port 80 is left to");
+    until_explained("port 80 was last used by");
     bind().expect("the proxy gets its port back");
     ctl(&host, "gateway settings labels=on").expect(0);
     eventually("it serves", || host.net.sh("curl -si -H 'Host: a.test' 127.0.0.1 || true").contains(" 200"));
@@ -37,7 +37,7 @@ fn the_gateway_takes_over_only_when_it_is_told_to() {
     // The route needs no certificate, so nobody calls this authority.
     ctl(&host, "gateway settings labels=auto acme=https://127.0.0.1:1/").expect(0);
     host.engine.docker(&["tag", tests::docker::IMAGE, "traefik"]);
-    assert_has(&host.submit("apply", PROXY).expect(1).err, &["routes requests to `p/web` based on its labels"]);
+    assert_has(&host.submit("apply", PROXY).expect(1).err, &["already serves `p/web` from such labels"]);
     ctl(&host, "gateway settings labels=off").expect(0);
     host.apply(&labelled("q"));
     ctl(&host, "gateway settings labels=on").expect(0);

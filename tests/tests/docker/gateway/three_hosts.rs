@@ -135,13 +135,13 @@ impl Lab {
         assert_has(&refused(&labelled), &["belongs to `shop/web`"]);
         self.first().engine.docker(&["tag", tests::docker::IMAGE, "traefik"]);
         self.first().apply("{name: edge, services: {proxy: {image: traefik, scale: 0}}}");
-        assert_has(&self.first().submit("plan", &labelled).err, &["labels are left to the proxy edge/proxy"]);
+        assert_has(&self.first().submit("plan", &labelled).err, &["a service of another project is a proxy"]);
     }
 
     fn refused_orders(&self) {
         let dir = &self.pebble.dir;
         self.ctl(&format!("gateway settings acme={BUSY_DIRECTORY} acme-roots=@{dir}/tls.pem"));
-        self.until_explained("shop.test", "the order will be retried in 4h5");
+        self.until_explained("shop.test", "is requested again in 4h5");
         self.until_explained("shop.test", "the certificate authority is busy");
         assert_has(
             &ctl(self.first(), "gateway settings acme-eab-kid=shop acme-eab-key=abcd").expect(2).err,

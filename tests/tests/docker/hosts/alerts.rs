@@ -67,7 +67,7 @@ fn a_lost_host_is_one_message_and_updates_and_a_blip_are_none() {
     );
     let text = mail["text"].as_str().expect("text");
     assert_eq!(text.matches("has no ready task").count() as u64, services, "{text}");
-    assert!(text.contains("its server does not respond either") && text.contains("ctl node remove"), "{text}");
+    assert!(text.contains("that host does not respond either") && text.contains("ctl node remove"), "{text}");
     assert!(other.ok("ctl get alerts").contains("firing") && other.ok("ctl alert list").contains("429"));
     let shown = other.ok("ctl alert list -o json; ctl get audit; ctl get events") + &other.ok("cat w/*.log");
     assert!(!shown.contains("ssword"), "{shown}");

@@ -26,7 +26,7 @@ fn what_is_flushed_is_repaired_with_an_event_and_removed_on_request() {
         "nft flush ruleset".to_owned(),
     ];
     for (count, fault) in (1..).zip(&faults) {
-        let has_event = || host.ctl(&["events"]).out.contains(&format!("(repair {count})"));
+        let has_event = || host.ctl(&["events"]).out.contains(&format!("(repairs so far: {count})"));
         assert!(!has_event(), "a repair before `{fault}`");
         host.net.sh(fault);
         until_true(fault, has_event);

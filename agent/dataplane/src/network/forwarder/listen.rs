@@ -121,7 +121,7 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
              shows the program) or publish another port; retrying every second"
         ),
         ErrorKind::PermissionDenied => {
-            format!("{named} is privileged: run the agent as root or publish a port above 1023")
+            format!("{named} is privileged: to publish a port below 1024, run the agent as root")
         }
         ErrorKind::AddrNotAvailable => {
             let ip = port.host_ip.map(|ip| ip.to_string()).unwrap_or_default();

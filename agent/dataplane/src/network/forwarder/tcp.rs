@@ -70,7 +70,7 @@ pub(super) async fn accept(listener: TcpListener, port: Arc<Port>, stop: Cancell
                 });
             }
             Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection to a published port");
+                tracing::warn!(%error, "cannot accept a connection to a published port; retrying");
                 sleep(ERROR_PAUSE).await;
             }
         }

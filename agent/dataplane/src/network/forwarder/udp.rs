@@ -94,7 +94,7 @@ impl Port {
             match received {
                 Ok((packet, client)) => self.relay(&packet, client).await,
                 Err(error) => {
-                    tracing::warn!(%error, "cannot receive UDP packets on a published port");
+                    tracing::warn!(%error, "cannot receive UDP packets on a published port; retrying");
                     tokio::time::sleep(ERROR_PAUSE).await;
                 }
             }

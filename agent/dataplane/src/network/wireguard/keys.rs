@@ -57,7 +57,8 @@ impl Keys {
         let mut keys = [CURRENT, PREVIOUS].into_iter().filter_map(|name| read(&self.0.join(name)));
         let lost = || {
             io::Error::other(
-                "the node's WireGuard private key is lost, and the servers do not have its new public key yet",
+                "the node's WireGuard private key is lost. The agent replaces the key automatically, and tunnels \
+                 resume once it has told the servers",
             )
         };
         keys.find(|key| public_of(key) == public).ok_or_else(lost)

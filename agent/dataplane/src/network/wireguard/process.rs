@@ -44,7 +44,7 @@ pub fn run(name: &str) -> anyhow::Result<()> {
     let tun = tun::create(tun::Configuration::default().tun_name(name).mtu(super::DEVICE_MTU as u16));
     let tun =
         tun.context("the kernel does not support WireGuard, and /dev/net/tun cannot be used for user-space WireGuard")?;
-    let index = routes::link_named(name)?.context("the WireGuard device no longer exists")?.index;
+    let index = routes::link_named(name)?.context("cannot start WireGuard: its new device was deleted")?.index;
     // Left by a process that has ended, if it is there.
     let _ = std::fs::remove_file(SOCKET);
     let control = UnixListener::bind(SOCKET)?;

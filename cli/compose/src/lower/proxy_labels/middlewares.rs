@@ -71,7 +71,7 @@ pub(super) fn read(options: &mut Options<'_>) -> Result<Vec<Middleware>, Refusal
         "ipallowlist" | "ipwhitelist" => Middleware::Allow(options.list("sourcerange")),
         "ratelimit" => return rate_limit(options),
         "basicauth" if options.has("usersfile") => {
-            let why = "a file in Traefik's container cannot be read here; copy its lines into `users`";
+            let why = "Wherry cannot read files in Traefik's container; list the users in `basicauth.users` instead";
             return Err(options.take("usersfile").unwrap_or(options.first).refusal(why));
         }
         "basicauth" => Middleware::BasicAuth(BasicAuth {

@@ -51,11 +51,11 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
         let mut labels = labels_of(cx, service, section);
         let of_job = service.spec.job.is_some().then(|| "a job cannot receive requests".to_owned());
         let left = own_proxy.as_ref().map(|proxy| format!("the project runs its own proxy, `{proxy}`"));
-        let left = left
-            .or(of_job)
-            .or_else(|| (!service.spec.routes.is_empty()).then(|| "the service has `x-wherry.http`".to_owned()));
+        let left = left.or(of_job).or_else(|| {
+            (!service.spec.routes.is_empty()).then(|| "`x-wherry.http` already defines the service's routes".to_owned())
+        });
         if let (Some(why), Some(at)) = (left, labels.iter().map(|label| label.at).min()) {
-            cx.remark(at, format!("the gateway creates no routes from these labels: {why}"));
+            cx.remark(at, format!("Wherry's gateway ignores these proxy labels, because {why}"));
             labels.clear();
         }
         labelled.push(Labelled { labels, ports: known_ports(&service.spec) });
@@ -80,7 +80,7 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
     routes.retain(|found| !found.route.rule.is_empty());
     notices.into_iter().for_each(|(at, text)| cx.notice(at, text));
     for (service, Refusal { at, why }) in &unclear {
-        cx.notice(*at, format!("all routes to `{}` are refused: {why}", services[*service].name));
+        cx.notice(*at, format!("all routes to `{}` will reject requests because of {why}", services[*service].name));
     }
     let mut names = BTreeSet::new();
     for Found { service, mut route, label, refusal } in routes {
@@ -91,7 +91,7 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
         }
         let refusal = refusal.or_else(|| route.check().err().map(|why| label.refusal(&why)));
         if let Some(Refusal { at, why }) = &refusal {
-            cx.notice(*at, format!("route `{}` is refused: {why}", route.name));
+            cx.notice(*at, format!("route `{}` will reject requests because of {why}", route.name));
         }
         if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
             route = route.refusing(why);
@@ -108,11 +108,21 @@ fn remark_on_cluster_names(cx: &mut Context<'_>, route: &Route, at: Mark) {
     let named = Vec::from_iter(route.named_middlewares()).join("`, `");
     if !named.is_empty() {
         let needs = format!("route `{}` needs `{named}` to be defined as cluster-wide middleware", route.name);
-        cx.remark(at, format!("{needs}; an admin can define middlewares with {IMPORT_MIDDLEWARES}"));
+        cx.remark(
+            at,
+            format!("{needs}. If the cluster does not have it yet, an admin must add it with {IMPORT_MIDDLEWARES}"),
+        );
     }
     if let Err(name) = Entrypoints::default().scheme(&route.entrypoints) {
-        let settings = "the gateway's setting `https-entrypoints` or `http-entrypoints`";
-        cx.remark(at, format!("route `{}` needs the entrypoint `{name}` in {settings}", route.name));
+        let settings = "the `https-entrypoints` or `http-entrypoints` setting, using `ctl gateway settings`";
+        cx.remark(
+            at,
+            format!(
+                "route `{}` uses the custom Traefik entrypoint `{name}`. If the cluster does not have it yet, \
+                 an admin must add it to {settings}",
+                route.name
+            ),
+        );
     }
 }
 

@@ -25,7 +25,10 @@ impl Label {
     }
 
     pub fn unsupported(&self) -> Refusal {
-        self.refusal("the gateway does not support this; docs/guides/gateway.md lists what it does")
+        self.refusal(
+            "Wherry's gateway does not support this setting or its value; replace it with one that \
+         docs/guides/gateway.md lists",
+        )
     }
 }
 
@@ -46,7 +49,7 @@ impl<'a> Options<'a> {
 
     pub fn add(&mut self, key: &str, label: &'a Label) {
         if self.labels.insert(key.to_ascii_lowercase(), label).is_some_and(|earlier| earlier.value != label.value) {
-            self.refuse(label.refusal("it is written twice, with different values"));
+            self.refuse(label.refusal("this setting appears twice with different values; remove one"));
         }
     }
 
@@ -102,7 +105,13 @@ impl<'a> Options<'a> {
 
     pub fn number<T: FromStr>(&mut self, key: &str) -> Result<Option<T>, Refusal> {
         self.take(key)
-            .map(|label| label.value.trim().parse().map_err(|_| label.refusal("the number is not valid")))
+            .map(|label| {
+                label
+                    .value
+                    .trim()
+                    .parse()
+                    .map_err(|_| label.refusal("the value is not a whole number, or is out of range"))
+            })
             .transpose()
     }
 

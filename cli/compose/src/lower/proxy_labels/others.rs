@@ -36,7 +36,8 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
             (Some(label), _) => (label, caddy(label, &mut options, &mut route)),
             (_, Some(label)) if is_for_proxy => (label, nginx_proxy(label, labelled, &mut options, &mut route)),
             (_, Some(label)) => {
-                let text = "VIRTUAL_HOST creates a route only if VIRTUAL_PORT or LETSENCRYPT_HOST is also set";
+                let text = "VIRTUAL_HOST alone creates no route; if Wherry's gateway should serve this host \
+                 name, also set VIRTUAL_PORT";
                 findings.notices.push((label.at, text.to_owned()));
                 continue;
             }
@@ -47,8 +48,8 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
         };
         if label.key == "VIRTUAL_HOST" && labelled.labels.iter().all(|label| label.key != "VIRTUAL_PORT") {
             let text = format!(
-                "requests are sent to port {}, regardless of the ports that the image exposes; set \
-                     VIRTUAL_PORT to use a different port",
+                "requests for VIRTUAL_HOST are sent to port {} of the container, regardless of the ports that the \
+                 image exposes; set VIRTUAL_PORT to use a different port",
                 route.port
             );
             findings.notices.push((label.at, text));

@@ -56,11 +56,15 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
         if protocol != "http" && !passes_through {
             let why = "TCP and UDP routers are not supported, except for TLS passthrough by host name; \
                        publish a port instead";
-            findings.notices.push((rule.unwrap_or(options.first).at, format!("route `{name:.100}` is refused: {why}")));
+            findings
+                .notices
+                .push((rule.unwrap_or(options.first).at, format!("Traefik router `{name:.100}` is ignored: {why}")));
             continue;
         }
         let Some(label) = rule else {
-            findings.unclear.entry(service).or_insert(options.first.refusal("its router has no rule"));
+            findings.unclear.entry(service).or_insert(
+                options.first.refusal("this Traefik router has no `rule` label; add one, or correct the router's name"),
+            );
             continue;
         };
         // Until priority and entrypoints are read, a refusal must cover all that the rule matches.
@@ -68,7 +72,8 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
         let route =
             Route { name: name.clone(), rule: label.value.clone(), priority: i64::MAX, scheme, ..Route::default() };
         let mut found = Found { service, route, label, refusal: None };
-        let shared = (definition.owners.len() > 1).then(|| label.refusal("several services define this router"));
+        let shared = (definition.owners.len() > 1)
+            .then(|| label.refusal("several Compose services use this router name; give each router its own name"));
         found.refusal = all.router(protocol, options, services, &mut found, &mut findings.notices).err().or(shared);
         let is_bare = found.route.scheme == RouteScheme::Http && !definition.options.has("entrypoints");
         if is_bare && all_are_bare {
@@ -126,8 +131,12 @@ impl<'a> Definitions<'a> {
 
     fn named(&self, kind: String, reference: &str, by: &Label) -> Result<&Definition<'a>, Refusal> {
         let name = reference.trim_end_matches("@docker").trim_end_matches("@swarm").to_ascii_lowercase();
-        let missing =
-            || by.refusal(&format!("`{reference:.100}` is not defined by this project's labels; define it there"));
+        let missing = || {
+            by.refusal(&format!(
+                "`{reference:.100}` is not defined by any Traefik label in this \
+                project; correct the name, or add its labels"
+            ))
+        };
         self.0.get(&(kind, name)).ok_or_else(missing)
     }
 
@@ -148,7 +157,10 @@ impl<'a> Definitions<'a> {
         }
         if options.accept("service", &["noop@internal"]) {
             if route.middlewares.is_empty() {
-                return Err(found.label.refusal("its service is `noop@internal`, and no middleware redirects"));
+                return Err(found.label.refusal(
+                    "this router sends requests nowhere (`noop@internal`); \
+                    add a redirect middleware, or remove the router",
+                ));
             }
             return options.finish();
         }
@@ -176,9 +188,10 @@ impl<'a> Definitions<'a> {
         match (named, own.next(), own.next()) {
             (Some(label), ..) => self.named(kind.clone(), &label.value, label).map(Some),
             (None, only, None) => Ok(only),
-            (None, _, Some(_)) => {
-                Err(found.label.refusal("the container has several services; name one with `service`"))
-            }
+            (None, _, Some(_)) => Err(found.label.refusal(
+                "the labels define several Traefik services; choose one with \
+                    this router's `service` label",
+            )),
         }
     }
 
@@ -218,8 +231,8 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
     options.accept("tls.options", &["default", "default@file"]);
     if let Some(label) = options.take("tls.options") {
         return Err(label.refusal(
-            "these options may demand client certificates, which the gateway cannot; if they only set versions and \
-             ciphers, remove the label",
+            "Wherry's gateway cannot apply Traefik's TLS options. If they require client certificates, \
+             keep running Traefik. Otherwise, remove the label",
         ));
     }
     Ok(())
@@ -232,7 +245,10 @@ fn load_balancer(
 ) -> Result<(), Refusal> {
     let mut options = definition.options.clone();
     if definition.owners.len() > 1 {
-        return Err(options.first.refusal("several services define it; use `deploy.replicas` of one"));
+        return Err(options.first.refusal(
+            "several Compose services use this Traefik service name; use \
+            different names, or one Compose service with `deploy.replicas`",
+        ));
     } else if options.enter() != "loadbalancer" {
         return Err(options.first.unsupported());
     }
@@ -250,7 +266,7 @@ fn load_balancer(
     if let Some(label) = options.take("serverstransport") {
         without_effect(
             label,
-            "the gateway never checks a container's certificate, and `idle_timeout` is its only timeout",
+            "Wherry's gateway uses its own timeout, and never verifies a container's TLS certificate",
         );
     }
     let sticky =

@@ -6,12 +6,21 @@ use proto_model::spec::{Concurrency, Cron, JobSchedule, JobSpec};
 use proto_schedule::Schedule;
 
 use crate::context::Context;
-use crate::tree::{Mark, shorten};
+use crate::tree::Mark;
 
-pub const OPT_OUT: &str =
-    "if you still run that scheduler elsewhere, set `x-wherry: {scheduler_labels: false}` in this service";
+/// The remedy where `jobs:` can express what the labels cannot.
+pub const USE_JOBS: &str = "Replace the job's labels with an entry under `jobs:` in the Compose file";
+
+pub fn opt_out(scheduler: &str) -> String {
+    format!(
+        "If {scheduler} itself still runs, set `x-wherry: {{scheduler_labels: false}}` in this service, so \
+     that the job does not run twice"
+    )
+}
 
 pub struct Label {
+    /// The whole name, escaped for messages.
+    pub shown: String,
     /// Without the scheduler's prefix.
     pub key: String,
     pub value: String,
@@ -34,8 +43,7 @@ pub struct Options<'a> {
 
 impl Label {
     pub fn refusal(&self, why: &str) -> Refusal {
-        let option = shorten(self.key.rsplit('.').next().unwrap_or_default());
-        Refusal { at: self.at, why: format!("the label `{option}` {why}") }
+        Refusal { at: self.at, why: format!("the label `{}` {why}", self.shown) }
     }
 
     pub fn text_of_form(&self, is_good: impl Fn(&str) -> bool) -> Result<String, Refusal> {
@@ -47,7 +55,8 @@ impl Label {
         if !self.value.trim_start().starts_with('[') {
             return Ok(vec![self.value.clone()]);
         }
-        serde_json::from_str(&self.value).map_err(|_| self.refusal("is not a JSON array of strings"))
+        serde_json::from_str(&self.value)
+            .map_err(|_| self.refusal(r#"must be a JSON array of strings, as in ["a", "b"]"#))
     }
 }
 
@@ -69,7 +78,7 @@ impl<'a> Options<'a> {
     }
 
     pub fn require(&mut self, option: &str) -> Result<&'a Label, Refusal> {
-        self.take(option).ok_or_else(|| self.refusal(format!("the label `{option}` is missing")))
+        self.take(option).ok_or_else(|| self.refusal(format!("its `{option}` label is missing")))
     }
 
     pub fn flag(&mut self, option: &str) -> Result<bool, Refusal> {
@@ -77,14 +86,14 @@ impl<'a> Options<'a> {
         match label.value.as_str() {
             text if is_true(text) => Ok(true),
             "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-            _ => Err(label.refusal("is neither true nor false")),
+            _ => Err(label.refusal("must be true or false")),
         }
     }
 
     /// Accepts the options that `is_meant` picks, and says why they have no effect.
     pub fn ignore(&mut self, cx: &mut Context<'_>, is_meant: impl Fn(&str) -> bool, why: &str) {
-        for (option, label) in self.unread.iter().filter(|(option, _)| is_meant(option)) {
-            cx.notice(label.at, format!("the label `{}` has no effect: {why}", shorten(option)));
+        for (_, label) in self.unread.iter().filter(|(option, _)| is_meant(option)) {
+            cx.notice(label.at, format!("the label `{}` has no effect: {why}", label.shown));
         }
         self.unread.retain(|option, _| !is_meant(option));
     }
@@ -100,7 +109,7 @@ impl<'a> Options<'a> {
 
     /// An unknown option may change what the job does, so the job must not run without it.
     pub fn finish(&self) -> Result<(), Refusal> {
-        self.unread.values().next().map_or(Ok(()), |label| Err(label.refusal("is not supported")))
+        self.unread.values().next().map_or(Ok(()), |label| Err(label.refusal(&format!("is not supported. {USE_JOBS}"))))
     }
 
     pub fn refusal(&self, why: impl Into<String>) -> Refusal {
@@ -108,11 +117,15 @@ impl<'a> Options<'a> {
     }
 
     /// Warns once; `ctl check` also marks the job's other labels.
-    pub fn warn(&self, cx: &mut Context<'_>, job: &str, Refusal { at, why }: Refusal) {
-        cx.notice(at, format!("`{job}` will not run on its schedule: {why}; define the job under `jobs:` instead"));
+    pub fn warn(&self, cx: &mut Context<'_>, scheduler: &str, job: &str, Refusal { at, why }: Refusal) {
+        cx.notice(at, format!("the {scheduler} job `{job}` will not run on its schedule: {why}"));
         if cx.checks_all_keys() {
             for other in self.marks.iter().filter(|other| **other != at) {
-                cx.notice(*other, format!("this label has no effect: `{job}` is not scheduled"));
+                let place = cx.elsewhere(at, *other);
+                cx.notice(
+                    *other,
+                    format!("this label has no effect until you fix the {scheduler} job `{job}` {place}"),
+                );
             }
         }
     }

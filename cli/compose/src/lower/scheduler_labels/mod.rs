@@ -60,17 +60,17 @@ impl Scheduler {
             let mut labels = self.labels(cx, service, node);
             let Some(at) = labels.iter().map(|label| label.at).min() else { continue };
             let why = if let Some(own) = own {
-                format!("the project runs its own {}, `{}`", self.name, own.name)
+                format!("the project runs its own {} as the service `{}`", self.name, own.name)
             } else if service.ignores_scheduler_labels {
                 "the service has `scheduler_labels: false`".to_owned()
             } else if !labels.iter().any(|label| label.key == self.switch && is_true(&label.value)) {
-                format!("`{}{}` is not true", self.prefix, self.switch)
+                format!("the service lacks the label `{}{}=true`", self.prefix, self.switch)
             } else {
                 labels.retain(|label| label.key != self.switch);
                 labelled.push((index, labels));
                 continue;
             };
-            cx.remark(at, format!("no job is created from these labels: {why}"));
+            cx.remark(at, format!("Wherry creates no job from the `{}*` labels, because {why}", self.prefix));
         }
         labelled
     }
@@ -95,9 +95,12 @@ impl Scheduler {
                 }
                 let at = written.unwrap_or(service.at);
                 if place == self.place {
-                    labels.push(Label { key: key.to_owned(), value: value.clone(), at });
+                    labels.push(Label { shown, key: key.to_owned(), value: value.clone(), at });
                 } else {
-                    cx.notice(at, format!("`{shown}` has no effect here: move it to `{}`", self.place));
+                    cx.notice(
+                        at,
+                        format!("the label `{shown}` has no effect under `{place}`: move it to `{}`", self.place),
+                    );
                 }
             }
         }

@@ -9,7 +9,7 @@ use proto_model::spec::{
     ContainerSpec, Cron, Dependency, DependencyCondition, PlacementSpec, ServiceMode, ServiceSpec,
 };
 
-use super::labels::{Label, OPT_OUT, Options, Refusal};
+use super::labels::{Label, Options, Refusal, USE_JOBS, opt_out};
 use super::ofelia_run::{self, Project};
 use crate::context::Context;
 use crate::lower::job;
@@ -52,18 +52,23 @@ pub fn translate(
     let mut options = Options::new(labels, owner.at);
     let is_report =
         |option: &str| ["smtp-", "email-", "mail-", "slack-", "save-"].iter().any(|p| option.starts_with(p));
-    options.ignore(cx, is_report, "a failed run raises an alert, and `ctl logs` shows its output");
+    options.ignore(
+        cx,
+        is_report,
+        "Wherry reports failed runs through its own alerts (`ctl alert add`), and `ctl logs` shows their output",
+    );
     options.ignore(cx, |option| option == "delete", "Wherry removes the containers of old runs itself");
     options.ignore(cx, |option| option == "pull", "`ctl apply` determines which image is used");
     let free = free_name(cx, owner, name, project.services).map_err(|why| options.refusal(why));
     let read = free.and_then(|name| read(&mut options, kind, name, owner, project));
-    let (job, cron) = read.map_err(|refusal| options.warn(cx, &shorten(name), refusal)).ok()?;
+    let (job, cron) = read.map_err(|refusal| options.warn(cx, "ofelia", &shorten(name), refusal)).ok()?;
     let place = if kind == EXEC { NEW_CONTAINER } else { "" };
     cx.notice(
         job.at,
         format!(
-            "the ofelia labels are converted to the job `{}`, with the schedule {cron}{place}; {OPT_OUT}",
-            job.name
+            "the ofelia labels are converted to the job `{}`, with the schedule {cron}{place}. {}",
+            job.name,
+            opt_out("ofelia")
         ),
     );
     cx.implied.insert(format!("services.{}", job.name), job.at);
@@ -72,13 +77,16 @@ pub fn translate(
 
 fn free_name(cx: &Context<'_>, owner: &Service, name: &str, all: &[Service]) -> Result<ServiceName, String> {
     if all.len() >= SERVICES_PER_PROJECT_MAX {
-        return Err(format!("the project already has {SERVICES_PER_PROJECT_MAX} services and jobs"));
+        return Err(format!(
+            "the project already has {SERVICES_PER_PROJECT_MAX} services and jobs, which is the limit. Split it \
+             into several projects"
+        ));
     }
     let name = format!("{}-{}", owner.name, name.replace(|c: char| !c.is_ascii_alphanumeric() && c != '_', "-"));
     let aliases = all.iter().flat_map(|s| s.spec.aliases.values().flatten().chain(&s.spec.container.container_name));
     let mut taken = aliases.chain(cx.left_out.keys()).map(String::as_str).chain(all.iter().map(|s| s.name.as_str()));
     if taken.any(|other| other.eq_ignore_ascii_case(&name)) {
-        return Err(format!("the name `{name}` is already in use"));
+        return Err(format!("its name in Wherry, `{name}`, is already in use. Rename the job in its labels"));
     }
     name.parse::<ServiceName>().map_err(|error| error.to_string())
 }
@@ -97,16 +105,17 @@ fn read(
             ofelia_run::spec(options, command, owner, project)?
         }
         "job-local" => {
-            return Err(
-                options.refusal("a `job-local` job runs in ofelia's own container, which Wherry does not provide")
-            );
+            return Err(options
+                .refusal(format!("`job-local` needs ofelia's own container, which Wherry does not run. {USE_JOBS}")));
         }
-        other => return Err(options.refusal(format!("`{}` is not supported", shorten(other)))),
+        other => return Err(options.refusal(format!("the job type `{}` is not supported. {USE_JOBS}", shorten(other)))),
     };
     let (mut job, cron) = options.job("no-overlap")?;
     job.every_node = kind == EXEC && owner.spec.mode == ServiceMode::Global;
     if job.every_node && job::named_volume(&spec).is_some() {
-        return Err(options.refusal("a job that runs on every node cannot mount a named volume"));
+        return Err(
+            options.refusal(format!("the job of a `mode: global` service cannot mount a named volume. {USE_JOBS}"))
+        );
     }
     process(options, Arc::make_mut(&mut spec.container))?;
     options.finish()?;
@@ -141,10 +150,13 @@ fn process(options: &mut Options<'_>, container: &mut ContainerSpec) -> Result<(
 fn exec(options: &mut Options<'_>, Service { name, spec, .. }: &Service) -> Result<ServiceSpec, Refusal> {
     let is_own = |text: &str| text == name.as_str() || spec.container.container_name.as_deref() == Some(text);
     if let Some(other) = options.take("container").filter(|label| !is_own(&label.value)) {
-        return Err(other.refusal("does not refer to this service"));
+        return Err(other.refusal(
+            "does not refer to this service. Move the job's labels to the service in which the \
+             job should run",
+        ));
     }
     if spec.replicas == 0 {
-        return Err(options.refusal(format!("`{name}` has no replicas")));
+        return Err(options.refusal(format!("`job-exec` needs a running service, but `{name}` has no replicas")));
     }
     let mut container = ContainerSpec {
         entrypoint: Some(command(options.require("command")?)?),

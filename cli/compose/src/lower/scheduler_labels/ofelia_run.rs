@@ -7,7 +7,7 @@ use proto_model::spec::{Connectivity, ContainerSpec, Mount, MountSource, Network
 use proto_model::syntax::is_image;
 use proto_model::template::is_host_name;
 
-use super::labels::{Label, Options, Refusal};
+use super::labels::{Label, Options, Refusal, USE_JOBS};
 use crate::lower::model::{Declared, Service};
 use crate::lower::volumes::{comparable, is_target};
 
@@ -25,7 +25,9 @@ pub fn spec(
     project: &Project<'_>,
 ) -> Result<ServiceSpec, Refusal> {
     if let Some(label) = options.take("container") {
-        return Err(label.refusal("would start an existing container, which a Wherry job cannot do"));
+        return Err(
+            label.refusal(&format!("names an existing container, but Wherry runs each job in a new one. {USE_JOBS}"))
+        );
     }
     let container = ContainerSpec {
         image: options.require("image")?.text_of_form(is_image)?,
@@ -52,8 +54,12 @@ fn network<'a>(label: &Label, declared: &Declared<'a>) -> Result<&'a str, Refusa
         declared.project.is_some_and(|project| settings.name_in_cluster(project, key) == label.value)
     };
     let key = declared.networks.iter().copied().chain(["default"]).find(is_meant);
-    key.filter(|_| !matches!(label.value.as_str(), "host" | "none"))
-        .ok_or_else(|| label.refusal("must name a network of this project, usually as PROJECT_NETWORK"))
+    key.filter(|_| !matches!(label.value.as_str(), "host" | "none")).ok_or_else(|| {
+        label.refusal(
+            "must name a network of this project. Use the network's full name, such as `shop_default` \
+         in a project named `shop`",
+        )
+    })
 }
 
 fn mounts(label: &Label, owner: &Service, project: &Project<'_>) -> Result<Vec<Mount>, Refusal> {
@@ -77,14 +83,18 @@ fn mount(text: &str, owner: &Service, project: &Project<'_>) -> Result<Mount, &'
         // Any other path could need a permission that the file has not needed before.
         let is_same = |mount: &&Mount| mount.host_path() == Some(source) && (read_only || !mount.read_only);
         let same = owner.spec.container.mounts.iter().find(is_same);
-        same.ok_or("requests more access to a host path than this service has")?.source.clone()
+        same.ok_or(
+            "mounts a host path, which is allowed only if this service has the same mount. Add the mount to \
+             the service's `volumes`",
+        )?
+        .source
+        .clone()
     } else {
         let named = |name| project.volumes.iter().find(|(key, volume)| volume.name_in_docker(name, key) == source);
-        let (key, _) = project
-            .declared
-            .project
-            .and_then(named)
-            .ok_or("must name a volume of this project, usually as PROJECT_VOLUME")?;
+        let (key, _) = project.declared.project.and_then(named).ok_or(
+            "must name a volume of this project. Use the Docker volume's name, such as `shop_data` in a \
+             project named `shop`",
+        )?;
         MountSource::Volume { name: key.clone(), nocopy: false, subpath: None }
     };
     Ok(Mount { source, target: target.to_owned(), read_only, selinux: None })

@@ -2,7 +2,7 @@
 
 use proto_model::spec::{Cron, Hooks, JOB_RETRIES_MAX, JobSpec, RestartPolicy, ServiceMode};
 
-use super::labels::{Label, OPT_OUT, Options, Refusal};
+use super::labels::{Label, Options, Refusal, USE_JOBS, opt_out};
 use crate::context::Context;
 use crate::lower::job;
 use crate::lower::model::Service;
@@ -22,10 +22,10 @@ pub fn translate(cx: &mut Context<'_>, labels: &[Label], index: usize, services:
                 "the swarm-cronjob labels convert `{}` to a job that runs only on the schedule {cron}",
                 service.name
             );
-            cx.notice(options.at, format!("{becomes}; {OPT_OUT}"));
+            cx.notice(options.at, format!("{becomes}. {}", opt_out("swarm-cronjob")));
             job::convert(&mut services[index], job);
         }
-        Err(refusal) => options.warn(cx, service.name.as_str(), refusal),
+        Err(refusal) => options.warn(cx, "swarm-cronjob", service.name.as_str(), refusal),
     }
 }
 
@@ -45,18 +45,22 @@ fn read(options: &mut Options<'_>, service: &Service, all: &[Service]) -> Result
 /// Why a service must stay one.
 fn obstacle(Service { name, spec, restart_at, .. }: &Service, all: &[Service]) -> Option<String> {
     if let Some(other) = all.iter().find(|other| other.spec.depends_on.contains_key(name)) {
-        return Some(format!("`{}` depends on this service", other.name));
+        return Some(format!(
+            "`{}` depends on this service, so this service cannot become a job. {USE_JOBS}",
+            other.name
+        ));
     }
     let why = if !spec.ports.is_empty() || !spec.routes.is_empty() {
-        "a job cannot have ports or routes"
+        "a job cannot have ports or routes. Remove them from the service"
     } else if spec.container.hooks != Hooks::default() {
-        "a job cannot have hooks"
+        "a job cannot have hooks. Move the `post_start` and `pre_stop` commands into `command`"
     } else if spec.mode == ServiceMode::Global && job::named_volume(spec).is_some() {
-        "a job that runs on every node cannot mount a named volume"
+        "the job of a `mode: global` service cannot mount a named volume. Replace the volume with a host path, \
+         and copy its data there"
     } else if spec.replicas > 0 && (restart_at.is_none() || spec.restart.never_completes()) {
         // The labels also serve to restart a server every night. As a job, it would be down until then.
-        "the service runs continuously, because it has neither `replicas: 0` nor `restart_policy: \
-         {condition: none}`"
+        "the service runs continuously. To run it only on the schedule, set `restart_policy: {condition: none}` \
+         under `deploy`"
     } else {
         return None;
     };

@@ -33,10 +33,12 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Ve
         match containers.iter().find(|container| !container.retired || container.running) {
             Some(container) if has_data => {
                 let verb = if container.running { "runs" } else { "has stopped containers of" };
-                let message =
-                    format!("Docker Compose {verb} project {} on {host}, such as `{}`", spec.name, container.name);
-                let hint = "to take over the project with its data, run `ctl apply --take-over`; or choose another \
-                     project name with -p";
+                let message = format!(
+                    "Docker Compose {verb} project {} on {host} (found container `{}`)",
+                    spec.name, container.name
+                );
+                let hint = "to take over the project with its data, run `ctl apply --take-over`. If yours is an \
+                            unrelated project, choose another project name with -p";
                 problems.push(problem("name", &message, hint));
             }
             Some(_) => {}
@@ -81,11 +83,11 @@ fn other_mounts(spec: &ProjectSpec, container: &ComposeContainer, host: &str) ->
             format!("Docker Compose mounts {} at {path}, but this file mounts {ours} there", describe(theirs));
         let relative = match spec.directories.is_empty() {
             true => String::new(),
-            false => format!(" (for a relative path, run ctl in the project's directory on {host})"),
+            false => format!(". For a relative path, run ctl in the project's directory on {host}"),
         };
         let hint = format!(
-            "use the same path or `name:` that Compose uses on {host}{relative}; if the change is intended, \
-                 first remove Compose's containers there with `docker compose down`, which keeps named volumes"
+            "use the same path or `name:` that Compose uses on {host}{relative}. If you do want different data, \
+             first remove Compose's containers there with `docker compose down`, which keeps named volumes"
         );
         Some(problem(&format!("services.{name}.volumes"), &message, &hint))
     };
@@ -184,7 +186,7 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
                     ),
                     false => format!("first move the volume back with `ctl volume move {title} --to {host}`"),
                 };
-                return Err(format!("{title} is on {there} now; {how}"));
+                return Err(format!("{title} is on {there} now, but Docker Compose needs it on {host}; {how}"));
             }
         }
     }

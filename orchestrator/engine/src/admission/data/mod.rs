@@ -47,8 +47,8 @@ pub(crate) fn blocked_restart(state: &State, task: &crate::model::Task) -> Optio
         let (container, title) =
             (state.foreign_writer(task.node, &need.name)?, title(&task.service.project, &need.name));
         Some(format!(
-            "{} would not start again, because the container `{container}` can write to {need}; stop that \
-             container, or allow it with `ctl volume allow-writer {title} {container}`",
+            "{} would not start again, because the container `{container}` can write to {need}; stop that container \
+             first. If both are meant to write there, run `ctl volume allow-writer {title} {container}`",
             task.service
         ))
     })

@@ -43,8 +43,9 @@ fn location(state: &State, spec: &ProjectSpec, one: &Wanted<'_>) -> Option<Strin
         }
         Location::Anywhere if need.is_path() && one.spec.failover.on_lost.is_none() && state.nodes().count() > 1 => {
             Some(format!(
-                "`{service}` keeps data in {need}, so it runs on the node with that data, and waits if that \
-                 node is lost; if this is shared storage, set `x-wherry: {{shared_storage: [{}]}}`",
+                "`{service}` keeps data in {need}, so it runs on the node with that data, and waits if that node is \
+                 lost. Only if every node has the same files there (as with NFS), set `x-wherry: {{shared_storage: \
+                 [{}]}}`",
                 need.key
             ))
         }
@@ -69,12 +70,13 @@ fn other_data(state: &State, spec: &ProjectSpec) -> Vec<String> {
             let now = match new {
                 Some(new) if new == old => continue,
                 Some(new) if is_known(state, spec, &new) => describe(&new),
-                Some(new) => format!("{}, which no node has reported,", describe(&new)),
+                Some(new) => format!("{} (not found on any node)", describe(&new)),
                 None if mounts().any(|(_, new)| new.as_ref() == Some(&old)) => continue,
                 None => "no data".to_owned(),
             };
             notices.push(format!(
-                "service `{name}` will use different data: at {target} it gets {now} instead of {}, which is kept",
+                "service `{name}` will use different data: at {target} it gets {now} instead of {}, which is kept. \
+                 If you did not intend this, restore the previous mount",
                 describe(&old)
             ));
         }

@@ -43,7 +43,8 @@ pub fn of_other_compose_projects(state: &State, spec: &ProjectSpec) -> Vec<Field
         let owner = creators.find(|owner| !owner.is_empty() && **owner != spec.name.as_str())?;
         let message = format!("Docker Compose created the volume `{name}` for project {owner}");
         let hint = format!(
-            "to let this project use the volume, an admin can run `ctl volume share {} {}`",
+            "this project needs permission to use another project's data; to grant it, an admin can run `ctl volume \
+             share {} {}`",
             title(&spec.name, name),
             spec.name
         );

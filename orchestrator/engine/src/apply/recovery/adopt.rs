@@ -22,7 +22,11 @@ const TASK_GAP: u64 = 1_000_000;
 pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Result<Recovery, String> {
     let missing = adoption::missing(state);
     if recovery.is_paused() && !force && !missing.is_empty() {
-        return Err(format!("these nodes have not reported their running containers: {}", missing.join(", ")));
+        return Err(format!(
+            "these nodes have not reported their running containers: {}. Wait for them; if they are gone for good, \
+             add --force",
+            missing.join(", ")
+        ));
     }
     let before = state.clone();
     let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();

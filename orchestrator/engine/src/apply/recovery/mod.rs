@@ -138,7 +138,10 @@ fn drop_sealed(state: &mut State) {
 fn report_task(mut recovery: Recovery, node: NodeId, task: &Arc<FoundTask>) -> Result<Recovery, String> {
     let id = task.assignment.task;
     if id.0.max(task.assignment.generation) > COUNTER_MAX || task.assignment.addresses.is_empty() {
-        return Err(format!("the agent's record of task {id} is invalid"));
+        return Err(format!(
+            "the restored cluster cannot take over this node's containers, because the agent's record of task {id} \
+             is invalid"
+        ));
     }
     if !recovery.reported.contains(&node) {
         recovery.found.insert((node, id), task.clone());
@@ -182,18 +185,24 @@ fn report_node(state: &mut State, mut recovery: Recovery, found: &FoundNode) -> 
 fn check_report(state: &State, recovery: &Recovery, found: &FoundNode) -> Result<u32, String> {
     let (id, subnet) = (found.info.id, found.network.cidr());
     let index = state.ranges.and_then(|r| (0..r.node_count()).find(|index| r.node_network(*index) == found.network));
-    let index = index.ok_or_else(|| format!("the node's subnet {subnet} is outside this cluster's range"))?;
+    let index = index.ok_or_else(|| {
+        format!(
+            "the node's subnet {subnet} is outside this cluster's range, so the restored cluster cannot take over \
+             the node's containers"
+        )
+    })?;
     if let Some(other) = state.nodes().find(|node| node.subnet_index == index && node.info.id != id) {
         let name = &other.info.hostname;
         return Err(format!(
-            "the node's subnet {subnet} belongs to {name}; to free the subnet, run `ctl node remove {name}`"
+            "the node's subnet {subnet} belongs to {name} in the restored cluster; if {name} no longer exists, run \
+             `ctl node remove {name}`"
         ));
     }
     let (hosts, mut seen) = (task_hosts(&found.network), BTreeSet::new());
     let mut addresses = recovery.found_on(id).flat_map(|task| &task.assignment.addresses);
     let is_sound = addresses.all(|a| matches!(a, IpAddr::V4(v4) if hosts.contains(&u32::from(*v4))) && seen.insert(a));
     if !is_sound || found.assigned_at.1.max(found.peers_at.1).0 > COUNTER_MAX {
-        return Err("the node's assignments are invalid".to_owned());
+        return Err("the agent's records are invalid, so the restored cluster cannot take over this node".to_owned());
     }
     Ok(index)
 }

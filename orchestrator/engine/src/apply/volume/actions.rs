@@ -97,21 +97,27 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
             return Err(why);
         }
         Use | UseEmpty => return check_choice(state, volume, action == UseEmpty),
-        Abandon if state.is_node_up(key.node) => "is not lost: its node is responding",
+        Abandon if state.is_node_up(key.node) => "is not lost, so it cannot be abandoned: its node is responding",
         Abandon if let Some(why) = would_be_wasted(state, volume) => return Err(why),
         Lock | MoveTo(_) if volume.external => "is external: Wherry does not copy it",
-        Lock | MoveTo(_) if volume.is_path() => "is a host path: stop its services, and copy it with the host's tools",
+        Lock | MoveTo(_) if volume.is_path() => {
+            "is a host path, which Wherry does not copy. Stop its services, and copy the files yourself. If you are \
+             moving them, then select the new copy with `ctl volume use`"
+        }
         Lock if key.slot().is_some() => {
             let name = &volume.docker_name;
-            return Err(format!("is anonymous: mount it as a named volume with `name: {name}`, which keeps its data"));
+            return Err(format!(
+                "is anonymous, so it cannot be copied. First mount it as a named volume with `name: {name}`, which \
+                 keeps its data"
+            ));
         }
         MoveTo(_) if volume.locked_until.is_none() => {
-            "is not locked, so the copy may be out of date: move the volume again"
+            "may have changed while it was being copied: move the volume again"
         }
         MoveTo(_) if volume.abandoned && copies.iter().any(|copy| copy.is_live()) => "is an abandoned copy",
         MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",
         MoveTo(node) if copy_on(node).is_some_and(|v| v.removing) => {
-            "cannot move to a node whose copy is being removed"
+            "cannot move yet: an old copy is being removed from the destination node; try again afterwards"
         }
         MoveTo(node) if copy_on(node).is_some_and(|v| state.is_closed_to(&key.project, v)) => {
             "cannot move to a node where another project has a volume of that name"
@@ -154,7 +160,9 @@ fn check_removal(state: &State, volume: &Volume, force: bool) -> Result<(), Stri
         ));
     }
     if state.node(key.node).is_some_and(|node| node.conditions.kept_volumes.contains(name)) {
-        return Err("cannot be removed yet, because Docker has just refused the previous attempt; try again".into());
+        return Err("cannot be removed yet, because Docker has just refused the previous attempt; check that no \
+                    container mounts the volume, then try again"
+            .into());
     }
     Ok(())
 }
@@ -176,14 +184,17 @@ fn remove(state: &mut State, volume: &Volume) {
 fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), String> {
     let (key, name) = (&volume.key, &volume.docker_name);
     let inventory = state.inventory(key.node).filter(|_| state.is_node_up(key.node));
-    let inventory = inventory.ok_or("cannot be chosen: its node is lost, or its agent is too old to report volumes")?;
+    let inventory = inventory.ok_or(
+        "cannot be chosen: its node is lost, or its agent is too old to report volumes; check the node with `ctl get \
+         nodes`",
+    )?;
     let may_be_unlisted = (is_path(name) || inventory.unlisted > 0) && !inventory.lacks(name);
     match inventory.found.get(name) {
         None if !empty && !may_be_unlisted => {
             return Err("does not exist; `ctl volume list` shows the copies, and --empty starts without data".into());
         }
         None if empty && volume.external => {
-            return Err(format!("is external: run `docker volume create {name}` there"));
+            return Err(format!("is external, so Wherry does not create it; run `docker volume create {name}` there"));
         }
         Some(found) if empty && !found.is_empty => return Err("has data; omit --empty to use that data".into()),
         _ => {}

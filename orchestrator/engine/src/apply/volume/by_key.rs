@@ -13,13 +13,13 @@ pub(super) fn check(state: &State, key: &VolumeKey, action: VolumeAction) -> Res
     let (is_up, is_locked) = (state.is_node_up(key.node), volume.locked_until.is_some());
     Err(match action {
         _ if volume.external => "is external: Wherry does not manage it",
-        Abandon if is_up => "is not lost: its node is responding",
+        Abandon if is_up => "is not lost, so it cannot be abandoned: its node is responding",
         Remove if state.is_volume_used(volume) => "is in use: delete its service first, or scale it to 0",
         Remove if is_locked => "is being copied: wait for the copy to finish",
         Lock if !is_up => "cannot be reached: its node is lost",
         Lock if volume.removing => "is being removed",
         Lock if key.slot().is_some() => "is anonymous: give it a name in the Compose file",
-        MoveTo(_) if !is_locked => "is not locked, so the copy may be out of date: move the volume again",
+        MoveTo(_) if !is_locked => "may have changed while it was being copied: move the volume again",
         MoveTo(_) if volume.abandoned => "is an abandoned copy",
         MoveTo(node) if node == key.node || !state.is_node_up(node) => "can only move to another node that is up",
         _ => return Ok(()),

@@ -66,7 +66,10 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
-                let message = format!("the previous data on {} is kept in volume {name}", state.node_name(to.node));
+                let message = format!(
+                    "a volume's content was replaced; the previous data on {} is kept in Docker volume {name}",
+                    state.node_name(to.node)
+                );
                 state.record(set.project.to_string(), "volume-set-aside", message);
             }
         }
@@ -75,7 +78,15 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
 }
 
 fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
-    Ok(state.volumes_of_set(set).ok_or("a volume was removed during the operation")?.into_iter().cloned().collect())
+    Ok(state
+        .volumes_of_set(set)
+        .ok_or(
+            "a volume was removed during the operation, so the operation failed; `ctl volume list` shows the \
+             remaining volumes",
+        )?
+        .into_iter()
+        .cloned()
+        .collect())
 }
 
 fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
@@ -117,7 +128,7 @@ fn lock(state: &mut State, set: &VolumeSet, prolong: bool) -> Result<(), String>
     let (volumes, until) = (records(state, set)?, state.clock.after_ms(LOCK_MS));
     check_each(&volumes, |volume| match (volume.locked_until, prolong) {
         (Some(_), false) => Err("is being copied already; wait for the copy to finish".to_owned()),
-        (None, true) => Err("lost its lock before the copy finished; try again".to_owned()),
+        (None, true) => Err("may have changed while it was being copied; try again".to_owned()),
         _ => check(state, volume, VolumeAction::Lock),
     })?;
     volumes.iter().for_each(|volume| update(state, &volume.key, |volume| volume.locked_until = Some(until)));
@@ -131,7 +142,10 @@ fn check_each(volumes: &[Arc<Volume>], check: impl Fn(&Volume) -> Result<(), Str
 fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -> Result<(), String> {
     let volumes = records(state, set)?;
     if cause == SwitchCause::Promotion && !volumes.iter().any(|volume| state.is_volume_lost(volume)) {
-        return Err(format!("{} is back online with newer data, which stays in use", state.node_name(set.node)));
+        return Err(format!(
+            "the standby copy was not promoted: {} is back online with newer data, which stays in use",
+            state.node_name(set.node)
+        ));
     }
     if to.node != set.node {
         check_each(&volumes, |volume| check(state, volume, VolumeAction::MoveTo(to.node)))?;

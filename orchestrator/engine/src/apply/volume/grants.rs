@@ -53,7 +53,9 @@ fn check(state: &State, name: &str, grantee: &Grantee, granted: bool) -> Result<
             Err(format!("already allows {count} projects and containers to use it, which is the maximum"))
         }
         Grantee::Project(_) if granted && has_several_owners(state, name) => {
-            Err("is the name of several projects' volumes on different nodes, so it cannot be shared".into())
+            Err("cannot be shared, because the name is ambiguous: several projects' volumes on different nodes have \
+                 it"
+            .into())
         }
         Grantee::Project(other) if !granted => check_revocation(state, name, other),
         _ => Ok(()),

@@ -104,8 +104,8 @@ fn announce_new_ties(state: &mut State) {
         let was_tied = needs.iter().any(|need| !need.is_path() && !need.external);
         if let Some(need) = needs.first().filter(|_| !was_tied) {
             let message = format!(
-                "the service no longer starts on another node when its node is lost, because of {need}; if that \
-                 is shared storage, write `x-wherry: {{shared_storage: [{}]}}`",
+                "the service no longer starts on another node when its node is lost, because it uses {need}. If \
+                 every node has that same data (as with NFS), set `x-wherry: {{shared_storage: [{}]}}`",
                 need.key
             );
             state.record(service.key.to_string(), "failover-changed", message);

@@ -49,7 +49,7 @@ pub(super) fn find(state: &State, now: Wall, found: &mut Conditions) {
         let words = Words {
             summary,
             cause: format!("the certificate order failed: {}", failure.message),
-            next: "the order will be retried later; to retry now, run `ctl gateway retry`".to_owned(),
+            next: "the certificate is requested again later; to retry now, run `ctl gateway retry`".to_owned(),
             command: format!("ctl get routes -p {project}"),
         };
         let condition = Condition::new((Certificate, severity, DELAY_MS), name, Some(project), words);

@@ -20,7 +20,8 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         };
         if !health.problems.is_empty() {
             let next = "sending is retried, and log lines stay on their nodes until Docker rotates them";
-            let failing = condition((ExportFailing, Warning, PATIENT_MS), "fails", health.problems.join("; "), next);
+            let failing =
+                condition((ExportFailing, Warning, PATIENT_MS), "fails to send data", health.problems.join("; "), next);
             found.insert(format!("export/{name}"), failing);
         }
         if let Some((_, cause)) = health.last_loss.filter(|(at, _)| moment.wall.0.abs_diff(at.0) < LOSS_SHOWN_MS) {

@@ -28,7 +28,9 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     for server in moment.silent_servers.iter().filter_map(|id| state.server(*id)) {
         let host = state.server_name(server);
         match found.get_mut(&key(host)) {
-            Some(condition) => condition.alert.cause.push_str("; its server does not respond either"),
+            Some(condition) => {
+                condition.alert.cause.push_str("; the Wherry server on that host does not respond either")
+            }
             None => _ = found.insert(key(host), silent_server(state, server)),
         }
     }
@@ -75,7 +77,9 @@ fn certificate(node: &Node) -> Option<Condition> {
     let words = Words {
         summary: format!("the certificate of node {host} has not been renewed"),
         cause: cause.clone(),
-        next: "if the certificate expires, the node must join the cluster again".to_owned(),
+        next: "look for the reason in `journalctl -u wherry-agent` on that host; if the certificate expires, the \
+             node must join the cluster again"
+            .to_owned(),
         command: command(host),
     };
     Some(Condition::new((Certificate, Warning, PATIENT_MS), host.clone(), None, words))

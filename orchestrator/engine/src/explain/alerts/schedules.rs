@@ -44,7 +44,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         };
         let (summary, next) = (
             format!("the cluster's state was not saved to backup target {name}"),
-            "fix the cause, and run `ctl backup run`".to_owned(),
+            "the backup is tried again automatically; to try now, run `ctl backup run`".to_owned(),
         );
         let words = Words { summary, cause, next, command: "ctl backup target list".to_owned() };
         found.insert(
@@ -74,7 +74,7 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
         CopyKind::Backup => (
             (BackupFailed, Warning, AT_ONCE),
             format!("volume {title} was not backed up"),
-            format!("{age}; fix the cause, and run `ctl backup run {title}`"),
+            format!("{age}. The backup is tried again automatically; to try now, run `ctl backup run {title}`"),
         ),
     };
     let words = Words { summary, cause, next, command: format!("ctl volume list -p {project}") };

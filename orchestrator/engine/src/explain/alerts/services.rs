@@ -173,7 +173,7 @@ fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
     let words = Words {
         summary: format!("release {of} of {name} failed and was rolled back to release {to}"),
         cause: cause.clone(),
-        next: "fix the cause and apply again".to_owned(),
+        next: "the failed release is not retried; correct the app or its Compose file, and apply again".to_owned(),
         command: format!("ctl rollout history {name}/{}", cause.split('.').next().unwrap_or_default()),
     };
     Some(Condition::new((RolledBack, Warning, AT_ONCE), name.to_string(), Some(name), words))
