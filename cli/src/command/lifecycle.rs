@@ -36,8 +36,13 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
         let mut goal = WaitGoal { project, revision: answer.revision, release, stops, ..WaitGoal::default() };
         for service in snapshot.services.iter().filter(|service| !service.one_off) {
             let Some(key) = service.key.as_ref().filter(|key| key.project == goal.project) else { continue };
+            let is_job = service.job.is_some();
             let word = match answer.services.iter().find(|s| s.service == key.service).and_then(|s| s.change()) {
                 Some(ServiceChange::Replaced) => "restarts",
+                Some(ServiceChange::Updated) if stops && is_job => {
+                    "is suspended: no new runs start, and waiting runs are cancelled. Runs in progress continue"
+                }
+                Some(ServiceChange::Updated) if is_job => "is resumed: new runs can start again",
                 Some(ServiceChange::Updated) if stops => "stops",
                 Some(ServiceChange::Updated) => "starts",
                 _ if !names.is_empty() && !names.contains(&key.service) => continue,

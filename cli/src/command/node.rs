@@ -98,6 +98,12 @@ fn reruns(snapshot: &v1::Snapshot, node: &str) -> BTreeSet<String> {
     .collect()
 }
 
+/// Marks a copy that services no longer use, such as one that a move, a promotion or a restore has left behind.
+fn marked_title(volume: &v1::Volume) -> String {
+    let mark = if volume.state() == Some(VolumeState::Abandoned) { " (an abandoned copy)" } else { "" };
+    format!("{}{mark}", crate::output::volumes::title(volume))
+}
+
 pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
@@ -105,7 +111,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let info = node.info.clone().unwrap_or_default();
     let is_lost = node.state() == Some(NodeState::Down);
     let on_it = snapshot.volumes.iter().filter(|volume| volume.node == info.id);
-    let volumes: Vec<String> = on_it.map(crate::output::volumes::title).collect();
+    let volumes: Vec<String> = on_it.map(marked_title).collect();
     let also = match volumes.as_slice() {
         [] => String::new(),
         lost => format!(" and volume{} {}", plural(lost.len() as u64), lost.join(", ")),
@@ -479,6 +485,8 @@ alpha rack removed
         };
         assert!(advised(vec![copy("lost", VolumeState::InUse)]));
         assert!(!advised(vec![copy("lost", VolumeState::Abandoned)]));
+        assert!(marked_title(&copy("lost", VolumeState::Abandoned)).ends_with(" (an abandoned copy)"));
+        assert!(!marked_title(&copy("lost", VolumeState::InUse)).contains("abandoned"));
         assert!(!advised(vec![copy("lost", VolumeState::InUse), copy("live", VolumeState::InUse)]));
     }
 }

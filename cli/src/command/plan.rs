@@ -13,7 +13,7 @@ use crate::manifest_loader;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
 use crate::output::style::{DIM, paint};
-use crate::output::{shell_word, timetable};
+use crate::output::{shell_word, timetable, volumes};
 use crate::session::Session;
 use crate::ship::Purpose;
 use crate::ship::paths::PathReport;
@@ -36,6 +36,17 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     let mut answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await?;
     omit_replicas_of_jobs(&mut answer, &prepared.spec);
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
+    if !answer.compose_node.is_empty() {
+        // Like the plan itself, this needs no leader.
+        let snapshot = client.stale_snapshot().await.unwrap_or_default();
+        let (host, project, ctl) =
+            (volumes::hostname(&snapshot, &answer.compose_node), &prepared.spec.name, session.ctl());
+        session.terminal.notes([format!(
+            "the take-over first stops the Docker Compose containers on {host}, so the project is unavailable until \
+             its services are ready. The containers are kept, so that `{ctl} hand-back {project}` can switch back to \
+             them"
+        )]);
+    }
     show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
     let would_be_refused = prepared.lacks_grants || prepared.paths.iter().any(|path| path.action == "missing");

@@ -78,6 +78,13 @@ async fn a_plan_shows_what_changes_and_how_it_is_done() {
     assert!(world.script(|s| s.applies.is_empty()), "a plan changes nothing");
     assert_eq!(world.ctl("apply --dry-run").await, 0);
     assert_eq!(world.out.text(), PAGE.repeat(2));
+    assert!(!world.err.text().contains("Docker Compose containers"), "{}", world.err.text());
+
+    let compose_node = "00000000000000ff".to_owned();
+    world.script(|s| s.planned = v1::PlanProjectResponse { changes: vec![], compose_node, ..planned() });
+    assert_eq!(world.ctl("plan --take-over").await, 0, "{}", world.err.text());
+    assert!(world.err.text().contains("stops the Docker Compose containers on alpha"), "{}", world.err.text());
+    assert!(world.out.text().contains("later:\n   1  stop shop/web.1"), "{}", world.out.text());
 }
 
 #[tokio::test]

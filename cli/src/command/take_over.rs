@@ -18,6 +18,7 @@ use super::wait::{self, WaitOutcome};
 use crate::args::{HandBackArgs, ShipArgs};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
+use crate::name;
 use crate::output::volumes;
 use crate::session::Session;
 use crate::ship::Purpose;
@@ -125,6 +126,13 @@ async fn apply_when_reported(client: &Client, spec: &ProjectSpec) -> Result<v1::
 pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exit, Failure> {
     let (client, project, ctl) = (session.client().await?, &args.project, session.ctl());
     let nodes = client.volumes(project, false).await?.unwrap_or_default().retired_on;
+    let snapshot = client.snapshot("", 0).await?;
+    // An interrupted take-over or hand-back leaves retired containers without a project.
+    if nodes.is_empty() && !snapshot.projects.iter().any(|known| known.name == *project) {
+        let known = snapshot.projects.iter().map(|known| known.name.as_str());
+        let otherwise = format!("see `{ctl} get projects`");
+        return Err(name::suggest(name::not_found("project", project), project, known, &otherwise));
+    }
     let [node] = &nodes[..] else {
         let how_many = if nodes.is_empty() { "no node has" } else { "several nodes have" };
         return Err(Failure::refused(format!(
@@ -133,7 +141,7 @@ pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exi
         ))
         .hint(leaving_by_hand(&ctl, project)));
     };
-    let retired = Retired::new(project, node, &client.snapshot("", 0).await?);
+    let retired = Retired::new(project, node, &snapshot);
     client.take_over(retired.step(TakeOverStep::CheckRestore)).await?;
     let question =
         format!("Stop project {project} in the cluster, and start it under Docker Compose on {}?", retired.host);

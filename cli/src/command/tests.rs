@@ -300,6 +300,8 @@ async fn what_is_not_there_is_a_failure_with_a_suggestion() {
     assert!(world.err.text().contains("did you mean `alpha`?"), "{}", world.err.text());
     assert_eq!(world.ctl("get tasks -p shpo").await, 1);
     assert!(world.err.text().contains("did you mean `shop`?"), "{}", world.err.text());
+    assert_eq!(world.ctl("hand-back sohp").await, 1);
+    assert!(world.err.text().contains("there is no project `sohp`"), "{}", world.err.text());
     assert_eq!(world.out.text(), "");
 }
 

@@ -43,9 +43,10 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
                 .remedy(format!("run `{start} --listen IP` with this host's current address")),
         );
     }
+    let reconnect = reconnect_remedy(server.is_some(), &dir_flag(host, asked));
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);
-        findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start)));
+        findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start, &reconnect)));
         executable
     });
     let running: Vec<PathBuf> = running.into_iter().flatten().collect();
@@ -81,19 +82,49 @@ fn start_command(host: &Supervisor, asked: &HostSelection, has_server: bool) -> 
             format!("join {}", shell_word(servers.as_deref().unwrap_or("SERVER")))
         }
     };
+    format!("wherry cluster {verb}{}{}", dir_flag(host, asked), if host.has_units { "" } else { " --keep-flags" })
+}
+
+fn dir_flag(host: &Supervisor, asked: &HostSelection) -> String {
     let dir = asked.dir.as_ref().map(|_| format!(" --dir {}", shell_word(&host.layout.log.to_string_lossy())));
-    format!("wherry cluster {verb}{}{}", dir.unwrap_or_default(), if host.has_units { "" } else { " --keep-flags" })
+    dir.unwrap_or_default()
+}
+
+/// For an agent without a session. A removed server only reports that it finds no leader, as a cut-off one does.
+fn reconnect_remedy(has_server: bool, dir_flag: &str) -> String {
+    let check = "check that a server is running, and that this host can reach the server's port 7421";
+    if !has_server {
+        return check.to_owned();
+    }
+    format!(
+        "{check}. This host's server may also have been removed from the cluster: run `ctl get servers` on another \
+         server's host. If the list lacks this host, run `sudo wherry cluster leave --force{dir_flag}` here, which \
+         removes the cluster's containers and data from this host but keeps the volumes. You can then join again \
+         with a new token"
+    )
 }
 
 /// Only a warning, because setting the host up or upgrading it may be the cure.
-fn of_program(host: &Supervisor, role: Role, runs: bool, start: &str) -> Finding {
+fn of_program(host: &Supervisor, role: Role, runs: bool, start: &str, reconnect: &str) -> Finding {
     let (name, problem) = (role.word(), |message| Finding::new(role.word(), Level::Warning, message));
     match agent_files::session(&host.layout) {
         _ if !runs && host.has_units => problem(format!("the {name} is not running"))
             .remedy(format!("see `journalctl -u {0}`, and run `systemctl start {0}`", role.unit())),
         _ if !runs => problem(format!("the {name} is not running")).remedy(format!("run `{start}`")),
-        Some(Err(why)) if role == Role::Agent => problem(format!("the agent is not connected to a server: {why}"))
-            .remedy("check that a server is running, and that this host can reach the server's port 7421"),
+        Some(Err(why)) if role == Role::Agent => {
+            problem(format!("the agent is not connected to a server: {why}")).remedy(reconnect)
+        }
         _ => Finding::new(name, Level::Ok, format!("the {name} is running")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_host_with_a_server_is_told_that_it_may_have_been_removed() {
+        assert!(reconnect_remedy(true, " --dir w").contains("`sudo wherry cluster leave --force --dir w`"));
+        assert!(!reconnect_remedy(false, "").contains("removed"));
     }
 }

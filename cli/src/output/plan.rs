@@ -112,7 +112,10 @@ impl Page {
         // Never truncate reasons: if one does not fit, put each on its own line below its step.
         let widest = shown.iter().map(|c| c.change.width().max(width) + c.reason.width()).max().unwrap_or(0);
         let is_narrow = matches!(self.shown, PlanDetail::Within(Some(columns)) if STEP_COLUMNS + widest > columns);
+        // The server also counts a first step in which the project only waits, for example for a node's inventory.
+        let skipped = shown.first().map_or(0, |first| first.step.saturating_sub(1));
         for (index, change) in shown.iter().enumerate() {
+            let step = change.step.saturating_sub(skipped);
             if index == 0 && !now.is_empty() {
                 self.heading("immediately");
             }
@@ -120,10 +123,10 @@ impl Page {
                 self.heading(if now.is_empty() { "later" } else { "then, as each step succeeds" });
             }
             if is_narrow {
-                self.line(PLAIN, &format!("  {:>2}  {}", change.step, change.change));
+                self.line(PLAIN, &format!("  {step:>2}  {}", change.change));
                 self.reason(&change.reason);
             } else {
-                self.line(PLAIN, &format!("  {:>2}  {:width$}  {}", change.step, change.change, change.reason));
+                self.line(PLAIN, &format!("  {step:>2}  {:width$}  {}", change.change, change.reason));
             }
         }
         if shown.len() < all.len() {

@@ -16,6 +16,7 @@ use super::builds::{self, LocalEngine};
 use super::logins::{self, docker_config};
 use super::{Purpose, Shipment};
 use crate::exit::Failure;
+use crate::name::plural;
 use crate::session::Session;
 
 /// What this machine's engine has under an image's name.
@@ -310,16 +311,17 @@ impl Pinning<'_> {
         let last = local.or_else(|| {
             cluster.artifacts.iter().find(|known| build.spec.tags.contains(&known.name)).map(|known| known.id.clone())
         });
-        let service = &build.services[0];
+        let names = Vec::from_iter(build.services.iter().map(ServiceName::as_str));
+        let services = format!("service{} {}", plural(names.len()), names.join(", "));
         if purpose == Purpose::Apply {
-            let failure = || Failure::refused(format!("service {service}: image `{name}` has not been built"));
+            let failure = || Failure::refused(format!("{services}: image `{name}` has not been built"));
             return last.ok_or_else(|| failure().hint("omit --no-build, or run `ctl build` first"));
         }
         let how = match &last {
             Some(_) => format!("the plan uses the most recent build of image {name}"),
             None => format!("image {name} has not been built yet"),
         };
-        session.terminal.notes([format!("service {service}: `ctl plan` does not build images; {how}")]);
+        session.terminal.notes([format!("{services}: `ctl plan` does not build images; {how}")]);
         Ok(last.unwrap_or_default())
     }
 }

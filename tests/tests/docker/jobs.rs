@@ -65,7 +65,7 @@ fn each_time_starts_once_while_leaders_die() {
         start_again(&cluster, at);
         until_whole(&cluster);
     }
-    first.ok("ctl stop p/tick");
+    assert!(first.ok("ctl stop p/tick").contains("p/tick is suspended: no new runs start"));
     eventually("all have ended", || look().iter().all(|run| !run["finished_at"].is_null()));
 
     let (started, missed): (Vec<_>, Vec<_>) = look().into_iter().partition(|run| run["state"] != "missed");

@@ -84,6 +84,10 @@ fn a_node_builds_for_a_pipeline_without_docker_once_it_is_granted() {
     team.ok(&format!("{runner} ctl apply"));
     assert_eq!(page(&team), "one");
 
+    team.write("shared.yaml", "services: {web: {build: .}, worker: {build: .}}");
+    let plan = team.says(&format!("{runner} ctl plan -f shared.yaml"));
+    assert!(plan.contains("services web, worker: `ctl plan` does not build images"), "{plan}");
+
     write_app(&team, "two");
     team.ok(&format!("{runner} ctl build"));
     assert_eq!(page(&team), "one", "a build alone changes nothing");
