@@ -49,6 +49,7 @@ pub struct Shared {
     connections: Quota,
     unsent: Quota,
     turns: Turns,
+    started: Instant,
 }
 
 #[derive(Debug)]
@@ -68,7 +69,15 @@ pub struct Connection {
 impl Shared {
     pub fn new(state: State) -> Shared {
         let (opened, closing, turns) = Default::default();
-        Shared { state, opened, closing, connections: Quota::new(CONNECTIONS), unsent: Quota::new(UNSENT_BYTES), turns }
+        Shared {
+            state,
+            opened,
+            closing,
+            connections: Quota::new(CONNECTIONS),
+            unsent: Quota::new(UNSENT_BYTES),
+            turns,
+            started: Instant::now(),
+        }
     }
 }
 
@@ -110,7 +119,7 @@ impl Connection {
     }
 
     async fn respond(&self, request: http::Request<Incoming>) -> Response<Full<Bytes>> {
-        let outcome = async { self.answer_when_due(&read(request).await?).await }.await;
+        let outcome = async { self.answer_when_due(&read(request, self.shared.started.elapsed()).await?).await }.await;
         let (answer, index) = outcome.unwrap_or_else(|refusal| (refused(self.api, refusal), 1));
         let mut response = Response::new(Full::from(answer.body));
         *response.status_mut() = answer.status;
@@ -183,7 +192,7 @@ fn forbidden(api: DiscoveryApi) -> Refusal {
     Refusal::new(StatusCode::FORBIDDEN, format!("only tasks of a project with `{setting}` may call this API"))
 }
 
-async fn read(request: http::Request<Incoming>) -> Result<Request, Refusal> {
+async fn read(request: http::Request<Incoming>, uptime: Duration) -> Result<Request, Refusal> {
     let too_large = || {
         Refusal::new(
             StatusCode::PAYLOAD_TOO_LARGE,
@@ -200,7 +209,7 @@ async fn read(request: http::Request<Incoming>) -> Result<Request, Refusal> {
         match timeout_at(deadline, body.frame()).await {
             // Copied, since each small frame would keep a whole read buffer alive.
             Ok(Some(Ok(frame))) => bytes.extend_from_slice(&frame.into_data().unwrap_or_default()),
-            Ok(None) => return Ok(Request::new(&head, bytes.into(), RandomState::new().hash_one(0) as usize)),
+            Ok(None) => return Ok(Request::new(&head, bytes.into(), RandomState::new().hash_one(0) as usize, uptime)),
             Ok(Some(Err(error))) if error.is::<LengthLimitError>() => return Err(too_large()),
             Ok(Some(Err(_))) => return Err(Refusal::invalid("the request body is malformed or incomplete")),
             Err(_) => return Err(Refusal::new(StatusCode::REQUEST_TIMEOUT, "the request body did not arrive in time")),

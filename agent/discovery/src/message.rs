@@ -25,6 +25,8 @@ pub struct Request {
     pub body: Bytes,
     /// A random number.
     pub seed: usize,
+    /// How long this process has served the APIs.
+    pub uptime: Duration,
 }
 
 #[derive(Debug)]
@@ -54,7 +56,7 @@ pub struct Refusal {
 }
 
 impl Request {
-    pub fn new(head: &http::request::Parts, body: Bytes, seed: usize) -> Request {
+    pub fn new(head: &http::request::Parts, body: Bytes, seed: usize, uptime: Duration) -> Request {
         let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let segments = head.uri.path().split('/').filter(|segment| !segment.is_empty());
         let options = form_urlencoded::parse(head.uri.query().unwrap_or_default().as_bytes());
@@ -67,6 +69,7 @@ impl Request {
             target: header("x-amz-target").to_owned(),
             body,
             seed,
+            uptime,
         }
     }
 

@@ -4,6 +4,7 @@ mod instance;
 mod xml;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use http::StatusCode;
 use proto_model::discovery::{DiscoveryApi, Registration};
@@ -18,6 +19,10 @@ const API: DiscoveryApi = DiscoveryApi::Eureka;
 /// A true hash only counts instances by status, so it hides a changed address. No client can arrive at this one, and
 /// so each fetches the whole list.
 const UNMATCHED_HASH: &str = "REFETCH_1_";
+/// py_eureka_client 0.13 hangs for good if it must fetch the list right after a request has failed, as one does when the
+/// data plane restarts. So for two of its refreshes, a delta is the whole list with the true hash. That cannot be the
+/// rule, because the same client ignores new names in a delta.
+const WHOLE_DELTAS_FOR: Duration = Duration::from_secs(70);
 
 pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
     let path = request.path();
@@ -27,7 +32,7 @@ pub fn answer(caller: &Caller, request: &Request) -> Result<Answer, Refusal> {
     match (request.method.as_str(), path) {
         ("GET", _) => {
             request.allow_only(if request.option("regions").is_none() { &["regions"] } else { &[] })?;
-            read(caller, path, Format { is_json: request.accepts_json })
+            read(caller, path, Format { is_json: request.accepts_json }, request.uptime)
         }
         ("POST", ["apps", application]) => {
             request.allow_only(&[])?;
@@ -76,12 +81,14 @@ fn write(mut own: Registration, request: &Request, part: &[&str]) -> Result<Opti
     Ok(Some(Change::Update(own)))
 }
 
-fn read(caller: &Caller, path: &[&str], format: Format) -> Result<Answer, Refusal> {
+fn read(caller: &Caller, path: &[&str], format: Format, uptime: Duration) -> Result<Answer, Refusal> {
     let unknown = || Refusal::not_found("no such application or instance");
     let named = |name| caller.instances(API, name).filter(|all| !all.is_empty()).ok_or_else(unknown);
     let (root, body) = match path {
-        ["apps"] => ("applications", applications(caller, format, |_| true)?),
-        ["apps", "delta"] => ("applications", format.applications(caller.view.index, UNMATCHED_HASH, &[])?),
+        ["apps", "delta"] if uptime >= WHOLE_DELTAS_FOR => {
+            ("applications", format.applications(caller.view.index, UNMATCHED_HASH, &[])?)
+        }
+        ["apps"] | ["apps", "delta"] => ("applications", applications(caller, format, |_| true)?),
         [kind @ ("vips" | "svips"), name] => {
             let hosts = |one: &Instance| instance::virtual_host(one, if *kind == "vips" { VIP } else { SECURE_VIP });
             let has_name = |one: &&Instance| hosts(one).split(',').any(|host| host.eq_ignore_ascii_case(name));

@@ -1,5 +1,7 @@
 //! Eureka's API.
 
+use std::time::Duration;
+
 use proto_model::endpoint::EndpointState;
 use proto_model::id::TaskId;
 use proto_model::spec::EndpointMode;
@@ -74,6 +76,14 @@ fn a_heartbeat_changes_nothing_and_a_delta_never_matches() {
     node.ok(1, "DELETE /eureka/apps/ORDERS/h:1", "");
     assert_ne!(node.get("/eureka/apps/delta"), delta);
     assert_eq!(node.call(1, heartbeat, "").status, 404);
+}
+
+#[test]
+fn after_a_restart_a_delta_adds_every_instance_and_needs_no_second_request() {
+    let mut node = registered();
+    node.uptime = Duration::from_secs(31);
+    assert_eq!(node.get("/eureka/apps/delta"), node.get("/eureka/apps/"));
+    assert_eq!(orders(&mut node, "/actionType"), "ADDED");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use proto_model::discovery::{DiscoveryApi, ServiceDiscovery};
 use proto_model::endpoint::{Endpoint, EndpointState, ServiceEndpoints};
@@ -65,6 +65,7 @@ pub struct Node {
     pub registry: Registry,
     pub now: Instant,
     pub unix_ms: u64,
+    pub uptime: Duration,
     pub accept: &'static str,
     directory: Directory,
 }
@@ -72,7 +73,15 @@ pub struct Node {
 impl Node {
     pub fn new() -> Node {
         let (registry, directory) = Default::default();
-        Node { catalog: catalog(), registry, now: Instant::now(), unix_ms: 0, accept: "application/json", directory }
+        Node {
+            catalog: catalog(),
+            registry,
+            now: Instant::now(),
+            unix_ms: 0,
+            uptime: Duration::from_secs(600),
+            accept: "application/json",
+            directory,
+        }
     }
 
     pub fn web(&mut self) -> &mut ServiceEndpoints {
@@ -95,7 +104,7 @@ impl Node {
         let head = http::Request::builder().method(method).uri(path).header("accept", self.accept);
         let head = head.header("x-amz-target", format!("Route53AutoNaming_v20170314.{line}")).body(()).unwrap();
         let (caller, request) =
-            (self.caller(task), Request::new(&head.into_parts().0, body.as_ref().to_vec().into(), 0));
+            (self.caller(task), Request::new(&head.into_parts().0, body.as_ref().to_vec().into(), 0, self.uptime));
         let mut answer = connection::answer(api, &caller, &request);
         match answer.change.take().map(|change| self.catalog.change(&mut self.registry, &caller, change, self.now)) {
             Some(Err(refusal)) => refusal.into(),

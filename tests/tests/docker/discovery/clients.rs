@@ -50,7 +50,7 @@ impl Clients {
             }
             assert!(
                 begun.elapsed() < PATIENCE,
-                "web is {web:?}; client, found and expected: {wrong:#?}\n{}",
+                "web is {web:?}; client, found and expected: {wrong:?}\n{}",
                 hosts[0].sh("ctl logs shop --tail 20").out
             );
             std::thread::sleep(Duration::from_millis(500));
