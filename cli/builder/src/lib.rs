@@ -22,6 +22,9 @@ use shipping::platform::LocalStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// How often a build is tried that fails through no fault of its own.
+const ATTEMPTS_MAX: u32 = 3;
+
 /// An engine that builds.
 #[tonic::async_trait]
 pub trait BuildEngine: Send + Sync {
@@ -147,7 +150,23 @@ pub async fn build_image(
         })?;
         (recipe.text, heredocs) = (written.text, written.files);
     }
-    solve::solve(engine, spec, (recipe, heredocs), logins, progress).await
+    let mut attempts = 1;
+    loop {
+        match solve::solve(engine, spec, (recipe.clone(), heredocs.clone()), logins.clone(), progress).await {
+            Err(BuildError::Failed { cause, .. }) if attempts < ATTEMPTS_MAX && has_lost_layer(&cause) => {
+                let text = "Docker deleted a layer that it still needed to unpack the image; building again";
+                progress(BuildLine::Notice(text.to_owned()));
+                attempts += 1;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+/// With the containerd image store, garbage collection can delete a layer while BuildKit unpacks the next one
+/// (<https://github.com/moby/buildkit/issues/6521>). Another attempt unpacks both again.
+fn has_lost_layer(cause: &str) -> bool {
+    cause.contains("failed to prepare extraction snapshot") && cause.ends_with("does not exist: not found")
 }
 
 /// With Docker 23 came a BuildKit whose own frontend knows heredocs and named contexts.
@@ -212,6 +231,15 @@ mod tests {
         for (version, is_early) in [("20.10.24+dfsg1", true), ("23.0.0", false), ("28.5.2", false), ("", false)] {
             assert_eq!(is_before_23(version), is_early, "{version}");
         }
+    }
+
+    #[test]
+    fn only_a_layer_that_docker_lost_is_a_reason_to_build_again() {
+        let lost = "failed to prepare extraction snapshot \"extract-1-a sha256:b\": parent snapshot sha256:c does not \
+                    exist: not found";
+        assert!(has_lost_layer(lost));
+        assert!(!has_lost_layer("failed to prepare extraction snapshot \"extract-1-a\": no space left on device"));
+        assert!(!has_lost_layer(&format!("process \"/bin/sh -c echo {lost}\" did not complete successfully")));
     }
 
     #[test]
