@@ -32,7 +32,7 @@ impl Ca {
 
     fn leaf(&self, purpose: ExtendedKeyUsagePurpose) -> Leaf {
         let key = KeyPair::generate().expect("a key");
-        let mut params = CertificateParams::new(vec!["door".to_owned()]).expect("a name");
+        let mut params = CertificateParams::new(vec!["listener".to_owned()]).expect("a name");
         params.extended_key_usages = vec![purpose];
         let certificate = params.signed_by(&key, &self.0).expect("a certificate");
         Leaf { certificate: certificate.der().clone(), key: key.serialize_der() }
@@ -105,7 +105,7 @@ impl TestListener {
     /// A finished handshake, and what the server says of us.
     async fn enter(&self, connector: &TlsConnector) -> io::Result<(TlsStream<TcpStream>, u8)> {
         let tcp = TcpStream::connect(self.address).await?;
-        let name = ServerName::try_from("door").expect("a name");
+        let name = ServerName::try_from("listener").expect("a name");
         let mut stream = connector.connect(name, tcp).await?;
         let word = stream.read_u8().await?;
         Ok((stream, word))
@@ -201,13 +201,16 @@ async fn a_peer_with_a_certificate_is_served_beside_a_flood() {
             counts.handshakes_late > 0 && open.handshakes == 0 && open.unauthenticated == 0
         })
         .await;
-    assert_eq!(sockets_of(under_test.address), 1, "only that of the peer with the certificate");
+    // The table forgets a connection first; the connection's task then closes the socket.
+    under_test
+        .until("only the peer with the certificate has a socket", |_, _| sockets_of(under_test.address) == 1)
+        .await;
     assert_eq!(flood.len(), 500, "the flood held on to the last");
     round_trip(&mut before).await.expect("served to the end");
 }
 
 #[tokio::test]
-async fn a_silent_stranger_is_closed_and_a_speaking_one_is_not() {
+async fn a_silent_anonymous_client_is_closed_and_a_speaking_one_is_not() {
     let ca = Ca::new();
     let limits = Limits { unauthenticated_idle: Duration::from_secs(4), ..Limits::default() };
     let under_test = TestListener::open(&ca, limits);
