@@ -28,6 +28,7 @@ mod console;
 pub mod copies;
 mod error;
 mod exports;
+mod failover;
 mod hosts;
 mod images;
 pub mod logs;
@@ -39,6 +40,7 @@ pub mod streams;
 mod transport;
 
 pub use error::CallError;
+use failover::{Refusals, has_no_leader};
 use transport::Transport;
 pub use transport::{ClusterAddress, Incoming};
 
@@ -360,7 +362,7 @@ impl Client {
         let end = Instant::now() + within;
         let mut pause = RETRY_FIRST;
         let mut was_undecided = false;
-        let (mut refusals, mut no_leader) = (0, None);
+        let (mut refusals, mut no_leader) = (Refusals::default(), None);
         loop {
             let (turn, servers) = self.transport.turn();
             let mut request = self.transport.request(message.clone());
@@ -370,16 +372,14 @@ impl Client {
                 Ok(Err(status)) => transport::server_gone(status),
                 Err(_) => Status::deadline_exceeded(format!("no response within {} s", within.as_secs())),
             };
-            refusals += usize::from(status.code() == Code::Unauthenticated);
-            if status.metadata().contains_key(proto::NO_LEADER) {
-                // This server accepts the client, so the refusals came from a server that was removed.
-                (refusals, no_leader) = (0, Some(status.clone()));
+            refusals.count(&status);
+            if has_no_leader(&status) {
+                no_leader = Some(status.clone());
             }
             // A leader that lost its majority during a change cannot tell the outcome; the next one can.
             let is_undecided =
                 changes && status.code() == Code::DeadlineExceeded && !std::mem::replace(&mut was_undecided, true);
-            let may_go_better =
-                is_undecided || self.transport.pass_over(turn, &status) && (refusals == 0 || refusals < servers);
+            let may_go_better = is_undecided || self.transport.pass_over(turn, &status) && !refusals.are_final(servers);
             if !may_go_better || Instant::now() + pause >= end {
                 let status =
                     no_leader.filter(|_| may_go_better && status.code() == Code::Unauthenticated).unwrap_or(status);
@@ -404,7 +404,7 @@ impl Client {
     {
         let end = Instant::now() + self.read_deadline;
         let search_end = Instant::now() + self.read_deadline.min(READ_DEADLINE).saturating_sub(LAST_ATTEMPT);
-        let (mut refusals, mut pause) = (0, RETRY_FIRST);
+        let (mut refusals, mut pause) = (Refusals::default(), RETRY_FIRST);
         loop {
             let (turn, servers) = self.transport.turn();
             let shown = if is_endless { self.transport.shown() } else { None };
@@ -413,15 +413,15 @@ impl Client {
                 Ok(Err(status)) => transport::server_gone(status),
                 Err(_) => return Err(CallError::Deadline { what, after_s: self.read_deadline.as_secs() }),
             };
-            if servers > 1 && status.metadata().contains_key(proto::NO_LEADER) && Instant::now() + pause < search_end {
+            refusals.count(&status);
+            if servers > 1 && has_no_leader(&status) && Instant::now() + pause < search_end {
                 self.transport.pass_over(turn, &status);
                 sleep(pause).await;
-                (refusals, pause) = (0, (pause * 2).min(RETRY_MAX));
+                pause = (pause * 2).min(RETRY_MAX);
                 continue;
             }
-            refusals += 1;
             let is_passed_over = self.transport.pass_over(turn, &status) && status.code() == Code::Unauthenticated;
-            if !is_passed_over || refusals >= servers {
+            if !is_passed_over || refusals.are_final(servers) {
                 return Err(self.call_error(what, self.read_deadline, false, &status));
             }
         }
