@@ -17,6 +17,9 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const FREE_MIN_BYTES: u64 = 128 << 20;
 /// A disk with this much free is not filling up, however large it is.
 const AMPLE_BYTES: u64 = 50 << 30;
+const DOCKER_DISK_REMEDY: &str = "remove old images or logs (`docker system df` shows Docker's disk usage)";
+/// The agent's directory may be on another disk than Docker's.
+pub(crate) const AGENT_DISK_REMEDY: &str = "delete files that you no longer need from that disk, or enlarge it";
 const DAY_MS: u64 = 86_400_000;
 
 /// Each is empty while all is well.
@@ -39,9 +42,10 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, ledger: Arc<Ledger>, proble
         let engine = answer.err().filter(|e| matches!(e, RuntimeError::Deadline { .. })).map(|e| e.to_string());
         let was_full = !problems.borrow().disk.is_empty();
         let was_filling = !problems.borrow().disk_warning.is_empty();
-        let dirs = || docker_dir.as_deref().into_iter().chain([ledger.dir()]);
-        let disk = dirs().find_map(|dir| disk_problem(dir, was_full));
-        let disk_warning = dirs().find_map(|dir| disk_warning(dir, was_filling)).unwrap_or_default();
+        let of_docker = docker_dir.as_deref().map(|dir| (dir, DOCKER_DISK_REMEDY));
+        let dirs = || of_docker.into_iter().chain([(ledger.dir(), AGENT_DISK_REMEDY)]);
+        let disk = dirs().find_map(|(dir, remedy)| disk_problem(dir, was_full, remedy));
+        let disk_warning = dirs().find_map(|(dir, remedy)| disk_warning(dir, was_filling, remedy)).unwrap_or_default();
         let identity = ledger.identity().ok().flatten().and_then(|bytes| StoredIdentity::read(&bytes).ok());
         let certificate = identity.and_then(|i| certificate_problem(i.from_unix_ms, i.until_unix_ms, now_ms()));
         let [engine, disk, certificate] = [engine, disk, certificate].map(Option::unwrap_or_default);
@@ -51,31 +55,21 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, ledger: Arc<Ledger>, proble
 }
 
 /// A disk that `was_full` needs twice the room to count as usable, so that the condition does not flap.
-pub(crate) fn disk_problem(dir: &Path, was_full: bool) -> Option<String> {
+pub(crate) fn disk_problem(dir: &Path, was_full: bool, remedy: &str) -> Option<String> {
     let disk = rustix::fs::statvfs(dir).ok()?;
     let needed = FREE_MIN_BYTES.min(disk.f_blocks * disk.f_frsize / 100) << u8::from(was_full);
     let is_full = disk.f_bavail * disk.f_frsize < needed || disk.f_files > 0 && disk.f_favail == 0;
-    is_full.then(|| {
-        format!(
-            "no space left on the disk of {}; free some space (`docker system df` shows Docker's disk usage)",
-            dir.display()
-        )
-    })
+    is_full.then(|| format!("no space left on the disk of {}; {remedy}", dir.display()))
 }
 
 /// Set below a tenth of free space or inodes, and cleared above an eighth.
-fn disk_warning(dir: &Path, was_filling: bool) -> Option<String> {
+fn disk_warning(dir: &Path, was_filling: bool, remedy: &str) -> Option<String> {
     let disk = rustix::fs::statvfs(dir).ok()?;
     let part = if was_filling { 8 } else { 10 };
     let lacks_space = disk.f_bavail * disk.f_frsize < (disk.f_blocks * disk.f_frsize).min(AMPLE_BYTES * 10) / part;
     let what = if lacks_space { "space" } else { "inodes" };
-    (lacks_space || disk.f_favail < disk.f_files / part).then(|| {
-        format!(
-            "the disk of {} is running out of {what}; remove old images or logs (`docker system df` shows Docker's \
-             disk usage)",
-            dir.display()
-        )
-    })
+    (lacks_space || disk.f_favail < disk.f_files / part)
+        .then(|| format!("the disk of {} is running out of {what}; {remedy}", dir.display()))
 }
 
 /// Certificates are renewed at half of their life, so with a quarter left that has failed for a long time.

@@ -61,7 +61,7 @@ impl UnfinishedInstalls {
             None => ("is not finished. If this persists,".to_owned(), "a mix of old and new data"),
         };
         Err(format!(
-            "a restore or move of {noun} {names} {state} restore every listed volume with one `ctl backup restore`. \
+            "a restore or move of {noun} {names} {state} restore {names} with one `ctl backup restore`. \
              Only if you want the containers to start with {content}, delete the file {} on the node instead",
             self.file(mark).display()
         ))

@@ -168,11 +168,21 @@ fn releases(answer: &v1::GetHistoryResponse) -> Table {
             release.what.as_str().into(),
             Cell::image(&release.image),
             if release.global { "global".into() } else { release.replicas.to_string().into() },
-            Cell::state(&release.outcome),
+            Cell::state(outcome(release)),
             release.cause.as_str().into(),
         ]);
     }
     table
+}
+
+/// The API reports `rolled-back` both for a failed release and for the release that has successfully reverted it.
+fn outcome(release: &v1::Release) -> &str {
+    let is_rollback = release.what.contains(" rolled back to ");
+    if is_rollback && release.outcome == RolloutStatus::RolledBack.as_str() {
+        RolloutStatus::Done.as_str()
+    } else {
+        &release.outcome
+    }
 }
 
 async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Failure> {

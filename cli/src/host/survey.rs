@@ -43,7 +43,9 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
                 .remedy(format!("run `{start} --listen IP` with this host's current address")),
         );
     }
-    let reconnect = reconnect_remedy(server.is_some(), &dir_flag(host, asked));
+    let docker_flag =
+        if docker == checks::DOCKER_DEFAULT { String::new() } else { format!(" --docker {}", shell_word(docker)) };
+    let reconnect = reconnect_remedy(server.is_some(), &(dir_flag(host, asked) + &docker_flag));
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);
         findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start, &reconnect)));
@@ -91,14 +93,14 @@ fn dir_flag(host: &Supervisor, asked: &HostSelection) -> String {
 }
 
 /// For an agent without a session. A removed server only reports that it finds no leader, as a cut-off one does.
-fn reconnect_remedy(has_server: bool, dir_flag: &str) -> String {
+fn reconnect_remedy(has_server: bool, flags: &str) -> String {
     let check = "check that a server is running, and that this host can reach the server's port 7421";
     if !has_server {
         return check.to_owned();
     }
     format!(
         "{check}. This host's server may also have been removed from the cluster: run `ctl get servers` on another \
-         server's host. If the list lacks this host, run `sudo wherry cluster leave --force{dir_flag}` here, which \
+         server's host. If the list lacks this host, run `sudo wherry cluster leave --force{flags}` here, which \
          removes the cluster's containers and data from this host but keeps the volumes. You can then join again \
          with a new token"
     )

@@ -173,10 +173,11 @@ fn missing_content(state: &State, service: &Service) -> Option<String> {
 
 fn difference(old: &Service, new: &Service) -> String {
     let is_paused = new.rollout != old.rollout && new.rollout.as_ref().is_some_and(|rollout| !rollout.is_running());
+    let image = &new.spec.container.image;
     let differences = [
         (new.is_stopped() && !old.is_stopped(), "not running on any node, so it stays stopped".to_owned()),
         (new.is_active() && !old.is_active(), "was started again".to_owned()),
-        (new.spec_hash != old.spec_hash, format!("newer containers: {}", new.spec.container.image)),
+        (new.spec_hash != old.spec_hash, format!("the running version ({image}) is newer than the restored one")),
         (new.replicas() != old.replicas(), format!("scaled from {} to {}", old.replicas(), new.replicas())),
         (is_paused, "several versions are running, so its update is paused".to_owned()),
     ];

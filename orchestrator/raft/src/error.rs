@@ -17,9 +17,7 @@ pub enum RaftError {
     InUse { dir: PathBuf },
     /// The `server-id` file exists, but the Raft log is missing.
     #[error(
-        "{} belongs to server {id}, but its log in {} is missing or empty. If the cluster still has a leader, \
-         run `ctl server remove {id}`, then rejoin with `wherry cluster join SERVER --token-file FILE \
-         --reset-server`. {WITHOUT_LEADER}",
+        "{} belongs to server {id}, but its log in {} is missing or empty. {REPLACE_SERVER}",
         dir.display(), store.display()
     )]
     Wiped {
@@ -49,9 +47,9 @@ pub enum RaftError {
     #[error("cannot {action} {}: {source}", path.display())]
     Io { action: &'static str, path: PathBuf, source: io::Error },
     /// The database cannot be opened or read.
-    #[error("the Raft log's database in {} cannot be opened ({cause}). {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
+    #[error("the Raft log's database in {} cannot be opened ({cause}). {REPLACE_SERVER}", path.display())]
     Database { path: PathBuf, cause: String },
-    #[error("{what} of the Raft log in {} is damaged: {cause}. {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
+    #[error("{what} of the Raft log in {} is damaged: {cause}. {REPLACE_SERVER}", path.display())]
     Damaged {
         /// The database's directory.
         path: PathBuf,
@@ -69,14 +67,14 @@ pub enum RaftError {
     },
     /// No usable snapshot covers the purged part of the log.
     #[error("snapshot {} is unusable ({cause}), and the Raft log lacks the older entries needed to rebuild the state. \
-         {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
+         {REPLACE_SERVER}", path.display())]
     SnapshotLost {
         /// The newest snapshot, or the directory if there is none.
         path: PathBuf,
         cause: String,
     },
     /// Snapshots without the log that they belong to.
-    #[error("{} contains snapshots, but the Raft log is missing. {REPLACE_SERVER}. {WITHOUT_LEADER}", path.display())]
+    #[error("{} contains snapshots, but the Raft log is missing. {REPLACE_SERVER}", path.display())]
     StraySnapshots { path: PathBuf },
     #[error("this server already belongs to a cluster; start it without --bootstrap")]
     AlreadyInitialised,
@@ -95,10 +93,9 @@ pub enum RaftError {
 }
 
 const REPLACE_SERVER: &str = "If the cluster still has a leader, run `ctl server remove HOST` for this host, \
-    then rejoin with `wherry cluster join SERVER --token-file FILE --reset-server`";
-const WITHOUT_LEADER: &str = "Without a leader, first bring the other servers back. Only if a majority is permanently \
-    lost, run `wherry server recover` on the remaining server with the newest data. If no other server is \
-    left, restore a backup with `wherry server restore FILE`";
+    then rejoin with `wherry cluster join SERVER --token-file FILE --reset-server`. Without a leader, first bring the \
+    other servers back. Only if a majority is permanently lost, run `wherry server recover` on the remaining server \
+    with the newest data. If no other server is left, restore a backup with `wherry server restore FILE`";
 
 impl RaftError {
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> RaftError {

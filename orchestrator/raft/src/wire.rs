@@ -104,8 +104,19 @@ pub enum WireError {
     Astray { found: ServerId, wanted: ServerId },
     #[error("the receiving server is too old for message format {0} (it supports {FORMAT}); upgrade that server")]
     Newer(u32),
-    #[error("another server's message cannot be read: {0}")]
+    #[error("{}", describe_codec_error(.0))]
     Unreadable(#[from] CodecError),
+}
+
+/// The sender logs the receiver's error, so the codec's advice, "upgrade this server", could name the wrong server.
+fn describe_codec_error(error: &CodecError) -> String {
+    match error {
+        CodecError::Unknown { cause } => format!(
+            "a message between two servers cannot be decoded ({cause}). They probably run different versions of \
+             Wherry; upgrade the server with the older version"
+        ),
+        other => format!("a message between two servers {other}"),
+    }
 }
 
 /// Encodes a request to `server`, or a response from it.

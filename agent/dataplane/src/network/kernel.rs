@@ -85,13 +85,15 @@ impl Kernel {
         if self.reconcile_rules(plan, zone, &bridge)? {
             repaired.push("nftables rules");
         }
+        let has_set_sysctls = set_forwarding_sysctls(&bridge.name)? && had_routes;
         if add_routes(plan, &bridge)? && had_routes {
             repaired.push("routes");
         }
-        if !self.overlay.tunnels.is_empty() && self.entry_zones.disable_early_demux()? {
+        let has_disabled_demux = !self.overlay.tunnels.is_empty() && self.entry_zones.disable_early_demux()?;
+        if has_set_sysctls || has_disabled_demux {
             repaired.push("sysctls");
         }
-        // After the rules, which keep strangers out of the tunnels.
+        // After the rules, which keep hosts outside the cluster out of the tunnels.
         if has_overlay_work {
             let written = self.overlay.write(plan, &bridge);
             repaired.extend(matches!(written, Ok(true)).then_some("tunnels"));
@@ -162,12 +164,7 @@ impl Kernel {
 
 /// Returns whether anything was missing.
 fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
-    let name = &bridge.name;
-    let mut added = routes::set_sysctl(&format!("ipv4/conf/{name}/forwarding"), "1")?;
-    // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.
-    for interface in [name, "all"] {
-        added |= routes::set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0")?;
-    }
+    let (name, mut added) = (&bridge.name, false);
     if let Some(ranges) = plan.table.ranges {
         added |= routes::add_link_route(ranges.services, bridge.index, 0)?;
     }
@@ -185,6 +182,16 @@ fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
         to_forwarder(AddressFamily::Inet6)?;
     }
     Ok(added)
+}
+
+/// Returns whether any had another value.
+fn set_forwarding_sysctls(bridge: &str) -> io::Result<bool> {
+    let mut changed = routes::set_sysctl(&format!("ipv4/conf/{bridge}/forwarding"), "1")?;
+    // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.
+    for interface in [bridge, "all"] {
+        changed |= routes::set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0")?;
+    }
+    Ok(changed)
 }
 
 /// A warning if the host routes some of the cluster's addresses elsewhere too, as a VPN or an office network does.

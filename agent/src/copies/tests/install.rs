@@ -223,7 +223,7 @@ async fn a_mix_that_something_else_has_changed_stays_blocked() {
         if volumes.contents() == ["new", ""] {
             volumes.calls_until_failure.store(-1, Ordering::Relaxed);
             let partial = volumes.install(&mirror, ["a", "other"], GENERATION).await.unwrap_err().to_string();
-            assert!(partial.contains("restore every listed volume"), "{partial}");
+            assert!(partial.contains("` with one `ctl backup restore`"), "{partial}");
             fill(&volumes.at("other"), "foreign");
             exchange(&volumes.at("a"), &volumes.at("other")).unwrap();
             let said = volumes.install(&mirror, ["a", "b"], GENERATION).await.unwrap_err().to_string();

@@ -91,7 +91,9 @@ impl Paths {
         for (name, volume) in loaded.spec.volumes.iter().filter(|_| shipment.cluster.here().is_none()) {
             let is_local = |device: &&String| Path::new(device).starts_with(&loaded.dir) || device.starts_with('.');
             let note = |device| {
-                format!("volume {name} has `device: {device}`, which is not uploaded; that path must exist on the node")
+                format!(
+                    "volume `{name}` has `device: {device}`, which is not uploaded; that path must exist on the node"
+                )
             };
             session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
         }

@@ -80,6 +80,7 @@ fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProble
                     "choose another host name. If all routing labels in the cluster are meant for your own proxy, an \
                      admin can make Wherry ignore them with `ctl gateway settings labels=off`"
                 }
+                false if claim == ANY_HOST => "set `host` for this route",
                 false => "choose another host name for this route; only services of the same project can share one",
             };
             problems.push(problem(&field(service, route), &message, hint));

@@ -49,7 +49,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     if known.conditions.network_problem != conditions.network_problem {
         match conditions.network_problem.as_str() {
-            "" => state.record(subject, "network-usable", "the containers' network works again".to_owned()),
+            "" => state.record(subject, "network-usable", "the node's container network works again".to_owned()),
             problem => state.record(subject, "network-problem", problem.to_owned()),
         }
     }
@@ -70,7 +70,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         // Plans that count on the node are void.
         node.modified = state.revision;
         if node.is_shutting_down() {
-            let message = "its host shuts down; tasks without data move to other nodes";
+            let message = "the host is shutting down; tasks without data move to other nodes";
             state.record(node.info.hostname.clone(), "node-shutting-down", message.to_owned());
         } else {
             // The host of the only server is back without ever having been marked down.

@@ -106,7 +106,7 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
         state.revoked_nodes.remove(&node);
         state.removed_nodes.retain(|removed| *removed != node);
     }
-    state.record(subject.to_string(), "enrolled", format!("{subject} joined by token {id:016x}"));
+    state.record(subject.to_string(), "enrolled", format!("{subject} joined the cluster with join token {id:016x}"));
     Ok(subject)
 }
 
@@ -175,6 +175,6 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
         _ if known.is_none() => return Outcome::Rejected(Rejection::NoIdentity(subject.clone())),
         _ => {}
     }
-    state.record(subject.to_string(), "revoked", format!("{subject} is not known any more"));
+    state.record(subject.to_string(), "revoked", format!("the identity of {subject} was revoked"));
     done(state, true)
 }

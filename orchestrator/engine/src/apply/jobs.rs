@@ -89,7 +89,7 @@ fn rewind(state: &mut State, job: &Service) {
         let known = record(state, job);
         (known.cursor, known.next) = (wall, None);
         let message = format!(
-            "the clock went back by at least {}; times that have had their run are not repeated",
+            "the clock went back by at least {}; scheduled runs that were already triggered are not repeated",
             span(cursor.0 - wall.0)
         );
         state.record(job.key.to_string(), "job-clock-changed", message);

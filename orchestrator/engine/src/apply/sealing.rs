@@ -30,7 +30,7 @@ pub(super) fn begin(state: &mut State, to: &str) -> Outcome {
         None => sealing.rotations += 1,
     }
     sealing.rotation = Some(KeyRotation { from: used, to: to.to_owned(), phase: RotationPhase::Spreading });
-    state.record(SUBJECT.to_owned(), "key-rotation-begun", format!("key {to} is to take the place of the one in use"));
+    state.record(SUBJECT.to_owned(), "key-rotation-begun", format!("the rotation to the new key {to} has started"));
     done(state, true)
 }
 
@@ -90,7 +90,7 @@ pub(super) fn finish(state: &mut State, to: &str) -> Outcome {
     }
     let sealing = Arc::make_mut(&mut state.sealing);
     sealing.rotation = None;
-    let message = format!("key {to} is in use, key {} is not needed any more", rotation.from);
+    let message = format!("the cluster now uses key {to}, and has retired the old key {}", rotation.from);
     retire(sealing, rotation.from);
     state.record(SUBJECT.to_owned(), "key-rotated", message);
     done(state, true)

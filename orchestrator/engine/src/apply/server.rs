@@ -34,7 +34,7 @@ pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
 /// Records an event for a server's promotion.
 pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
     let Some(server) = state.servers.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoServer(id)) };
-    let message = format!("server {} was chosen to vote", server.info.hostname);
+    let message = format!("server {} was selected to become a voter", server.info.hostname);
     state.record(format!("server/{id}"), "server-promoted", message);
     done(state, true)
 }

@@ -121,7 +121,7 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
             // Only the agent restarted; the task's process did not.
             Phase::Running if status.restarts.is_some() && is_same_process(before, status) => return,
             Phase::Running if status.restarts_told() > 0 => {
-                ("task-restarted", format!("start {} on its node", status.restarts_told() + 1))
+                ("task-restarted", format!("restart {} of the container", status.restarts_told()))
             }
             Phase::Running => ("task-running", String::new()),
             Phase::Exited => ("task-exited", describe_exit(status)),

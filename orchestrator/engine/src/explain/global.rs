@@ -110,7 +110,7 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
         Ok(()) => (format!("{host} is lost"), "the node gets a task as soon as it is back online"),
     };
     Some(Explanation {
-        now: format!("{name} is not supposed to run"),
+        now: format!("{name}, the task of this global service for {host}, is not running"),
         cause,
         next: next.to_owned(),
         detail: Vec::new(),

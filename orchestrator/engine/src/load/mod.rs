@@ -112,10 +112,13 @@ pub(crate) fn policy(state: &State, service: &Service) -> Option<LoadPolicy> {
 
 pub fn describe_limit(service: &Service, limit: &ScaleLimit) -> String {
     match limit {
-        ScaleLimit::Max => format!("its load needs more replicas than its `max` of {}", service.spec.replicas_max()),
+        ScaleLimit::Max => format!(
+            "the service needs more replicas for its load, but has reached its `max` of {}",
+            service.spec.replicas_max()
+        ),
         ScaleLimit::Canary => {
             "the service needs more replicas for its load, and gets them after the canary steps".to_owned()
         }
-        ScaleLimit::Capacity(why) => format!("its load needs another replica, and {why}"),
+        ScaleLimit::Capacity(why) => format!("the service needs another replica for its load, but {why}"),
     }
 }

@@ -8,6 +8,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use openraft::{BasicNode, EntryPayload, Membership};
+use orchestrator_engine::model::Event;
 use orchestrator_engine::{SLOT_VOLUMES, Stamped, State, apply};
 use proto::id::RequestId;
 use proto::revision::{Time, Wall};
@@ -73,24 +74,39 @@ fn snapshot(name: &str, state: State) -> Fixture {
         snapshot_id: "3-9".to_owned(),
     };
     let record = SnapshotRecord::new(&meta, state);
+    let today = codec::seal(record.state.version(), &record).unwrap();
+    assert_eq!(codec::open::<SnapshotRecord>(&today).unwrap(), record, "{name}");
     Fixture {
         name: format!("snapshot-{name}.bin"),
-        today: codec::seal(record.state.version(), &record).unwrap(),
+        today,
         check: Box::new(move |bytes| {
             let read: SnapshotRecord = codec::open(bytes).unwrap();
-            let read: SnapshotRecord = codec::decode_body(&reworded(codec::encode_body(&read).unwrap())).unwrap();
-            assert_eq!((read.meta(), &read), (meta.clone(), &record));
+            assert!(find(bytes, &encoded_events(&read.state)).is_some(), "events are read exactly as they were stored");
+            assert_eq!((read.meta(), &read), (meta.clone(), &with_messages_of(&read.state, &record)));
         }),
     }
 }
 
-/// Stored events keep the words of the version that recorded them; the expected State is replayed with today's.
-fn reworded(mut body: Vec<u8>) -> Vec<u8> {
-    let (released, today) = (b"the slot has no task", b"a replica is missing");
-    while let Some(at) = body.windows(released.len()).position(|text| text == released) {
-        body[at..at + today.len()].copy_from_slice(today);
-    }
-    body
+/// Stored events keep the messages of the version that recorded them, while the expected State is replayed with
+/// today's. This replaces only the messages: the number of events, their other fields and all other texts must match.
+fn with_messages_of(stored: &State, replayed: &SnapshotRecord) -> SnapshotRecord {
+    assert_eq!(stored.events().count(), replayed.state.events().count(), "the number of events differs");
+    let pairs = replayed.state.events().zip(stored.events());
+    let events = Vec::from_iter(pairs.map(|(new, old)| Event { message: old.message.clone(), ..(**new).clone() }));
+    let (body, today) = (codec::encode_body(replayed).unwrap(), encoded_events(&replayed.state));
+    let at = find(&body, &today).expect("a snapshot contains its events");
+    let reworded = codec::encode_body(&events).unwrap();
+    codec::decode_body(&[&body[..at], &reworded[..], &body[at + today.len()..]].concat()).unwrap()
+}
+
+/// The list of events as a snapshot encodes it.
+fn encoded_events(state: &State) -> Vec<u8> {
+    let events: Vec<&Event> = state.events().map(|event| &**event).collect();
+    codec::encode_body(&events).unwrap()
+}
+
+fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
+    bytes.windows(part.len()).position(|window| window == part)
 }
 
 fn vote() -> Fixture {

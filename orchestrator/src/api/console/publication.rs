@@ -49,7 +49,11 @@ impl Api {
     async fn admit_provider(&self, call: &CallContext, given: v1::OpenIdProvider) -> Result<OpenIdProvider, Status> {
         let nonempty = |text: String| (!text.is_empty()).then_some(text);
         if given.ca.contains("PRIVATE KEY") || !given.ca.is_empty() && !given.ca.contains("BEGIN CERTIFICATE") {
-            return Err(wrong_field("provider.ca", "must contain PEM certificates and no private key", ""));
+            return Err(wrong_field(
+                "provider.ca",
+                "the OpenID provider's CA file must contain PEM certificates and no private key",
+                "",
+            ));
         }
         let mut provider = OpenIdProvider {
             issuer: given.issuer,

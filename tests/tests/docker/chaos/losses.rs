@@ -95,7 +95,7 @@ fn all_servers(cluster: &Cluster) {
         .and_then(|()| std::fs::copy(saved("seal.key"), host.path("keys/seal.key")))
         .expect("copies");
     let said = timed("restore", host, || restore(&backup));
-    for difference in ["not in the restored state", "newer containers", "scaled from 2 to 3"] {
+    for difference in ["not in the restored state", "is newer than the restored one", "scaled from 2 to 3"] {
         assert!(said.out.contains(difference), "{}", said.out);
     }
     join_others(cluster, 1);

@@ -86,7 +86,7 @@ fn other_mounts(spec: &ProjectSpec, container: &ComposeContainer, host: &str) ->
             false => format!(". For a relative path, run ctl in the project's directory on {host}"),
         };
         let hint = format!(
-            "use the same path or `name:` that Compose uses on {host}{relative}. If you do want different data, \
+            "mount the volume (by its `name:`) or the host directory that Compose uses on {host}{relative}. If you do want different data, \
              first remove Compose's containers there with `docker compose down`, which keeps named volumes"
         );
         Some(problem(&format!("services.{name}.volumes"), &message, &hint))

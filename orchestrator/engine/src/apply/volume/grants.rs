@@ -27,9 +27,9 @@ pub(in crate::apply) fn grant(
         return done(state, false);
     }
     let message = match (grantee, granted) {
-        (Grantee::Project(other), true) => format!("project {other} may mount it"),
+        (Grantee::Project(other), true) => format!("project {other} may now mount the volume"),
         (Grantee::Project(other), false) => format!("project {other} may no longer mount the volume"),
-        (Grantee::Writer(container), true) => format!("the container `{container}` may write to it"),
+        (Grantee::Writer(container), true) => format!("the container `{container}` may now write to the volume"),
         (Grantee::Writer(container), false) => format!("the container `{container}` may no longer write to the volume"),
     };
     state.record(title(project, name), "volume-access", message);
