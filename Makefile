@@ -32,7 +32,7 @@ lint: ## format and lints, as strict as CI
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log doors writes restart replicas names network rules routes awake shipping idle peers"
+bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log flood writes restart replicas names network rules routes awake shipping idle peers"
 	@packaging/bench $(PARTS)
 
 .PHONY: figures

@@ -118,7 +118,7 @@ impl Lab {
         format!("{}s{at}", self.name)
     }
 
-    /// Where others reach one: its doors listen there.
+    /// Where others reach one: it listens there.
     pub fn address(at: usize) -> String {
         format!("10.88.99.{}", 11 + at)
     }
@@ -182,7 +182,7 @@ impl Lab {
         std::fs::read_to_string(self.home(at).join("log")).unwrap_or_default()
     }
 
-    /// Starts one, with the line that it is always started with, and waits until its door is open.
+    /// Starts one, with the line that it is always started with, and waits until its listener is open.
     pub async fn start(&mut self, at: usize) {
         self.spawn(at).await;
         assert!(self.opens(at).await, "it does not start: {}", self.log(at));
@@ -238,7 +238,7 @@ impl Lab {
         dev::run(&mut ctl, self.dir(), words)
     }
 
-    /// Whether the door of one is open.
+    /// Whether the listener of one is open.
     pub async fn is_open(&self, at: usize) -> bool {
         tokio::net::UnixStream::connect(self.socket(at)).await.is_ok()
     }
@@ -247,7 +247,7 @@ impl Lab {
     pub async fn opens(&mut self, at: usize) -> bool {
         let end = tokio::time::Instant::now() + PATIENCE;
         loop {
-            // Its door is there before it has looked at its files.
+            // Its listener is there before it has looked at its files.
             if self.is_open(at).await && self.stale(at).await.is_some() {
                 return true;
             }

@@ -1,4 +1,4 @@
-//! One server with its TCP doors on this host's loopback, and those who join it: what tests of identity share.
+//! One server with its TCP listeners on this host's loopback, and those who join it: what tests of identity share.
 //!
 //! Never fakes a certificate: whoever joins does it as a host would, by a token and over TLS.
 
@@ -263,7 +263,7 @@ impl Guest {
     }
 }
 
-/// A channel to the doors at an address, seen as this identity.
+/// A channel to the listeners at an address, seen as this identity.
 pub fn channel_as(kept: &StoredIdentity, address: String) -> Channel {
     let mut kept = kept.clone();
     kept.servers = vec![address];

@@ -94,7 +94,7 @@ fn happen(world: &mut World, asked: &mut Asked, what: &Happening) {
             world.fail(TaskId(*task), failure[usize::from(*how)].clone());
         }
         Happening::Exit { container, code, looked } => {
-            if let Some(id) = nth(world, *container).filter(|id| id != "stranger") {
+            if let Some(id) = nth(world, *container).filter(|id| id != "orphan") {
                 world.end(&id, *code);
                 let task = world.engine[&id].task;
                 if *looked && !world.busy.contains_key(&task) {
@@ -103,7 +103,7 @@ fn happen(world: &mut World, asked: &mut Asked, what: &Happening) {
             }
         }
         Happening::Wipe(n) => {
-            if let Some(id) = nth(world, *n).filter(|id| id != "stranger") {
+            if let Some(id) = nth(world, *n).filter(|id| id != "orphan") {
                 world.engine.remove(&id);
             }
         }
@@ -169,7 +169,7 @@ fn turn(world: &mut World, asked: &Asked, said: &mut BTreeMap<TaskId, TaskStatus
             Action::Task { step: Step::Stop { container, .. } | Step::Remove { container }, .. } => Some(container),
             _ => None,
         };
-        assert!(touched.is_none_or(|id| id != "stranger"), "a stranger is left alone");
+        assert!(touched.is_none_or(|id| id != "orphan"), "an orphan is left alone");
         if let Action::Report { task, status } = action {
             if let Some(earlier) = said.get(task).filter(|e| **e != *status) {
                 // A `Stopped` status may be reported repeatedly.
@@ -214,7 +214,7 @@ proptest! {
     #[test]
     fn a_node_keeps_its_promises(happenings in prop::collection::vec(happening(), 1..60)) {
         let mut world = World::new();
-        world.plant("stranger", &assignment(9, "web", 2, "a"), ContainerState::Running { started_at: world.wall(), pid: 1 });
+        world.plant("orphan", &assignment(9, "web", 2, "a"), ContainerState::Running { started_at: world.wall(), pid: 1 });
         world.set.verdicts.insert("other".into(), Verdict::Stop);
         let (mut asked, mut said) = (Asked::default(), BTreeMap::new());
         for what in &happenings {
@@ -222,6 +222,6 @@ proptest! {
             turn(&mut world, &asked, &mut said);
         }
         settle_down(&mut world, &asked, &mut said);
-        prop_assert!(world.engine.contains_key("stranger"));
+        prop_assert!(world.engine.contains_key("orphan"));
     }
 }

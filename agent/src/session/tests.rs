@@ -278,7 +278,7 @@ async fn a_server_of_another_cluster_is_left() {
     let welcome = v1::Welcome { hello: Some(foreign), session: 2, lease_ms: 3_000 };
     send(&to_agent, v1::server_message::Message::Welcome(welcome)).await;
     while let Ok(Some(message)) = said.message().await {
-        assert!(matches!(message.message, Some(Said::Hello(_))), "nothing but hello is said to a stranger");
+        assert!(matches!(message.message, Some(Said::Hello(_))), "nothing but hello is said to another cluster");
     }
     assert_eq!(test.accepted.borrow().as_deref(), Some(&at(5)));
 }

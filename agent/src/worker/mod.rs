@@ -421,7 +421,7 @@ impl Worker {
             let source = format!("{}.{}", a.service, a.slot);
             container(id).filter(|c| !c.is_empty()).map(|c| (*id, (c, source)))
         });
-        let strangers: Vec<OrphanedContainer> =
+        let orphaned: Vec<OrphanedContainer> =
             if self.observed.is_complete() { orphans(set, &self.observed) } else { Vec::new() };
         let pid =
             |c: &Container| if let ContainerState::Running { pid, .. } = c.state { Some((c.task, pid)) } else { None };
@@ -431,7 +431,7 @@ impl Worker {
             conditions: NodeConditions {
                 engine_problem: self.engine_problem.clone(),
 
-                strangers,
+                strangers: orphaned,
                 removed_volumes: self.memory.removed_volumes(),
                 kept_volumes: self.memory.kept_volumes(),
                 ..NodeConditions::default()

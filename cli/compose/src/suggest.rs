@@ -28,7 +28,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_are_recognised_and_strangers_are_not() {
+    fn slips_are_recognised_and_unrelated_words_are_not() {
         let words = ["image", "ports", "environment", "volumes"];
         for (typed, meant) in [
             ("imgae", Some("image")),

@@ -375,11 +375,11 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
         "Labelled",
         if node.labels_revision > 0 { format!("at revision {}", node.labels_revision) } else { String::new() },
     );
-    let stranger = |s: &v1::Stranger| {
+    let orphan = |s: &v1::Stranger| {
         let short: String = s.container_id.chars().take(12).collect();
         format!("{} ({short}) of {}", s.name, full(&s.service.clone().unwrap_or_default()))
     };
-    page.field("Orphans", conditions.strangers.iter().map(stranger).collect::<Vec<_>>().join("\n"));
+    page.field("Orphans", conditions.strangers.iter().map(orphan).collect::<Vec<_>>().join("\n"));
     let problems = conditions.forwards.iter().filter(|f| !f.problem.is_empty());
     let problem = |f: &v1::ForwardStatus| format!("{}: {}", f.port.as_ref().map_or(0, |p| p.published), f.problem);
     page.field("Port problems", problems.map(problem).collect::<Vec<_>>().join("\n"));

@@ -306,7 +306,7 @@ fn a_rollout_is_waited_for_and_its_troubles_are_the_servers_to_judge() {
 }
 
 #[test]
-fn a_release_that_is_taken_back_is_told_once_the_earlier_one_runs() {
+fn a_release_that_is_rolled_back_is_told_once_the_earlier_one_runs() {
     let mut assess = Judge::new(goal(&[("db", 1), ("web", 1)]));
     let back = |name: &str, state: &str| {
         rolling(service(name, "running", 1, 1), state, |r| {

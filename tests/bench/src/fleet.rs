@@ -109,13 +109,13 @@ impl Fleet<'_> {
         let token = self.lab.control(0).create_token(asked).await?.into_inner().token;
         std::fs::write(&token_file, &token)?;
         let server = |number: usize| format!("{}:7421", Lab::address(number % 3));
-        let (door, engine) = (
+        let (address, engine) = (
             ServerAddress::Join(Join { servers: vec![server(self.nodes())], token_file: Some(token_file) }),
             FakeRuntime::new(),
         );
         engine.add_image(IMAGE, ImageInfo::default());
         let thread = self.threads[self.agents.len().min(1)].enter();
-        self.agents.push(Guest::start(engine, self.dir, &format!("agent-{}", self.nodes()), door));
+        self.agents.push(Guest::start(engine, self.dir, &format!("agent-{}", self.nodes()), address));
         drop(thread);
         for number in (self.nodes()..).take(WAVE as usize - 1) {
             let containers = Arc::default();

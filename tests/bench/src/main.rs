@@ -6,9 +6,9 @@
 mod api;
 mod awake;
 mod bare_session;
-mod doors;
 mod engine;
 mod fleet;
+mod flood;
 mod idle;
 mod log;
 mod many_services;
@@ -36,19 +36,19 @@ use report::Report;
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const PARTS: &[&str] = &[
-    "api", "engine", "scale", "fleet", "streams", "log", "doors", "writes", "restart", "replicas", "names", "network",
+    "api", "engine", "scale", "fleet", "streams", "log", "flood", "writes", "restart", "replicas", "names", "network",
     "rules", "routes", "awake", "shipping", "idle", "peers",
 ];
 /// These only drive and observe other processes, so an unoptimised `bench` can measure a release build.
 const OBSERVING: &[&str] = &["peers", "idle", "restart", "replicas", "names", "awake", "shipping", "network", "fleet"];
 
 fn main() -> ExitCode {
-    // The other processes of the part `doors`.
+    // The other processes of the part `flood`.
     let words: Vec<String> = std::env::args().skip(1).collect();
     let other = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [doors::SERVER, dir] => Some(doors::serve(Path::new(dir))),
-        [doors::FLOOD, dir, address] => {
-            Some(address.parse().map_err(Into::into).and_then(|address| doors::flood(Path::new(dir), address)))
+        [flood::SERVER, dir] => Some(flood::serve(Path::new(dir))),
+        [flood::FLOOD, dir, address] => {
+            Some(address.parse().map_err(Into::into).and_then(|address| flood::flood(Path::new(dir), address)))
         }
         _ => None,
     };
@@ -71,10 +71,10 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    // `api`, `awake`, `doors` and `routes` compare the program with itself, `network` is mostly the kernel, and `replicas`
+    // `api`, `awake`, `flood` and `routes` compare the program with itself, `network` is mostly the kernel, and `replicas`
     // mostly Docker: a debug build tells something.
     let is_ratio =
-        parts.iter().all(|part| ["api", "awake", "doors", "routes", "network", "replicas"].contains(&part.as_str()));
+        parts.iter().all(|part| ["api", "awake", "flood", "routes", "network", "replicas"].contains(&part.as_str()));
     let only_observes = parts.iter().all(|part| OBSERVING.contains(&part.as_str()));
     if let Some(program) = std::env::var_os("WHERRY_PROGRAM").filter(|_| only_observes) {
         println!("measuring {}", program.display());
@@ -124,7 +124,7 @@ fn measure(part: &str, report: &mut Report, minutes: u64) -> anyhow::Result<()> 
         "fleet" => return fleet::run(report),
         "streams" => return streams::run(report),
         "shipping" => return shipping::run(report),
-        "doors" => return doors::run(report),
+        "flood" => return flood::run(report),
         "log" => return log::run(report, &directory()),
         "writes" => return writes::run(report, &directory()),
         "restart" => restart::run(report),

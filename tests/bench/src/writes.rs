@@ -46,10 +46,10 @@ pub fn run(report: &mut Report, dir: &Path) -> anyhow::Result<()> {
 }
 
 async fn in_turns(report: &Report, lab: &Lab, etcd: &Etcd) -> anyhow::Result<()> {
-    let doors = crowd::apis(lab);
-    let door = |n: usize| doors[n % doors.len()].clone();
-    let mut ours = crowd::streams(lab, &doors, CLIENTS).await?;
-    let mut applied: Vec<Projects> = (0..CLIENTS).map(|n| Projects::new(door(n), n)).collect();
+    let apis = crowd::apis(lab);
+    let api = |n: usize| apis[n % apis.len()].clone();
+    let mut ours = crowd::streams(lab, &apis, CLIENTS).await?;
+    let mut applied: Vec<Projects> = (0..CLIENTS).map(|n| Projects::new(api(n), n)).collect();
     let mut theirs: Vec<Theirs> = (0..CLIENTS).map(|n| Theirs::new(etcd, n)).collect();
     // The first write of each makes its object.
     ours = turn(ours, Duration::ZERO, &[]).await?.clients;
@@ -178,7 +178,7 @@ impl Writes for Streamed {
 }
 
 struct Projects {
-    door: ControlClient<Channel>,
+    api: ControlClient<Channel>,
     project: v1::ProjectSpec,
     client: u64,
     sequence: u64,
@@ -186,13 +186,13 @@ struct Projects {
 }
 
 impl Projects {
-    fn new(door: ControlClient<Channel>, number: usize) -> Projects {
+    fn new(api: ControlClient<Channel>, number: usize) -> Projects {
         let mut project = shop(Vec::new());
         project.name = format!("p{number}");
         for service in project.services.values_mut() {
             service.replicas = 0;
         }
-        Projects { door, project, client: client_id(), sequence: 0, release: 0 }
+        Projects { api, project, client: client_id(), sequence: 0, release: 0 }
     }
 }
 
@@ -210,7 +210,7 @@ impl Writes for Projects {
             expected_release,
             ..Default::default()
         };
-        let answer = self.door.apply_project(asked).await?.into_inner();
+        let answer = self.api.apply_project(asked).await?.into_inner();
         ensure!(answer.release > self.release, "release {} follows {}", answer.release, self.release);
         self.release = answer.release;
         Ok(())

@@ -1,5 +1,5 @@
 //! Promise: who changed what, which secret went to whom and what was refused is in the audit, from the real sockets, with
-//! the caller that was proved and its address; it outlives a restart; only admins read it; and strangers do not fill it.
+//! the caller that was proved and its address; it outlives a restart; only admins read it; and anonymous callers do not fill it.
 
 use proto::limits::AUDIT_REFUSALS_PER_MINUTE;
 use proto::peer::StoredIdentity;
@@ -163,7 +163,7 @@ async fn who_did_what_is_kept_with_where_it_came_from() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn neither_strangers_nor_who_is_refused_fill_the_audit() {
+async fn neither_anonymous_nor_refused_callers_fill_the_audit() {
     let site = Site::new(LONG).await;
     let vera = site.operator("vera", "viewer", "").await;
     let before = records(&site).await.len();
@@ -175,9 +175,12 @@ async fn neither_strangers_nor_who_is_refused_fill_the_audit() {
         remote.channel(tonic::transport::Endpoint::from_static("http://server.wherry"))
     };
     let delete = || v1::DeleteProjectRequest { project: "shop".into(), ..Default::default() };
-    let mut stranger = ControlClient::new(anonymous);
+    let mut outsider = ControlClient::new(anonymous);
     for _ in 0..30 {
-        assert_eq!(stranger.delete_project(delete()).await.expect_err("a stranger").code(), Code::Unauthenticated);
+        assert_eq!(
+            outsider.delete_project(delete()).await.expect_err("an anonymous caller").code(),
+            Code::Unauthenticated
+        );
     }
     let mut viewer = as_operator(&site, &vera);
     for _ in 0..50 {
@@ -189,7 +192,7 @@ async fn neither_strangers_nor_who_is_refused_fill_the_audit() {
     let all = until_told(&site, "agent/00000000000000a1 DeleteProject - - refused").await;
     let refused = |who: &str| all.iter().filter(|r| r.who == who && r.outcome == "refused").count();
     assert_eq!(refused("operator/vera"), AUDIT_REFUSALS_PER_MINUTE as usize);
-    // Two tokens, one node that joined, and what was refused: nothing of a stranger.
+    // Two tokens, one node that joined, and what was refused: nothing of an anonymous caller.
     assert_eq!(all.len(), before + 3 + AUDIT_REFUSALS_PER_MINUTE as usize + 1, "{all:#?}");
     site.shutdown().await;
 }

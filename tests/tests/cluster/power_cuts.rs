@@ -122,7 +122,7 @@ async fn killed_while_it_opens_it_opens() {
     let found = release_of("shop", &lab.control(0)).await;
     assert_eq!(lost(&acknowledged, found), Vec::<u64>::new(), "release {found} is there");
     eprintln!(
-        "killed {} times, {while_opening} of them before its door was open; opening takes {opens_in:?}",
+        "killed {} times, {while_opening} of them before its listener was open; opening takes {opens_in:?}",
         cuts() * 5 / 2
     );
 }

@@ -1,4 +1,4 @@
-//! A whole server on real sockets and a real log: what its doors promise. No Docker: the agent's side is spoken by hand.
+//! A whole server on real sockets and a real log: what its listeners promise. No Docker: the agent's side is spoken by hand.
 
 use orchestrator::server::{RunningServer, ServerConfig, ServerError, start};
 use proto::id::RequestId;

@@ -1,4 +1,4 @@
-//! Promise: a release that crashes, that never gets healthy or that hangs as it starts is taken back, its reason is told, and
+//! Promise: a release that crashes, that never gets healthy or that hangs as it starts is rolled back, its reason is told, and
 //! the release before it answers every request meanwhile.
 
 use tests::docker::IMAGE;
@@ -52,7 +52,7 @@ fn refused(what: &str, bad: &str) -> Said {
 }
 
 #[test]
-fn a_release_that_crashes_is_taken_back() {
+fn a_release_that_crashes_is_rolled_back() {
     let said = refused(
         "crash",
         &format!("    entrypoint: [/bin/sh, -c, 'echo the ledger is locked; sleep 0.3; exit 7']\n{CHECK}"),
@@ -62,7 +62,7 @@ fn a_release_that_crashes_is_taken_back() {
 }
 
 #[test]
-fn a_release_whose_check_fails_is_taken_back() {
+fn a_release_whose_check_fails_is_rolled_back() {
     let check = "    healthcheck: {test: [CMD-SHELL, 'echo no database; exit 1'], interval: 300ms, timeout: 5s, \
                  retries: 2, start_interval: 300ms}\n";
     let said = refused("sick", &format!("    command: [hello]\n    environment: {{GREETING: bad}}\n{check}{DEADLINE}"));
@@ -70,7 +70,7 @@ fn a_release_whose_check_fails_is_taken_back() {
 }
 
 #[test]
-fn a_release_that_hangs_as_it_starts_is_taken_back() {
+fn a_release_that_hangs_as_it_starts_is_rolled_back() {
     let check = "    healthcheck: {test: [CMD, /shop, check], interval: 1s, timeout: 2s, retries: 100, \
                  start_interval: 500ms}\n";
     let hangs =
@@ -82,7 +82,7 @@ fn a_release_that_hangs_as_it_starts_is_taken_back() {
 
 /// The check alone changes: what serves is judged by its own, also while the new task is still forgiven.
 #[test]
-fn a_check_alone_that_fails_is_taken_back() {
+fn a_check_alone_that_fails_is_rolled_back() {
     let check = "    healthcheck: {test: [CMD-SHELL, 'echo no such page; exit 1'], interval: 200ms, timeout: 5s, retries: 3, \
                  start_period: 3s, start_interval: 200ms}\n";
     let said =

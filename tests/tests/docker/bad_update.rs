@@ -1,4 +1,4 @@
-//! Promise: an image that cannot be pulled is taken back with its reason (exit 5), and the old containers serve on, without
+//! Promise: an image that cannot be pulled is rolled back with its reason (exit 5), and the old containers serve on, without
 //! one request failing.
 
 use tests::docker::IMAGE;

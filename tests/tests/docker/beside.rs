@@ -32,7 +32,8 @@ fn two_clusters_do_not_see_one_another() {
     let (twos, plain) = (two.containers(&twin), format!("{twin}-web-1"));
     let name = twos.keys().next().expect("two runs its own");
     assert!(ones.contains_key(&plain), "{ones:?}");
-    let suffix = name.strip_prefix(&format!("{plain}-")).unwrap_or_else(|| panic!("named around a stranger: {name}"));
+    let suffix =
+        name.strip_prefix(&format!("{plain}-")).unwrap_or_else(|| panic!("named around a foreign container: {name}"));
     assert_eq!(suffix.len(), 6, "{name}");
 
     let code = |dev: &Dev, name: &str| lookup(dev.resolver(), name).code;

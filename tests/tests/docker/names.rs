@@ -85,7 +85,7 @@ fn every_word_of_a_file_finds_its_container() {
     let resolver = dev.resolver();
     assert_eq!(within(&app, || lookup(resolver, "db.words").addresses), [of_service("words/db")]);
     assert_eq!(asked_by(&dev, "words/old.1", "mysql"), [of_service("words/other")], "a link is for one service");
-    let stranger = within(&dev.container("words/db.1"), || lookup(resolver, "mysql.words.svc.cluster.local"));
-    assert_eq!((stranger.code.as_str(), stranger.addresses.len()), ("NXDomain", 0), "and for no other");
+    let outsider = within(&dev.container("words/db.1"), || lookup(resolver, "mysql.words.svc.cluster.local"));
+    assert_eq!((outsider.code.as_str(), outsider.addresses.len()), ("NXDomain", 0), "and for no other");
     dev.down();
 }

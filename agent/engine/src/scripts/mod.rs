@@ -149,7 +149,7 @@ fn shown(action: &Action) -> String {
     match action {
         Action::Report { task, status } => format!("{task} says {}", brief(status)),
         Action::Cancel { task } => format!("{task} cancel"),
-        Action::CleanUpOrphan { container, step } => format!("stranger {container}: {}", step_shown(step)),
+        Action::CleanUpOrphan { container, step } => format!("orphan {container}: {}", step_shown(step)),
         Action::Task { task, step } => format!("{task} {}", step_shown(step)),
         Action::RemoveVolume { name } => format!("remove volume {name}"),
     }
@@ -712,9 +712,9 @@ fn absence_never_removes_and_a_verdict_does() {
          at 100000
          list
          verdict c9
-         > stranger c9: stop c9 10000
+         > orphan c9: stop c9 10000
          ok c9
-         > stranger c9: remove c9
+         > orphan c9: remove c9
          ok c9
          list",
     );

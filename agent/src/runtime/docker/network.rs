@@ -181,11 +181,11 @@ impl DockerRuntime {
     async fn volume_is_not_shared(&self, identity: &Identity, name: &str) -> Result<(), RuntimeError> {
         let ours = identity.cluster.to_string();
         let holders = self.listed(HashMap::from([("volume".to_owned(), vec![name.to_owned()])])).await?;
-        let stranger = holders.iter().find_map(|holder| {
+        let foreign = holders.iter().find_map(|holder| {
             let cluster = holder.labels.as_ref()?.get(label::CLUSTER).filter(|cluster| **cluster != ours)?;
             Some((holder.names.as_deref().unwrap_or_default().first().map_or("", String::as_str), cluster))
         });
-        let Some((container, cluster)) = stranger else { return Ok(()) };
+        let Some((container, cluster)) = foreign else { return Ok(()) };
         let cause = format!(
             "container `{}` of another cluster ({cluster}) uses the volume; give the volume a different `name:`, \
              or remove that container",

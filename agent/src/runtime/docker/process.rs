@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stranger_is_not_killed() {
+    fn an_unrelated_process_is_not_killed() {
         let me = i64::from(std::process::id());
         assert!(!kill_exec(me, &"ab".repeat(32)));
         assert!(!kill_exec(me, ""));

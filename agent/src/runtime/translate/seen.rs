@@ -402,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_and_newer_agents_are_told_apart() {
+    fn foreign_containers_and_newer_agents_are_told_apart() {
         let foreign = |labels| container(&inspected("{}", labels)).unwrap_err();
         assert_eq!(foreign("null"), LabelError::Foreign { label: label::TASK, value: String::new() });
         let tampered = OURS.replace("t7", "seven");

@@ -36,7 +36,7 @@ fn arrive(guard: &mut Guard<u32>, from: u8, name: u32, now: u64) -> (Ticket, Opt
     (ticket, evicted.map(|e| (e.end, e.limit)))
 }
 
-fn stranger(guard: &mut Guard<u32>, from: u8, name: u32, now: u64) -> (Ticket, Admitted<u32>) {
+fn anonymous(guard: &mut Guard<u32>, from: u8, name: u32, now: u64) -> (Ticket, Admitted<u32>) {
     let (ticket, _) = arrive(guard, from, name, now);
     (ticket, guard.greet(ticket, false, at(now)))
 }
@@ -61,7 +61,7 @@ fn the_known_have_a_share_of_their_own() {
     let mut guard = Guard::new(small());
     for from in 1..=2 {
         for name in 0..3 {
-            let _ = stranger(&mut guard, from, name, 0);
+            let _ = anonymous(&mut guard, from, name, 0);
         }
     }
     for from in 3..=8 {
@@ -77,33 +77,33 @@ fn the_known_have_a_share_of_their_own() {
 }
 
 #[test]
-fn a_stranger_yields_when_it_is_silent_or_its_address_greedy() {
+fn an_anonymous_client_yields_when_it_is_silent_or_its_address_greedy() {
     let mut guard = Guard::new(small());
-    let (first, _) = stranger(&mut guard, 1, 1, 0);
-    stranger(&mut guard, 1, 2, 0);
-    stranger(&mut guard, 1, 3, 0);
+    let (first, _) = anonymous(&mut guard, 1, 1, 0);
+    anonymous(&mut guard, 1, 2, 0);
+    anonymous(&mut guard, 1, 3, 0);
     assert_eq!(
-        stranger(&mut guard, 1, 4, 100).1,
+        anonymous(&mut guard, 1, 4, 100).1,
         Admitted::Refused(Limit::UnauthenticatedPerAddress),
         "none is silent yet"
     );
     guard.heard(first, at(1_900));
     let evicted = Evicted { end: 2, limit: Limit::UnauthenticatedPerAddress };
     assert_eq!(
-        stranger(&mut guard, 1, 5, 2_100).1,
+        anonymous(&mut guard, 1, 5, 2_100).1,
         Admitted::Stays(Some(evicted)),
         "the first was heard, the second not"
     );
-    stranger(&mut guard, 2, 11, 2_200);
-    stranger(&mut guard, 2, 12, 2_200);
+    anonymous(&mut guard, 2, 11, 2_200);
+    anonymous(&mut guard, 2, 12, 2_200);
     // All places are taken: three by the first address, two by the second.
     let evicted = Evicted { end: 3, limit: Limit::Unauthenticated };
-    assert_eq!(stranger(&mut guard, 3, 21, 2_200).1, Admitted::Stays(Some(evicted)));
+    assert_eq!(anonymous(&mut guard, 3, 21, 2_200).1, Admitted::Stays(Some(evicted)));
     // Two, two and one: none is greedier than the fourth would be by more than one, and the second is heard of.
     guard.heard(first, at(3_000));
     let evicted = Evicted { end: 5, limit: Limit::Unauthenticated };
     assert_eq!(
-        stranger(&mut guard, 4, 31, 3_000).1,
+        anonymous(&mut guard, 4, 31, 3_000).1,
         Admitted::Stays(Some(evicted)),
         "two of one address are more than none"
     );
@@ -114,7 +114,7 @@ fn time_is_over_for_the_slow_and_the_silent_but_never_for_the_known() {
     let mut guard = Guard::new(small());
     let (known, _) = arrive(&mut guard, 1, 1, 0);
     guard.greet(known, true, at(10));
-    let (silent, _) = stranger(&mut guard, 2, 2, 0);
+    let (silent, _) = anonymous(&mut guard, 2, 2, 0);
     arrive(&mut guard, 3, 3, 1_000);
     assert_eq!(guard.next_deadline(), Some(at(6_000)));
     assert_eq!(guard.due(at(5_999)), None);

@@ -135,7 +135,7 @@ pub struct ServiceSpec {
     /// How a change of its container is rolled out.
     #[serde(default, skip_serializing_if = "is_default")]
     pub update: UpdateSpec,
-    /// How a failed change is taken back.
+    /// How a failed change is rolled back.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rollback: UpdateSpec,
     /// Where its tasks may be, and where they rather are.

@@ -441,7 +441,7 @@ impl World {
         self.turn(agent);
     }
 
-    /// A step towards a stranger's end was answered.
+    /// Docker has answered a step in the removal of an orphaned container.
     pub(super) fn dismissed(
         &mut self,
         agent: usize,
@@ -574,13 +574,13 @@ impl World {
     /// What an agent says of itself now.
     pub(super) fn conditions(&self, agent: usize) -> NodeConditions {
         let body = &self.agents[agent];
-        let strangers = match &body.accepted {
+        let orphaned = match &body.accepted {
             Some(set) if body.observed.is_complete() => orphans(set, &body.observed),
             _ => Vec::new(),
         };
         NodeConditions {
             engine_problem: body.engine_problem.clone(),
-            strangers,
+            strangers: orphaned,
             removed_volumes: body.memory.removed_volumes(),
             ..NodeConditions::default()
         }

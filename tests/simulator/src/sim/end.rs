@@ -140,7 +140,7 @@ fn excuse(world: &World, service: &Service, slot: Slot, tasks: &[&Task], home: O
     }
     let is_left = |s: &RolloutState| matches!(s, RolloutState::Paused { .. } | RolloutState::Failed { .. });
     if service.rollout.as_ref().is_some_and(|r| is_left(&r.state)) {
-        return Some("its rollout was paused, or failed and could not be taken back");
+        return Some("its rollout was paused, or failed and could not be rolled back");
     }
     let current = tasks.iter().find(|t| t.spec_hash == service.spec_hash);
     if let Some(task) = current {

@@ -39,7 +39,7 @@ pub struct Leader {
     pub paused_until: u64,
     /// It stands still since then, if it does.
     pub paused_from: u64,
-    /// What its doors read comes to its loop so long after a pause, in milliseconds.
+    /// What its listeners read comes to its loop so long after a pause, in milliseconds.
     pub messages_after: u64,
     /// The pause was seen to hold something up.
     pub pause_seen: bool,
@@ -340,7 +340,7 @@ impl World {
         }
     }
 
-    // --- The agents' door ---
+    // --- The agents' listener ---
 
     /// A connection and its hello; false when nobody is there.
     fn greet(&mut self, agent: usize, link: u64) {
@@ -477,7 +477,7 @@ impl World {
         }
     }
 
-    // --- The operators' door ---
+    // --- The operators' listener ---
 
     /// False when nobody leads.
     pub(super) fn asked(&mut self, request: usize, id: RequestId, command: Command) -> bool {

@@ -102,7 +102,7 @@ impl World {
             self.leader.paused_from = self.now;
         }
         self.leader.paused_until = self.leader.paused_until.max(self.now + span);
-        // What its doors read may come to its loop before or after it looks at the clock.
+        // What its listeners read may come to its loop before or after it looks at the clock.
         self.leader.messages_after = if self.rng.chance(500) { self.rng.range(1, 30) } else { 0 };
         self.leader.pause_seen = false;
         if span >= LONG_PAUSE_MS {

@@ -63,7 +63,7 @@ fn an_anonymous_volume_outlives_every_change_of_its_service() {
     dev.apply(&release("2", serve)).expect(0);
     is_whole("an update");
     dev.apply(&release("3", "exit 3")).expect(5);
-    is_whole("a release that was taken back");
+    is_whole("a release that was rolled back");
     dev.ctl(&["scale", "data/db=0"]).expect(0);
     // What `docker system prune` does to a node where nothing runs.
     docker(&["network", "rm", &format!("wherry-{}", &dev.cluster[..6])]);

@@ -54,7 +54,7 @@ fn under_load(site: &SshCluster, change: impl FnOnce()) {
 }
 
 #[test]
-fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_taken_back() {
+fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_rolled_back() {
     let site = SshCluster::with_hosts(3, Engines::Mixed);
     make_programs(&site);
     assert_says(&site.says(3, "ctl cluster init ssh://root@h0:23"), "logging in failed");

@@ -66,10 +66,10 @@ fn networks_are_apart_under_the_rules_of_every_docker() {
         socket
     };
     let (any, hears) = (Ipv4Addr::UNSPECIFIED.into(), |socket: &UdpSocket| socket.recv(&mut [0]).is_ok());
-    let (member, stranger) = (listen(&db.net, any), listen(&other.net, any));
+    let (member, outsider) = (listen(&db.net, any), listen(&other.net, any));
     listen(&app.net, any).send_to(b"x", (Ipv4Addr::BROADCAST, 7001)).expect("sent");
-    assert!(hears(&member) && !hears(&stranger), "a broadcast stays on the sender's networks");
-    drop(stranger);
+    assert!(hears(&member) && !hears(&outsider), "a broadcast stays on the sender's networks");
+    drop(outsider);
 
     let mac = db.net.sh("ip -br link show eth0 | awk '{print $3}'");
     other

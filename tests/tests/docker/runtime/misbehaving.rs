@@ -152,7 +152,7 @@ const LIST: &str = r#"[
      "wherry.service":"s","wherry.slot":"6","wherry.generation":"1","wherry.spec-hash":"h"}}
 ]"#;
 
-/// One of each: fine, in a new state, vanished, stuck, a stranger, and refused.
+/// One of each: fine, in a new state, vanished, stuck, foreign, and refused.
 fn mixed(path: &str) -> Answer {
     let running = r#"{"Id":"c1","Name":"/a","State":{"Status":"running","Pid":5,"StartedAt":"2024-05-01T10:11:12Z"}}"#;
     match path {
@@ -170,7 +170,7 @@ async fn one_strange_container_does_not_hide_the_others() {
     let engine = StrangeEngine::start(mixed);
     let seen = timeout(PATIENCE, quick(&engine).list(&identity())).await.expect("it ends").unwrap();
     let tasks: Vec<TaskId> = seen.iter().map(|c| c.task).collect();
-    assert_eq!(tasks, [1, 2, 4, 6].map(TaskId), "only the vanished one and the stranger are left out");
+    assert_eq!(tasks, [1, 2, 4, 6].map(TaskId), "only the vanished one and the foreign one are left out");
     assert!(matches!(seen[0].state, ContainerState::Running { pid: 5, .. }), "{:?}", seen[0]);
     assert_eq!(seen[1].state, ContainerState::Transitional("napping".to_owned()));
     for (unknown, part) in [(&seen[2], "did not finish"), (&seen[3], "cannot read its layer")] {

@@ -1,4 +1,4 @@
-//! Join tokens as text, and certificates as a peer shows them: what strangers can send before anybody knows them.
+//! Join tokens as text, and certificates as a peer shows them: what anonymous clients can send before anybody knows them.
 //!
 //! A text that is taken for a token is that token's only text; a leaf that is taken for one of ours names somebody whose
 //! name reads back. Made with real keys and a real authority.

@@ -308,7 +308,7 @@ async fn a_client_with_resolvers_of_its_own_asks_them_for_what_is_not_ours() {
 }
 
 #[tokio::test]
-async fn strangers_are_not_served() {
+async fn outsiders_are_not_served() {
     let shared = |clients: &[&str]| ServerState {
         handed_over: CancellationToken::new(),
         zone: watch::channel(Arc::new(zone())).1,

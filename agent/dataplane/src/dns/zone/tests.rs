@@ -39,7 +39,7 @@ use hickory_proto::op::ResponseCode;
 
 const SHOP: &str = "10.210.1.1";
 const BLOG: &str = "10.210.2.9";
-const STRANGER: &str = "192.0.2.1";
+const OUTSIDER: &str = "192.0.2.1";
 
 #[test]
 fn every_form_of_a_name() {
@@ -47,8 +47,8 @@ fn every_form_of_a_name() {
     let zone = zone();
     let cases = [
         // Services: ready endpoints only.
-        (STRANGER, "web.shop.svc.cluster.local.", A, "10.210.1.1 10.210.1.2"),
-        (STRANGER, "WEB.Shop.SVC.Cluster.LOCAL.", A, "10.210.1.1 10.210.1.2"),
+        (OUTSIDER, "web.shop.svc.cluster.local.", A, "10.210.1.1 10.210.1.2"),
+        (OUTSIDER, "WEB.Shop.SVC.Cluster.LOCAL.", A, "10.210.1.1 10.210.1.2"),
         ("", "web.shop.", A, "10.210.1.1 10.210.1.2"),
         (SHOP, "web.", A, "10.210.1.1 10.210.1.2"),
         (SHOP, "WeB.", A, "10.210.1.1 10.210.1.2"),
@@ -56,7 +56,7 @@ fn every_form_of_a_name() {
         ("fd00::9", "web.", A, "10.210.2.9"),
         (BLOG, "web.shop.", A, "10.210.1.1 10.210.1.2"),
         ("10.210.1.4", "web.", A, "10.210.1.1 10.210.1.2 10.210.1.4"), // A draining client is still a client.
-        (STRANGER, "web.", A, "forward"),
+        (OUTSIDER, "web.", A, "forward"),
         ("", "web.", A, "forward"),
         (SHOP, "my_db.", A, "10.210.1.7"),
         (BLOG, "web.", AAAA, "fd00::9"),
@@ -79,7 +79,7 @@ fn every_form_of_a_name() {
         (SHOP, "1.my_db.", A, "10.210.1.6"),
         (SHOP, "2.my_db.", A, "10.210.1.7"),
         // `1.web` is the client's slot before it is a service called `1` of a project called `web`.
-        (STRANGER, "1.web.", A, "10.210.2.10"),
+        (OUTSIDER, "1.web.", A, "10.210.2.10"),
         ("", "1.web.svc.cluster.local.", A, "10.210.2.10"),
         ("", "0.web.shop.svc.cluster.local.", A, "NXDOMAIN"),
         ("", "01.web.shop.svc.cluster.local.", A, "NXDOMAIN"),
@@ -141,7 +141,7 @@ fn every_form_of_a_name() {
         ("", "cluster.local.", A, "NODATA"),
         ("", "cluster.local.", SOA, "ns.cluster.local. hostmaster.cluster.local. 7 3600 600 86400 1"),
         // The host itself, and the world.
-        (STRANGER, "localhost.", A, "127.0.0.1"),
+        (OUTSIDER, "localhost.", A, "127.0.0.1"),
         ("", "localhost.", AAAA, "::1"),
         ("", "db.localhost.", A, "127.0.0.1"),
         ("", "localhost.", MX, "NODATA"),

@@ -1,6 +1,6 @@
 //! WireGuard in user space, for kernels without it: gotatun on a TUN device, in a process that outlives the data plane.
 //!
-//! It reads packets from strangers, so it gives up all capabilities once it has its device. It writes no log, because
+//! It reads packets from unauthenticated hosts, so it gives up all capabilities once it has its device. It writes no log, because
 //! gotatun's would have a line for each packet to a peer that has not called yet.
 
 use std::io::{self, Read};

@@ -197,7 +197,7 @@ impl Council {
             Command::RevokeIdentity { .. } => "RevokeOperator",
             _ => "LabelNode",
         };
-        // Whoever opens a server's socket is its owner, and may do everything: also what other doors are for.
+        // Whoever opens a server's socket is its owner, and may do everything: also what the other listeners are for.
         let call = if client == 0 { "LabelNode" } else { call };
         let asked = Requester { who: self.clients[client].who.clone(), call: call.to_owned(), project: None };
         let ask = Rc::new(Ask { client, request, asked, command });

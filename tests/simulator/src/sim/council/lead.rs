@@ -340,7 +340,7 @@ impl Council {
         }
     }
 
-    /// An operator wants a server removed, if those that stay can decide; `Api::dismiss`, which needs a door.
+    /// An operator wants a server removed, if those that stay can decide; `Api::dismiss`, which needs a listener.
     pub(super) fn dismiss(&mut self, me: usize, id: ServerId) -> Result<(), Option<Reply>> {
         const COUNTED_AFTER: Duration = Duration::from_millis(700);
         if self.state(me).server(id).is_none() {

@@ -7,9 +7,9 @@ use tests::docker::dev::{Dev, project, service};
 use tests::docker::engine::{attempt, docker, inspect};
 
 /// Containers that somebody else runs; removed when dropped.
-struct Strangers(Vec<String>);
+struct ForeignContainers(Vec<String>);
 
-impl Strangers {
+impl ForeignContainers {
     fn run(&mut self, name: &str, labels: &[&str]) {
         let mut words = vec!["run", "--detach", "--name", name, "--entrypoint", "/bin/sleep"];
         labels.iter().for_each(|label| words.extend(["--label", label]));
@@ -30,7 +30,7 @@ impl Strangers {
     }
 }
 
-impl Drop for Strangers {
+impl Drop for ForeignContainers {
     fn drop(&mut self) {
         for name in &self.0 {
             let _ = attempt(&["rm", "--force", name]);
@@ -39,26 +39,26 @@ impl Drop for Strangers {
 }
 
 #[test]
-fn strangers_are_left_alone() {
+fn foreign_containers_are_left_alone() {
     let mut dev = Dev::start("foreign");
-    let mut strangers = Strangers(Vec::new());
+    let mut foreign = ForeignContainers(Vec::new());
     let label = format!("wherry.cluster={:016x}", !u64::from_str_radix(&dev.cluster, 16).expect("hexadecimal"));
-    strangers.run(&format!("{}-plain", dev.name), &[]);
-    strangers.run(&format!("{}-other", dev.name), &[&label, "wherry.task=t1"]);
+    foreign.run(&format!("{}-plain", dev.name), &[]);
+    foreign.run(&format!("{}-other", dev.name), &[&label, "wherry.task=t1"]);
     let guests = format!("guests{}", dev.unique);
     let taken = format!("{guests}-web-1");
-    strangers.run(&taken, &[]);
-    let before = strangers.look();
+    foreign.run(&taken, &[]);
+    let before = foreign.look();
     assert!(before.values().all(|(_, _, running)| *running), "{before:?}");
 
     dev.apply(&project(&guests, &[service("web", "exec sleep 1000", "")])).expect(0);
     let ours = dev.containers(&guests);
-    let name = ours.keys().next().expect("ours runs beside the stranger of its name");
+    let name = ours.keys().next().expect("ours runs beside the foreign container of its name");
     assert!(name.starts_with(&format!("{taken}-")), "{name}");
     dev.kill_daemon();
     dev.begin();
     assert_eq!(dev.containers(&guests), ours);
     dev.ctl(&["delete", "project", &guests, "--yes"]).expect(0);
     dev.down();
-    assert_eq!(strangers.look(), before);
+    assert_eq!(foreign.look(), before);
 }

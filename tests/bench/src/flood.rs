@@ -43,16 +43,16 @@ const TURNS: usize = 3;
 const FREED_WITHIN: Duration = Duration::from_secs(60);
 
 /// The words by which this program is one of the other two processes.
-pub const SERVER: &str = "doors-server";
+pub const SERVER: &str = "flood-server";
 /// See [`SERVER`].
-pub const FLOOD: &str = "doors-flood";
+pub const FLOOD: &str = "flood-clients";
 
 /// Measures.
 ///
 /// # Errors
 /// When a process cannot be started, or a call of the authenticated client fails.
 pub fn run(report: &Report) -> anyhow::Result<()> {
-    report.part("doors: a listener under 5 000 idle, 5 000 stalled and 500 resets a second");
+    report.part("flood: a listener under 5 000 idle, 5 000 stalled and 500 resets a second");
     let dir = tempfile::tempdir()?;
     write_certificates(dir.path())?;
     runtime()?.block_on(in_turns(report, dir.path()))
@@ -128,7 +128,7 @@ async fn connect(dir: &Path, address: SocketAddr) -> anyhow::Result<Channel> {
             std::io::Result::Ok(hyper_util::rt::TokioIo::new(stream))
         }
     });
-    Ok(Endpoint::from_static("http://door").connect_with_connector(connect).await?)
+    Ok(Endpoint::from_static("http://listener").connect_with_connector(connect).await?)
 }
 
 // === the other two processes ===
@@ -177,7 +177,7 @@ pub fn flood(dir: &Path, address: SocketAddr) -> anyhow::Result<()> {
     rustix::process::setrlimit(rustix::process::Resource::Nofile, limit)?;
     runtime()?.block_on(async {
         let begun = Instant::now();
-        let strangers = connector(dir, false)?;
+        let anonymous = connector(dir, false)?;
         let (mut stalled, mut idle) = (Vec::new(), Vec::new());
         let resets = tokio::spawn(reset(address));
         for number in 0..STALLED.max(IDLE) {
@@ -188,7 +188,7 @@ pub fn flood(dir: &Path, address: SocketAddr) -> anyhow::Result<()> {
                 stalled.push(tcp);
             }
             if number < IDLE {
-                let connector = strangers.clone();
+                let connector = anonymous.clone();
                 let tcp = from(number, address).await?;
                 idle.push(tokio::spawn(async move { connector.connect(name(), tcp).await.ok() }));
             }
@@ -280,7 +280,7 @@ fn write_certificates(dir: &Path) -> anyhow::Result<()> {
         [("server", ExtendedKeyUsagePurpose::ServerAuth), ("client", ExtendedKeyUsagePurpose::ClientAuth)]
     {
         let key = KeyPair::generate()?;
-        let mut params = CertificateParams::new(vec!["door".to_owned()])?;
+        let mut params = CertificateParams::new(vec!["listener".to_owned()])?;
         params.extended_key_usages = vec![purpose];
         std::fs::write(dir.join(file), params.signed_by(&key, &ca)?.der())?;
         std::fs::write(dir.join(format!("{file}.key")), key.serialize_der())?;
@@ -322,5 +322,5 @@ fn connector(dir: &Path, is_known: bool) -> anyhow::Result<TlsConnector> {
 }
 
 fn name() -> ServerName<'static> {
-    ServerName::try_from("door").expect("a name")
+    ServerName::try_from("listener").expect("a name")
 }
