@@ -63,7 +63,7 @@ pub struct ClusterLeaveArgs {
     /// The directory that was passed as --dir to `ctl cluster init` or `ctl cluster join`
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// The address of the Docker Engine [default: unix:///var/run/docker.sock]
+    /// The address of the Docker Engine [default: the engine that this host's agent uses]
     #[arg(long, value_name = "URL", env = "DOCKER_HOST", hide_env_values = true)]
     pub docker: Option<String>,
     /// Leave without notifying the cluster, even if this host runs tasks or is the last server

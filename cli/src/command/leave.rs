@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::dev::{self, checks};
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role};
-use crate::host::{agent_files, processes, systemd, units};
+use crate::host::{agent_files, processes, saved_flags, systemd, units};
 use crate::session::Session;
 
 pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit, Failure> {
@@ -26,7 +26,8 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         return Err(Failure::refused(format!("this host is not in a cluster: {} has no data", layout.log.display()))
             .hint("if the host joined with --dir, specify the same directory"));
     }
-    let docker = args.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT);
+    let agents_docker = saved_flags::earlier(&host)?.and_then(|flags| flags.docker);
+    let docker = args.docker.as_deref().or(agents_docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
     checks::docker(docker).await?;
     if let Some(node) = node.as_ref().filter(|_| !args.force && has_tasks(&layout)) {
         return Err(Failure::refused("this host still has tasks").hint(format!(

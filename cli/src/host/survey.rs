@@ -43,9 +43,7 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
                 .remedy(format!("run `{start} --listen IP` with this host's current address")),
         );
     }
-    let docker_flag =
-        if docker == checks::DOCKER_DEFAULT { String::new() } else { format!(" --docker {}", shell_word(docker)) };
-    let reconnect = reconnect_remedy(server.is_some(), &(dir_flag(host, asked) + &docker_flag));
+    let reconnect = reconnect_remedy(server.is_some(), &dir_flag(host, asked));
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);
         findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start, &reconnect)));

@@ -25,7 +25,8 @@ fn a_host_is_replaced_under_load_without_a_lost_request() {
 
         let drained = ctl(other, &format!("node drain h{at}")).expect(0).out;
         assert!(drained.contains(" is ready on h") && running(host).is_empty(), "{drained}");
-        leave().expect(0);
+        // It finds the agent's engine by itself.
+        host.ok(&format!("env -u DOCKER_HOST wherry cluster leave --dir {}", host.path("")));
         assert_eq!(other.get("nodes").len(), 2);
         assert!(!host.net.sh("ip link; nft list tables").contains("wh"), "something is left");
 
