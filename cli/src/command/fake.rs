@@ -367,6 +367,13 @@ impl control_server::Control for Fake {
         Ok(Response::new(v1::RemoveNodeResponse { revision: 2, tasks: 2, volumes: vec!["shop/data".into()] }))
     }
 
+    async fn check_node_removal(
+        &self,
+        _: Request<v1::CheckNodeRemovalRequest>,
+    ) -> tonic::Result<Response<v1::CheckNodeRemovalResponse>> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
     async fn make_changes(
         &self,
         _: Request<tonic::Streaming<v1::Change>>,

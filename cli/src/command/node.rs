@@ -65,11 +65,6 @@ fn restore_command(volume: &v1::Volume) -> String {
     format!("volume restore {} FILE", crate::output::volumes::title(volume))
 }
 
-/// The server refuses to remove the node of such a volume, and says what to do.
-fn has_backup(volume: &v1::Volume) -> bool {
-    volume.backup.as_ref().is_some_and(|backup| backup.taken_at_unix_ms.is_some())
-}
-
 fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
     let is_there = |volume: &&v1::Volume| volume.standby.as_ref().is_some_and(|copy| copy.place == host);
     let titles = snapshot.volumes.iter().filter(is_there).map(crate::output::volumes::title);
@@ -128,14 +123,8 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     );
     let (ctl, host) = (session.ctl(), &info.hostname);
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
-    if is_lost && !args.yes && session.terminal.can_ask {
-        session.terminal.notes(needed.iter().filter(|volume| !has_backup(volume)).map(|volume| {
-            format!(
-                "{} will start without its data, unless you first run `{ctl} {} --to NODE`",
-                volume.services.join(", "),
-                restore_command(volume)
-            )
-        }));
+    if !args.yes && session.terminal.can_ask {
+        session.terminal.server_notes(&client.check_node_removal(&info.id).await?);
     }
     session.terminal.notes(dropped_standby_copies(&snapshot, host));
     session.terminal.notes(reruns(&snapshot, &info.id));
@@ -190,6 +179,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     if is_lost {
         let restores = needed
             .iter()
+            .filter(|volume| volume.service.is_none())
             .map(|volume| format!("to restore the data from a backup file, run `{ctl} {}`", restore_command(volume)));
         let add = format!(
             "to replace the host, run `{ctl} cluster add USER@HOST{}`",

@@ -177,7 +177,8 @@ fn releases(answer: &v1::GetHistoryResponse) -> Table {
 
 /// The API reports `rolled-back` both for a failed release and for the release that has successfully reverted it.
 fn outcome(release: &v1::Release) -> &str {
-    let is_rollback = release.what.contains(" rolled back to ");
+    // Servers before 0.3.0 do not set the field.
+    let is_rollback = release.rollback_of != 0 || release.what.contains(" rolled back to ");
     if is_rollback && release.outcome == RolloutStatus::RolledBack.as_str() {
         RolloutStatus::Done.as_str()
     } else {

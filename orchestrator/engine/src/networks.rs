@@ -219,8 +219,6 @@ fn clash(key: &ServiceKey, networks: &Networks, other: &Membership<'_>) -> Optio
     })
 }
 
-fn listed(mut names: Vec<String>) -> String {
-    let more = names.len().saturating_sub(LISTED_MAX);
-    names.truncate(LISTED_MAX);
-    names.join(", ") + &if more > 0 { format!(" and {more} more") } else { String::new() }
+fn listed(names: Vec<String>) -> String {
+    crate::words::first_few(names, LISTED_MAX)
 }

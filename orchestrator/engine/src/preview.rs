@@ -312,6 +312,15 @@ pub fn in_words(state: &State, change: &Change) -> String {
     }
 }
 
+/// Removes a node from a copy of State, to find out whether that is refused.
+pub fn node_removal(state: &State, node: NodeId, now: Time, wall: Wall) -> Result<(), Rejection> {
+    let stamped = Stamped { at: now, wall, request: None, by: None, command: Command::RemoveNode { node } };
+    match apply(&mut state.clone(), &stamped) {
+        Outcome::Rejected(rejection) => Err(rejection),
+        _ => Ok(()),
+    }
+}
+
 /// Runs an adoption on a copy of State, and returns the services as it would leave them.
 pub fn adoption(state: &State) -> Vec<AdoptedService> {
     let (mut after, command) = (state.clone(), Command::Recover { step: RecoveryStep::Adopt { force: true } });

@@ -1,4 +1,4 @@
-//! Formats durations and exit statuses for users.
+//! Formats durations, lists and exit statuses for users.
 
 use proto_model::cause::Cause;
 pub use proto_model::duration::span;
@@ -9,6 +9,16 @@ pub(crate) fn ago(at: Wall, now: Wall) -> String {
     match now.0.saturating_sub(at.0) {
         0..1000 => "just now".to_owned(),
         ms => format!("{} ago", span(ms)),
+    }
+}
+
+/// `a, b, c and 2 more`
+pub(crate) fn first_few(names: impl IntoIterator<Item = impl ToString>, shown: usize) -> String {
+    let mut names = names.into_iter();
+    let named = Vec::from_iter(names.by_ref().take(shown).map(|name| name.to_string())).join(", ");
+    match names.count() {
+        0 => named,
+        more => format!("{named} and {more} more"),
     }
 }
 

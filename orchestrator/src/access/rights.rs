@@ -132,6 +132,7 @@ calls! {
         RotateSealingKey     No  No  Yes No  No  No  Leader       RotateSealingKeyRequest |_| Nothing;
         LabelNode            No  No  Yes No  No  No  Command      LabelNodeRequest        |_| Nothing;
         RemoveNode           No  No  Yes No  No  No  Leader       RemoveNodeRequest       |_| Nothing;
+        CheckNodeRemoval     No  No  Yes No  No  No  Leader       CheckNodeRemovalRequest |_| Nothing;
         DrainNode            No  No  Yes No  No  No  Leader       DrainNodeRequest        |_| Nothing;
         Rebalance            No  No  Yes No  No  No  Leader       RebalanceRequest        |_| Nothing;
         ConfirmLost          No  No  Yes No  No  No  Leader       ConfirmLostRequest      |_| Nothing;

@@ -392,6 +392,14 @@ impl Control for Api {
         self.remove(&call, request).await.map(Response::new)
     }
 
+    async fn check_node_removal(
+        &self,
+        request: Request<v1::CheckNodeRemovalRequest>,
+    ) -> Answer<v1::CheckNodeRemovalResponse> {
+        let request = admit(request)?;
+        self.check_removal(&request.node).await.map(Response::new)
+    }
+
     type MakeChangesStream = Flow<v1::ChangeAnswer>;
 
     async fn make_changes(&self, request: Request<Streaming<v1::Change>>) -> Answer<Self::MakeChangesStream> {

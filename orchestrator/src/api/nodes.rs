@@ -7,7 +7,8 @@ use tonic::Status;
 
 use super::{Api, changes};
 use crate::access::CallContext;
-use crate::engine::{Command, Outcome, State};
+use crate::engine::explain::lost_data;
+use crate::engine::{Command, Outcome, State, preview};
 
 // === impl Api ===
 
@@ -43,6 +44,15 @@ impl Api {
             }
             other => Err(crate::errors::unexpected(&other)),
         }
+    }
+
+    pub(super) async fn check_removal(&self, node: &str) -> Result<v1::CheckNodeRemovalResponse, Status> {
+        self.read_barrier().await?;
+        let state = self.present();
+        let (node, now) = (named(&state, node)?, self.raft.now().unwrap_or(state.clock()));
+        preview::node_removal(&state, node, now, self.clock.wall())
+            .map_err(|rejection| super::refusal::rejected(&rejection, "CheckNodeRemoval"))?;
+        Ok(v1::CheckNodeRemovalResponse { warnings: lost_data::removal_warnings(&state, node) })
     }
 }
 

@@ -98,6 +98,7 @@ pub(super) fn release_view(project: &Project, service: &Service, release: &Relea
         number: release.number,
         at_unix_ms: release.at.0,
         what: origin_words(&release.origin),
+        rollback_of: if let Origin::RolledBack { of, .. } = release.origin { of } else { 0 },
         image: spec.container.image.clone(),
         replicas: spec.replicas,
         global: spec.mode == ServiceMode::Global,

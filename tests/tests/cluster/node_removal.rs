@@ -80,6 +80,9 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     let refused = site.control().remove_node(remove.clone()).await.expect_err("it is heard and has a task");
     assert_eq!(refused.code(), Code::FailedPrecondition);
     assert!(refused.message().contains("has 1 task: run `ctl node drain"), "{refused}");
+    let check = v1::CheckNodeRemovalRequest { node: lost.clone() };
+    let foreseen = site.control().check_node_removal(check.clone()).await.expect_err("the check agrees");
+    assert_eq!((foreseen.code(), foreseen.message()), (refused.code(), refused.message()));
 
     // The host is gone from one moment to the next, and with it the only node: the deletion waits for it.
     cut.send_replace(true);
@@ -100,6 +103,8 @@ async fn a_lost_host_is_taken_out_and_told_so_when_it_comes_back() {
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert_eq!(node(&site, "second").await.expect("is known").state, "down", "a closed connection is no word of its");
 
+    site.control().check_node_removal(check).await.expect("a lost node may be removed");
+    assert!(node(&site, "second").await.is_some(), "the check has removed nothing");
     let gone = v1::RemoveNodeRequest { request: request(), ..remove };
     let removed = site.control().remove_node(gone).await.expect("is removed").into_inner();
     assert_eq!(removed.tasks, 1);

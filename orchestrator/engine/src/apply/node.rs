@@ -14,7 +14,7 @@ use crate::model::{Brake, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::state::versions::UNIQUE_NODE_NAMES;
-use crate::words::span;
+use crate::words::{first_few, span};
 use crate::{admission, failover, moves};
 
 /// Registers a new node with a free subnet, or updates a known node's details.
@@ -166,14 +166,8 @@ pub(super) fn label(
 
 /// Formats as `set disk, zone; removed rack`. Values are omitted because they may be sensitive.
 fn labelled(given: &[&str], taken: &[&str]) -> String {
+    const KEYS_NAMED: usize = 8;
     let parts = [("set", given), ("removed", taken)];
     let told = parts.into_iter().filter(|(_, keys)| !keys.is_empty());
-    told.map(|(what, keys)| format!("{what} {}", few(keys))).collect::<Vec<_>>().join("; ")
-}
-
-/// Lists the first few keys and counts the rest.
-fn few(keys: &[&str]) -> String {
-    const NAMED: usize = 8;
-    let named = keys.iter().take(NAMED).copied().collect::<Vec<_>>().join(", ");
-    if keys.len() > NAMED { format!("{named} and {} more", keys.len() - NAMED) } else { named }
+    told.map(|(what, keys)| format!("{what} {}", first_few(keys, KEYS_NAMED))).collect::<Vec<_>>().join("; ")
 }

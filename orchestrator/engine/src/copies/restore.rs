@@ -82,14 +82,16 @@ pub fn destination(
     Ok(Destination { node, replaced })
 }
 
+/// Whether a backup may have the volume's data. A restored State does not know the backups that were made after it.
+pub(crate) fn has_backups(state: &State, volume: &Volume) -> bool {
+    volume.backups.last_good.is_some()
+        || state.recovery().is_some() && state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some())
+}
+
 /// Why removing a node would start a service on an empty volume, although a backup has its data.
 pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
-    // A restored State does not know the backups that were made after it.
-    let has_backups = |volume: &Volume| {
-        volume.backups.last_good.is_some()
-            || state.recovery().is_some() && state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some())
-    };
-    let volume = state.volumes().find(|volume| volume.key.node == node && volume.is_live() && has_backups(volume))?;
+    let volume =
+        state.volumes().find(|volume| volume.key.node == node && volume.is_live() && has_backups(state, volume))?;
     let (title, host) = (volume.key.title(), state.node_name(node));
     let keep = match state.is_volume_lost(volume) {
         true => format!("backup restore {}", restore_subject(state, volume)),

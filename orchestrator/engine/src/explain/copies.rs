@@ -1,6 +1,5 @@
 //! The state of a volume's standby copy and backups, for `ctl volume list`, `ctl why`, alerts and metrics.
 
-use proto_model::id::NodeId;
 use proto_model::revision::Wall;
 use proto_schedule::utc;
 
@@ -95,22 +94,6 @@ fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String
     failure.or(late.map(|due| {
         format!("the backup scheduled for {} is overdue: it has not finished after more than an hour", utc(due.0))
     }))
-}
-
-/// The commands that bring the volumes of a lost node back elsewhere.
-pub(super) fn ways_off(state: &State, node: NodeId) -> String {
-    const NAMED_MAX: usize = 3;
-    let volumes = || state.volumes().filter(|volume| volume.key.node == node && volume.is_live());
-    let has_many = volumes().filter(|volume| volume.backups.last_good.is_some()).count() > NAMED_MAX;
-    // Promotions come first, because a restore is refused while a standby copy could take over.
-    let best = |volume: &Volume| match (&volume.standby.last_good, &volume.backups.last_good) {
-        (Some(_), _) => (0, "`ctl volume promote VOLUME`".to_owned()),
-        (None, Some(_)) if has_many => (1, "`ctl backup restore PROJECT/VOLUME`".to_owned()),
-        (None, Some(_)) => (1, format!("`ctl backup restore {}`", backup::restore_subject(state, volume))),
-        (None, None) => (2, "`ctl volume restore VOLUME FILE --to NODE` with your own backup".to_owned()),
-    };
-    let needed = std::collections::BTreeSet::from_iter(volumes().map(|volume| best(volume)));
-    Vec::from_iter(needed.into_iter().map(|(_, command)| command)).join(" and ")
 }
 
 /// How to go on from a copy of a volume that is lost.

@@ -4,6 +4,7 @@ use proto_model::cause::Cause;
 use proto_model::inventory::describe;
 use std::sync::Arc;
 
+use super::lost_data;
 use crate::model::{Service, Task};
 use crate::slot_set::SlotSet;
 use crate::state::State;
@@ -50,17 +51,13 @@ pub(super) fn waits_for_node(state: &State, task: &Task) -> String {
     let Some(volume) = volumes.iter().find(|volume| !volume.abandoned) else {
         return "the task waits for its node, because its data is there".to_owned();
     };
-    let (title, host) = (volume.key.title(), state.node_name(task.node));
-    let restore = match volume.is_path() || volume.external || volume.key.slot().is_some() {
-        true => String::new(),
-        false => {
-            format!("If the node is gone for good, restore a backup with `ctl volume restore {title} FILE --to NODE`. ")
-        }
-    };
+    let restore = lost_data::from_own_backup(state, volume);
     format!(
-        "the task waits for {host}, because {} is there. {restore}To start elsewhere without that data, run `ctl \
-         volume abandon {title}`",
-        describe(&volume.key.name)
+        "the task waits for {}, because {} is there. {}To start elsewhere without that data, run {}",
+        state.node_name(task.node),
+        describe(&volume.key.name),
+        restore.map(|step| format!("If the node is gone for good, {step}. ")).unwrap_or_default(),
+        lost_data::abandon_command(state, volume)
     )
 }
 

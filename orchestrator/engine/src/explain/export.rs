@@ -43,9 +43,7 @@ pub fn health(state: &State, name: &str, export: &StoredExport) -> ExportHealth 
     }
     for (cause, mut senders) in causes {
         senders.sort_unstable();
-        let more = senders.split_off(senders.len().min(SENDERS_NAMED)).len();
-        let more = if more == 0 { String::new() } else { format!(" and {more} more") };
-        health.problems.push(format!("{}{more}: {cause}", senders.join(", ")));
+        health.problems.push(format!("{}: {cause}", crate::words::first_few(senders, SENDERS_NAMED)));
     }
     health
 }

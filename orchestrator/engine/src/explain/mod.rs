@@ -31,6 +31,7 @@ pub mod gateway_ports;
 mod global;
 pub mod job;
 mod lost;
+pub mod lost_data;
 pub mod node;
 mod ports;
 pub mod project;

@@ -62,19 +62,6 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
     }
 }
 
-/// Names a few volumes of a node, as a remark in parentheses.
-fn volumes_on(state: &State, id: NodeId) -> String {
-    const NAMED_MAX: usize = 3;
-    let live = state.volumes().filter(|volume| volume.key.node == id && volume.is_live());
-    let titles = Vec::from_iter(live.map(|volume| volume.key.title()));
-    match titles.len() {
-        0 => String::new(),
-        1 => format!(" (the node has volume {})", titles[0]),
-        2..=NAMED_MAX => format!(" (the node has volumes {})", titles.join(", ")),
-        count => format!(" (the node has volumes {} and {} more)", titles[..NAMED_MAX].join(", "), count - NAMED_MAX),
-    }
-}
-
 /// The answer of `ctl why` for a node.
 pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let node = state.node(id)?;
@@ -85,14 +72,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
-            let hint = match tasks.iter().any(|task| task.is_wanted() && is_bound(state, task)) {
-                true => format!(
-                    "if the node does not come back, first run {}, then `ctl node remove {host}`{}",
-                    super::copies::ways_off(state, id),
-                    volumes_on(state, id)
-                ),
-                false => super::removal_hint(host),
-            };
+            let hint = super::lost_data::node_hint(state, id);
             let of_lost = || format!("{}; {hint}", next_of_lost(state, host, &tasks));
             (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
         }
