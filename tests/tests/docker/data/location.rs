@@ -59,7 +59,15 @@ fn services_that_share_data_are_together(cluster: &Cluster) {
     assert_eq!([at("db"), at("saver")], [at("app"); 2]);
     assert_eq!(at("web"), at("worker"));
     first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist");
-    first.ok("ctl delete project group --volumes --yes");
+    // The other node has not looked for the directory before it is chosen.
+    let (path, home) = (uploads.trim_end_matches(":/data"), at("web"));
+    let other = Cluster::node_name((home + 1) % 3);
+    first.ok(&format!("ctl stop group; mv {path} {path}.away"));
+    first.refuses(&format!("ctl volume use group:{path} --node {other} --yes"), "now, but it does not exist");
+    let back = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(home));
+    first.ok(&format!("mv {path}.away {path}; ctl delete project group --yes"));
+    // No node is asked about the paths of a deleted project, so ctl must not wait for an answer.
+    eventually("the first copy is chosen again", || first.sh(&back).exit == 0);
 }
 
 fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
