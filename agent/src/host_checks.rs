@@ -17,7 +17,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(2);
 const FREE_MIN_BYTES: u64 = 128 << 20;
 /// A disk with this much free is not filling up, however large it is.
 const AMPLE_BYTES: u64 = 50 << 30;
-const DOCKER_DISK_REMEDY: &str = "remove old images or logs (`docker system df` shows Docker's disk usage)";
+const DOCKER_DISK_REMEDY: &str = "free some space (`docker system df` and `ctl volume list` show what takes it)";
 /// The agent's directory may be on another disk than Docker's.
 pub(crate) const AGENT_DISK_REMEDY: &str = "delete files that you no longer need from that disk, or enlarge it";
 const DAY_MS: u64 = 86_400_000;

@@ -217,7 +217,7 @@ fn say_anonymous_volumes(
         let (path, name) = (&volume.path, &volume.docker_name);
         session.terminal.notes([format!(
             "{service} keeps {path} in an anonymous volume (Docker volume `{name}`). The data is kept across \
-             updates, but each replica stops briefly when it is updated"
+             updates. An update stops the old container first, so that only one container writes to the volume"
         )]);
         let hint = format!(
             "  optional: to make it a named volume, add `volumes: [data:{path}]` in {service}, and `volumes: \

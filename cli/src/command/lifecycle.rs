@@ -38,7 +38,9 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
             let Some(key) = service.key.as_ref().filter(|key| key.project == goal.project) else { continue };
             let is_job = service.job.is_some();
             let word = match answer.services.iter().find(|s| s.service == key.service).and_then(|s| s.change()) {
-                Some(ServiceChange::Replaced) if is_job => "is a job: it starts a new container for each run anyway",
+                Some(ServiceChange::Replaced) if is_job => {
+                    "is a job, so nothing restarts. Runs in progress continue; cancel one with `ctl delete service RUN`"
+                }
                 Some(ServiceChange::Replaced) => "restarts",
                 Some(ServiceChange::Updated) if stops && is_job => {
                     "is suspended: no new runs start, and waiting runs are cancelled. Runs in progress continue"

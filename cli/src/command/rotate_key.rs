@@ -63,8 +63,8 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
         ));
     }
     session.terminal.say(
-        "next: back up the new key file from a server; older backups still need the key file that was \
-             in use when they were created",
+        "next: copy the new key file from any server to a safe place. Keep your copy of the old key file too, \
+         because you need it to restore earlier backups",
     );
     Ok(Exit::Done)
 }

@@ -60,8 +60,8 @@ async fn keep_doing(artifacts: &Artifacts) {
                 if let Err(status) = result {
                     tracing::info!(
                         project = %key.project, id = key.id, cause = status.message(),
-                        "an image or upload is stored on too few nodes; retrying. If no node has it any more, upload \
-                         it again with `ctl apply`"
+                        "cannot copy a project's image or files to more nodes; will try again. If the nodes that had \
+                         a copy are gone for good, run `ctl apply` to send it again"
                     );
                 }
                 schedule.at = Some(Instant::now() + schedule.retry);

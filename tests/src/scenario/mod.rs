@@ -13,6 +13,7 @@ mod show;
 mod spec;
 
 use orchestrator::engine::command::{Command, Stamped};
+use orchestrator::engine::explain::lost_data;
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::{LifecycleAction, Ranges, RunOptions};
 use orchestrator::engine::plan::Plan;
@@ -162,6 +163,11 @@ impl World {
             ["remove-node", name] => {
                 let node = *self.nodes.get(*name).ok_or("no such node")?;
                 self.tell_of(Command::RemoveNode { node })
+            }
+            ["check-removal", name] => {
+                let warnings = lost_data::removal_warnings(&self.state, self.id(name)?);
+                self.say(warnings.join("\n"));
+                Ok(())
             }
             ["stranger", name, containers @ ..] => self.strangers(name, containers),
             ["content", digest] => self.content(digest),

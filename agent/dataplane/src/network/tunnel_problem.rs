@@ -25,8 +25,8 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         (TunnelHealth::DropsLargePackets, _, route) => {
             let bytes = route.map_or(CONTAINER_MTU, |(_, mtu)| mtu.min(CONTAINER_MTU + OVERHEAD_BYTES));
             return Some(format!(
-                "small packets reach node {name}, but packets of {bytes} bytes do not; lower the MTU of the route \
-                 to {host}"
+                "small packets reach node {name}, but packets of {bytes} bytes do not; set a smaller MTU on this \
+                 host's network interface, or on its route to {host}"
             ));
         }
         (TunnelHealth::BadChecksums, ..) => {

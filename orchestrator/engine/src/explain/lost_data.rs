@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::copies::{Group, backup, promotion, restore};
-use crate::model::{Service, Tie, Volume};
+use crate::model::{Need, Service, Tie, Volume};
 use crate::placement::location::{Location, locate};
 use crate::state::State;
 use crate::words::first_few;
@@ -22,7 +22,7 @@ pub(super) fn node_hint(state: &State, node: NodeId) -> String {
     let steps = Vec::from_iter(steps.into_iter().map(|(_, step)| step));
     let first = match steps.len() {
         0 => return super::removal_hint(&host),
-        1..=STEPS_SHOWN => steps.join(", and "),
+        1..=STEPS_SHOWN => steps.join("; and "),
         _ => format!(
             "recover its volumes {} (`ctl why SERVICE` shows how for a service that is waiting)",
             first_few(volumes.iter().map(|volume| volume.key.title()), STEPS_SHOWN)
@@ -37,7 +37,20 @@ pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
         let remedy = from_own_backup(state, volume).map(|step| format!(", unless you first {step}"));
         format!("services will start without the data in {}{}", volume.key.title(), remedy.unwrap_or_default())
     };
-    awaited(state, node).into_iter().filter(|_| !state.is_node_up(node)).map(warning).collect()
+    if state.is_node_up(node) {
+        return Vec::new();
+    }
+    let awaited = awaited(state, node);
+    let writes = |service: &Service, volume: &Volume| {
+        let is_it = |need: &Need| need.tie == Tie::Node && need.name == volume.docker_name;
+        service.is_global() && state.needs(service).iter().any(is_it)
+    };
+    let is_left = |volume: &&Arc<Volume>| volume.is_live() && !awaited.iter().any(|other| other.key == volume.key);
+    let of_global = state.volumes().filter(|volume| volume.key.node == node).filter(is_left).filter_map(|volume| {
+        let service = state.services_of(&volume.key.project).find(|service| writes(service, volume))?;
+        Some(format!("the global service {} loses this node's copy of {}", service.key, volume.key.title()))
+    });
+    awaited.iter().map(|volume| warning(volume)).chain(of_global).collect()
 }
 
 /// The data on a node that the scheduler would wait for, also for a service that is stopped now.

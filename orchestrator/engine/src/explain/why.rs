@@ -181,7 +181,8 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     let Some(last) = restarted.max_by_key(|t| t.status.started_at) else {
         let started = match state.tasks_of(&service.key).find(|task| super::lost::is_lost(state, task)) {
             Some(task) => {
-                format!("{}.{} was replaced: {}", service.key.service, task.slot, super::lost::reason(state, task))
+                let fate = if service.is_global() { "is lost" } else { "was replaced" };
+                format!("{}.{} {fate}: {}", service.key.service, task.slot, super::lost::reason(state, task))
             }
             None if summary.state == ServiceState::Complete => "all of the service's tasks have completed".to_owned(),
             None => "all of the service's tasks started and none has exited".to_owned(),

@@ -290,7 +290,11 @@ impl Checker {
         self.texts("ulimits", kernel.ulimits.keys(), ("a ulimit such as nofile", |name| ULIMITS.contains(&name)));
         for (name, v1::Ulimit { soft, hard }) in &kernel.ulimits {
             let is_valid = *soft >= -1 && (*hard == -1 || soft <= hard);
-            self.require(format_args!("ulimits.{name}"), is_valid, "`soft` must be between -1 and `hard`");
+            self.require(
+                format_args!("ulimits.{name}"),
+                is_valid,
+                "`soft` must be a number from 0 to `hard`, or -1 for unlimited",
+            );
         }
     }
 }
