@@ -162,7 +162,7 @@ fn every_form_of_a_name() {
 fn the_newer_view_of_a_nodes_own_task_counts() {
     let own = |state, incarnation, sequence| Some(OwnEndpoint { state, incarnation, sequence });
     // The table says (1, 10).
-    let cases: [(EndpointState, Option<OwnEndpoint>, bool, u64, &str); 11] = [
+    let cases: [(EndpointState, Option<OwnEndpoint>, bool, u64, &str); 14] = [
         (Ready, None, false, 1, "10.210.1.1"),
         (Ready, None, true, 1, "NODATA"),
         (Ready, None, true, 2, "10.210.1.1"),
@@ -173,6 +173,11 @@ fn the_newer_view_of_a_nodes_own_task_counts() {
         (Ready, own(Starting, 0, 99), false, 1, "10.210.1.1"),
         (Starting, own(Ready, 2, 0), false, 1, "10.210.1.1"),
         (Draining, own(Ready, 1, 9), false, 1, "NODATA"),
+        // The node has not been told to stop the task yet, which may be a rejected canary.
+        (Draining, own(Ready, 1, 10), false, 1, "NODATA"),
+        (Draining, own(Ready, 1, 11), false, 1, "NODATA"),
+        // The host has rebooted, and its table is from the shutdown.
+        (Draining, own(Ready, 2, 0), false, 1, "10.210.1.1"),
         (Ready, own(Starting, 9, 9), false, 2, "10.210.1.1"),
     ];
     for (in_table, seen, stopped, node, expected) in cases {

@@ -199,6 +199,13 @@ fn state_of(endpoint: &Endpoint, node: NodeId, own: &OwnView) -> Option<Endpoint
         return Some(endpoint.state);
     }
     match own.endpoints.get(&endpoint.task) {
+        // Draining is the servers' decision, and the table may bring it before the node's assignments do.
+        Some(seen)
+            if (endpoint.state, seen.state) == (EndpointState::Draining, EndpointState::Ready)
+                && seen.incarnation == endpoint.incarnation =>
+        {
+            Some(EndpointState::Draining)
+        }
         Some(seen) if (seen.incarnation, seen.sequence) >= (endpoint.incarnation, endpoint.sequence) => {
             Some(seen.state)
         }
