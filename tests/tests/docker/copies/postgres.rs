@@ -47,6 +47,7 @@ services:
     environment: {{POSTGRES_PASSWORD: p, PGUSER: postgres}}
     volumes: ['data:/var/lib/postgresql/data']
     healthcheck: {{test: pg_isready -h 127.0.0.1, interval: 2s, retries: 1, start_period: 2m}}
+    stop_grace_period: 1m
     x-wherry: {{on_lost: fence}}
 volumes:
   data: {volume}
@@ -97,8 +98,8 @@ fn transactions_in_standby(host: &Host) -> u64 {
 
 /// With checkpoints all the time, so that the tables' files change during every copy.
 fn start_load(host: &Host) {
-    let script = "pgbench -n -c 2 -R 50 -T 9000 >/tmp/load 2>&1 & while psql -qc checkpoint; do sleep 2; done";
-    // It keeps its parent, because PostgreSQL as process 1 takes an orphan's failure for a crash.
+    // The shell outlives pgbench, also in a shutdown: PostgreSQL as process 1 takes an orphan's failure for a crash.
+    let script = "pgbench -n -c 2 -R 50 -T 9000 >/tmp/load 2>&1 & while psql -qc checkpoint; do sleep 2; done; wait";
     eventually("the load runs", || {
         host.sh(&format!("docker exec -d p-db-1 sh -c 'mkdir /tmp/begun || exit; {script}'"));
         exec(host, "test -e /tmp/load").is_ok()
@@ -151,7 +152,8 @@ fn every_copy_is_consistent_and_takes_over() {
     let primary = primary_of(&cluster);
     let host = &cluster.hosts[primary];
     assert!(transactions(&sql(host, SUMS).expect("it answers")) >= before);
-    assert!(!host.ok("docker logs p-db-1 2>&1").contains("not properly shut down"));
+    let log = host.ok("docker logs p-db-1 2>&1");
+    assert!(!log.contains("not properly shut down"), "{log}\n{}", first.ok("ctl events"));
     let gap = "select extract(epoch from pg_postmaster_start_time() - max(mtime)) from pgbench_history";
     figures::note(&format!("drain: started {} s after its last transaction", sql(host, gap).expect("it answers")));
 
