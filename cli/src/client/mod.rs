@@ -220,12 +220,12 @@ impl Client {
         self.change("removing the node", request, async |mut c, r| c.remove_node(r).await).await
     }
 
-    /// Fails if the cluster would refuse to remove the node, and returns warnings otherwise. An older server has none.
-    pub async fn check_node_removal(&self, node: &str) -> Result<Vec<String>, CallError> {
+    /// Fails if the cluster would refuse to remove the node, and returns warnings otherwise. `None` before 0.3.0.
+    pub async fn check_node_removal(&self, node: &str) -> Result<Option<Vec<String>>, CallError> {
         let request = v1::CheckNodeRemovalRequest { node: node.to_owned() };
         self.read("checking the node", request, async |mut c, r| match c.check_node_removal(r).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Vec::new())),
-            answer => answer.map(|response| response.map(|checked| checked.warnings)),
+            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+            answer => answer.map(|response| response.map(|checked| Some(checked.warnings))),
         })
         .await
     }

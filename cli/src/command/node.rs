@@ -124,7 +124,12 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     let (ctl, host) = (session.ctl(), &info.hostname);
     let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
     if !args.yes && session.terminal.can_ask {
-        session.terminal.server_notes(&client.check_node_removal(&info.id).await?);
+        match client.check_node_removal(&info.id).await? {
+            Some(warnings) => session.terminal.server_notes(&warnings),
+            None => session.terminal.notes(needed.iter().filter(|_| is_lost).map(|volume| {
+                format!("services will start without the data in {}", crate::output::volumes::title(volume))
+            })),
+        }
     }
     session.terminal.notes(dropped_standby_copies(&snapshot, host));
     session.terminal.notes(reruns(&snapshot, &info.id));

@@ -153,7 +153,7 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
          a new join token"
     )]
     NoServer(ServerId),
-    #[error("this cluster already has a certificate authority, and keeps it")]
+    #[error("this cluster already has its internal certificate authority, so no new one was created")]
     AuthorityFounded,
     /// A key rotation was requested before the cluster's CA exists.
     #[error("the cluster is still being set up, so its sealing key cannot be rotated yet; try again in a moment")]

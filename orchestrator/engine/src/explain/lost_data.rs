@@ -45,7 +45,8 @@ pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
         let is_it = |need: &Need| need.tie == Tie::Node && need.name == volume.docker_name;
         service.is_global() && state.needs(service).iter().any(is_it)
     };
-    let is_left = |volume: &&Arc<Volume>| volume.is_live() && !awaited.iter().any(|other| other.key == volume.key);
+    let keys = BTreeSet::from_iter(awaited.iter().map(|volume| &volume.key));
+    let is_left = |volume: &&Arc<Volume>| volume.is_live() && !keys.contains(&volume.key);
     let of_global = state.volumes().filter(|volume| volume.key.node == node).filter(is_left).filter_map(|volume| {
         let service = state.services_of(&volume.key.project).find(|service| writes(service, volume))?;
         Some(format!("the global service {} loses this node's copy of {}", service.key, volume.key.title()))
@@ -115,7 +116,12 @@ pub(super) fn from_own_backup(state: &State, volume: &Volume) -> Option<String> 
         });
     }
     let global = group.services(state).find(|service| service.is_global() && !service.is_stopped());
-    let condition = global.map(|global| format!(" while the global service {} is stopped", global.key));
+    // If projects share the volume, the reader may have no right to see the other project's services.
+    let is_shared = group.services(state).any(|service| service.key.project != volume.key.project);
+    let condition = global.map(|global| match is_shared {
+        true => " while the global services that mount it are stopped".to_owned(),
+        false => format!(" while the global service {} is stopped", global.key),
+    });
     Some(format!(
         "restore your own backup with `ctl volume restore {title} FILE{} --to NODE`{}",
         node_flag(state, volume),

@@ -181,7 +181,7 @@ fn labels_are_within_limits(state: &State, found: &mut Vec<String>) {
             found.push(format!("node {} has {} labels", node.info.id, node.labels.len()));
         }
         if node.labelled > node.modified || node.labelled.0 == 0 && !node.labels.is_empty() {
-            found.push(format!("the labels of node {} are not dated", node.info.id));
+            found.push(format!("the labels of node {} have an invalid revision", node.info.id));
         }
     }
 }
