@@ -18,6 +18,7 @@ mod halt;
 pub mod history;
 pub mod hooks;
 mod host_checks;
+mod host_path;
 pub mod identity;
 pub mod images;
 pub mod ledger;

@@ -1,4 +1,4 @@
-//! Measures volumes and host paths for `ctl volume list`, within a fixed time however large they are.
+//! Measures volumes and host paths for `ctl volume list` and `use`, within a fixed time however large they are.
 
 use proto::inventory::is_path;
 use proto::v1;
@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use crate::host_path::{Content, look_at};
 use crate::runtime::ContainerRuntime;
 
 /// For all names together. The server waits a little longer.
@@ -21,6 +22,14 @@ pub(super) async fn sizes(runtime: &dyn ContainerRuntime, names: Vec<String>) ->
     let measure_all = async {
         for (done, name) in names.into_iter().enumerate() {
             let Some(left) = end.checked_duration_since(Instant::now()) else { return };
+            if is_path(&name) {
+                let path = PathBuf::from(&name);
+                match tokio::task::spawn_blocking(move || look_at(&path).content).await {
+                    Ok(Content::Absent) => response.absent_paths.push(name.clone()),
+                    Ok(Content::Empty) => response.empty_paths.push(name.clone()),
+                    Ok(Content::Some) | Err(_) => {}
+                }
+            }
             let directory = match runtime.access() {
                 _ if is_path(&name) => Some(PathBuf::from(&name)),
                 Some(access) => access.plain_volume_dir(&name).await.ok().flatten(),

@@ -312,9 +312,9 @@ pub fn in_words(state: &State, change: &Change) -> String {
     }
 }
 
-/// Removes a node from a copy of State, to find out whether that is refused.
-pub fn node_removal(state: &State, node: NodeId, now: Time, wall: Wall) -> Result<(), Rejection> {
-    let stamped = Stamped { at: now, wall, request: None, by: None, command: Command::RemoveNode { node } };
+/// Applies a command to a copy of State, to find out whether it is refused.
+pub fn dry_run(state: &State, command: Command, now: Time, wall: Wall) -> Result<(), Rejection> {
+    let stamped = Stamped { at: now, wall, request: None, by: None, command };
     match apply(&mut state.clone(), &stamped) {
         Outcome::Rejected(rejection) => Err(rejection),
         _ => Ok(()),

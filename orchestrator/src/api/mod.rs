@@ -24,6 +24,7 @@ mod logs;
 mod many;
 pub mod metrics;
 mod nodes;
+mod path_choice;
 mod plan;
 mod projects;
 mod pull;

@@ -50,7 +50,7 @@ impl Api {
         self.read_barrier().await?;
         let state = self.present();
         let (node, now) = (named(&state, node)?, self.raft.now().unwrap_or(state.clock()));
-        preview::node_removal(&state, node, now, self.clock.wall())
+        preview::dry_run(&state, Command::RemoveNode { node }, now, self.clock.wall())
             .map_err(|rejection| super::refusal::rejected(&rejection, "CheckNodeRemoval"))?;
         Ok(v1::CheckNodeRemovalResponse { warnings: lost_data::removal_warnings(&state, node) })
     }

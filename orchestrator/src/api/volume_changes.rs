@@ -50,6 +50,7 @@ impl Api {
             let to = super::nodes::named(&state, &request.to_node)?;
             moves::can_follow(&state, source, to).map_err(Status::failed_precondition)?;
         }
+        self.check_path_choice(&state, &volume, action).await?;
         changed(&self.change(call, request.request, Command::ChangeVolume { volume, action }).await?)
     }
 

@@ -39,18 +39,10 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
         kept: state.outlives_deletion(volume),
         primary: state.is_primary_among_others(volume),
         needed: state.services_of(&key.project).any(|s| !s.removing && s.mounts(&volume.docker_name)),
-        unchecked: is_unchecked(state, volume),
         standby: copies::status(state, volume, CopyKind::Standby, wall).map(copy_status),
         backup: copies::status(state, volume, CopyKind::Backup, wall).map(copy_status),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
-}
-
-/// Whether the node is being asked about this copy, and has not answered. It is not asked about a deleted project's paths.
-fn is_unchecked(state: &State, volume: &Volume) -> bool {
-    let (name, is_asked) = (&volume.docker_name, !volume.is_path() || state.project(&volume.key.project).is_some());
-    let inventory = state.inventory(volume.key.node).filter(|_| is_asked);
-    inventory.is_some_and(|inventory| !inventory.asked.contains(name) && !inventory.found.contains_key(name))
 }
 
 /// A volume that only its node knows of.

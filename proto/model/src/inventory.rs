@@ -81,6 +81,11 @@ impl Found {
         self.is_empty && directory_id != 0 && ![0, directory_id].contains(&self.directory_id)
     }
 
+    /// Whether a running foreign container can write to it, even one that an admin has allowed.
+    pub fn has_running_writer(&self) -> bool {
+        self.users.iter().any(|user| user.running && user.writes)
+    }
+
     /// The name of a running foreign container that can write to it and is not among `allowed`.
     pub fn foreign_writer(&self, allowed: &BTreeSet<String>) -> Option<&str> {
         let is_allowed = |user: &ForeignUser| allowed.contains(&user.name) || allowed.contains(ANY_WRITER);

@@ -7,9 +7,6 @@ use futures_util::{StreamExt, TryStreamExt};
 use proto::inventory::{Inventory, is_path};
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
-use std::fs::Metadata;
-use std::io::ErrorKind;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -19,30 +16,13 @@ use super::super::translate::inventory::{Draft, draft};
 use super::super::{DataHint, Identity, RuntimeError, Scope};
 use super::DockerRuntime;
 use super::failure::Object;
+use crate::host_path::{Content, Look, look_at};
 
 /// Volumes inspected, or host paths looked at, at once.
 const AT_ONCE: usize = 8;
 /// A host path whose file system is silent for so long, such as a hung NFS mount, is taken to exist and to have data.
 const PATH_WITHIN: Duration = Duration::from_secs(5);
 const ACTIONS: [&str; 7] = ["create", "destroy", "mount", "unmount", "start", "die", "rename"];
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
-    Absent,
-    Empty,
-    /// It has files, or that cannot be ruled out.
-    Some,
-}
-
-#[derive(Debug, Clone, Copy)]
-struct Look {
-    content: Content,
-    directory_id: u64,
-}
-
-impl Look {
-    const UNKNOWN: Look = Look { content: Content::Some, directory_id: 0 };
-}
 
 impl DockerRuntime {
     pub(super) async fn take_inventory(
@@ -79,8 +59,7 @@ impl DockerRuntime {
                 inventory.found.remove(&name);
             } else if let Some(found) = inventory.found.get_mut(&name) {
                 found.directory_id = directory_id;
-                found.is_empty =
-                    content == Content::Empty && !found.users.iter().any(|user| user.running && user.writes);
+                found.is_empty = content == Content::Empty && !found.has_running_writer();
             }
         }
         Ok(inventory)
@@ -137,27 +116,4 @@ impl DockerRuntime {
         }
         DataHint::Any
     }
-}
-
-fn look_at(path: &Path) -> Look {
-    let metadata = match std::fs::metadata(path) {
-        Ok(metadata) => metadata,
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            return Look { content: Content::Absent, directory_id: 0 };
-        }
-        Err(_) => return Look::UNKNOWN,
-    };
-    // A new file system has `lost+found`.
-    let has_no_files =
-        || std::fs::read_dir(path).is_ok_and(|mut all| all.all(|e| e.is_ok_and(|e| e.file_name() == "lost+found")));
-    let is_empty = if metadata.is_dir() { has_no_files() } else { metadata.len() == 0 };
-    Look { content: if is_empty { Content::Empty } else { Content::Some }, directory_id: directory_id(&metadata) }
-}
-
-/// The time of birth, since inode numbers are reused and device numbers change at a reboot. Without one, the inode. All
-/// files have the same id, because programs replace a file whenever they write it.
-fn directory_id(metadata: &Metadata) -> u64 {
-    let born = metadata.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
-    let born = born.and_then(|born| u64::try_from(born.as_micros()).ok()).filter(|born| *born != 0);
-    if metadata.is_dir() { born.unwrap_or_else(|| metadata.ino()) } else { 1 }
 }

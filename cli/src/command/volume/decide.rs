@@ -8,7 +8,6 @@ use proto::v1::{self, VolumeAction};
 
 use super::choice::{ChosenVolume, choose, copies, inventory, project_of, say_still_awaited, split};
 use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
-use crate::client::Client;
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
 use crate::name::thing;
@@ -16,7 +15,6 @@ use crate::output::volumes::{describe_copy, size};
 use crate::session::Session;
 
 const REMOVED_WITHIN: Duration = Duration::from_secs(120);
-const CHECKED_WITHIN: Duration = Duration::from_secs(30);
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 fn agrees(session: &mut Session, choice: &VolumeChoice, effect: &str) -> Result<bool, Failure> {
@@ -70,34 +68,8 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
         return Ok(Exit::Refused);
     }
     client.change_volume(&volume, action, "").await?;
-    if !args.empty && is_path(&volume.name) {
-        check_path_exists(&client, &volume, &title).await?;
-    }
     session.terminal.line(&effect)?;
     Ok(Exit::Done)
-}
-
-/// A node looks for a host path only after that path has been chosen there.
-async fn check_path_exists(client: &Client, chosen: &v1::Volume, title: &str) -> Result<(), Failure> {
-    let end = Instant::now() + CHECKED_WITHIN;
-    loop {
-        let volumes = client.snapshot(&chosen.project, 0).await?.volumes;
-        match volumes.iter().find(|volume| volume.node == chosen.node && volume.docker_name == chosen.name) {
-            Some(volume) if volume.state() == Some(VolumeState::Missing) => {
-                let message = format!("{title} is selected now, but it does not exist, so its services cannot start");
-                return Err(Failure::refused(message).hint(
-                    "run `ctl stop` for these services, copy the directory to that node, and run `ctl start`. Or \
-                     select another node's copy with `ctl volume use`",
-                ));
-            }
-            Some(volume) if volume.unchecked && Instant::now() < end => tokio::time::sleep(LOOK_EVERY).await,
-            Some(volume) if volume.unchecked => {
-                let message = format!("{title} is selected now, but the node has not reported whether it exists");
-                return Err(Failure::new(Exit::TimedOut, message).hint("see `ctl volume list`"));
-            }
-            _ => return Ok(()),
-        }
-    }
 }
 
 pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Result<Exit, Failure> {

@@ -58,16 +58,24 @@ fn services_that_share_data_are_together(cluster: &Cluster) {
     let at = |service| host_of(cluster, &format!("group-{service}-1"));
     assert_eq!([at("db"), at("saver")], [at("app"); 2]);
     assert_eq!(at("web"), at("worker"));
-    first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist");
-    // The other node has not looked for the directory before it is chosen.
-    let (path, home) = (uploads.trim_end_matches(":/data"), at("web"));
-    let other = Cluster::node_name((home + 1) % 3);
-    first.ok(&format!("ctl stop group; mv {path} {path}.away"));
-    first.refuses(&format!("ctl volume use group:{path} --node {other} --yes"), "now, but it does not exist");
-    let back = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(home));
-    first.ok(&format!("mv {path}.away {path}; ctl delete project group --yes"));
-    // No node is asked about the paths of a deleted project, so ctl must not wait for an answer.
-    eventually("the first copy is chosen again", || first.sh(&back).exit == 0);
+    first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist; `ctl volume list`");
+    a_path_is_chosen_only_with_its_data(cluster, uploads.trim_end_matches(":/data"));
+    first.ok("ctl delete project group --volumes --yes");
+}
+
+/// The hosts share one file system, so a path is the same on all of them.
+fn a_path_is_chosen_only_with_its_data(cluster: &Cluster, path: &str) {
+    let (first, other) = (&cluster.hosts[0], (host_of(cluster, "group-web-1") + 1) % 3);
+    let choose = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(other));
+    first.ok(&format!("ctl stop group; echo kept >{path}/row; mv {path} {path}.away"));
+    first.refuses(&choose, "does not exist; copy the data");
+    first.ok(&format!("mkdir -p {path}/lost+found"));
+    first.refuses(&choose, "is empty; copy the data");
+    assert!(!first.ok("ctl volume list -p group").contains("abandoned"), "a refusal keeps the selected copy");
+    first.ok(&format!("cp {path}.away/row {path}"));
+    first.refuses(&format!("{choose} --empty"), "has data");
+    first.ok(&format!("{choose}; ctl start group"));
+    assert_eq!(row(&cluster.hosts[other], "group-web-1").as_deref(), Some("kept"));
 }
 
 fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
