@@ -22,7 +22,8 @@ pub fn open(usual: &str) {
         });
     }
     let filter = EnvFilter::try_from_env("WHERRY_LOG").unwrap_or_else(|_| EnvFilter::new(usual));
-    let journal = tracing_subscriber::fmt().with_env_filter(filter);
+    // A line that cannot be written is dropped. To report that on standard error would panic, as on a full disk.
+    let journal = tracing_subscriber::fmt().log_internal_errors(false).with_env_filter(filter);
     let _ = if io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none() {
         journal.with_writer(io::stderr).try_init()
     } else {
@@ -86,6 +87,21 @@ mod tests {
         let take =
             |path| std::fs::read_to_string(&path).and_then(|text| std::fs::remove_file(path).map(|()| text)).unwrap();
         assert_eq!([path.with_extension("1"), path].map(take), ["one\ntwo\n", "3\n"]);
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_program_outlives_a_full_disk_under_its_log() {
+        const IS_CHILD: &str = "WHERRY_TEST_LOG_IS_FULL";
+        if std::env::var_os(IS_CHILD).is_some() {
+            open("info");
+            return tracing::error!("this line does not fit");
+        }
+        let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
+        let mut again = std::process::Command::new(std::env::current_exe().unwrap());
+        again.args(["a_program_outlives_a_full_disk", "--nocapture"]).env(IS_CHILD, "1").env_remove("WHERRY_LOG");
+        let said = String::from_utf8(again.stderr(full).output().unwrap().stdout).unwrap();
+        assert!(said.contains("1 passed"), "{said}");
     }
 
     #[test]
