@@ -165,6 +165,7 @@ EXAMPLES
   ctl volume move shop/data --to host-c
   ctl volume promote shop/data
   ctl volume use shop/data --node host-a
+  ctl volume use shop:/srv/db --node host-a
   ctl volume remove shop/data --node host-b";
 
 const HAND_BACK_HELP: &str = "\

@@ -80,6 +80,10 @@ impl Api {
 fn valid_name(name: &str) -> Result<(), Status> {
     match name.len() <= NAME_MAX_BYTES && (is_docker_name(name) || is_path(name) && !name.contains('\0')) {
         true => Ok(()),
-        false => Err(refusal::wrong_field("name", "is neither a volume's name nor an absolute path", "")),
+        false => Err(refusal::wrong_field(
+            "name",
+            "is neither a volume's name nor an absolute path",
+            "a host path starts with a slash, as in `shop:/srv/db`",
+        )),
     }
 }

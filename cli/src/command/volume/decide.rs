@@ -11,7 +11,7 @@ use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
 use crate::name::thing;
-use crate::output::volumes::{describe_copy, size};
+use crate::output::volumes::{describe_copy, host, size};
 use crate::session::Session;
 
 const REMOVED_WITHIN: Duration = Duration::from_secs(120);
@@ -64,12 +64,26 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
             ),
         ),
     };
+    session.terminal.notes(outdated_note(&snapshot, typed, &volume.node).filter(|_| !args.empty));
     if !agrees(session, &args.choice, &effect)? {
         return Ok(Exit::Refused);
     }
     client.change_volume(&volume, action, "").await?;
     session.terminal.line(&effect)?;
     Ok(Exit::Done)
+}
+
+/// A copy that a move or a restore has left behind looks complete, but it lacks what was written since.
+fn outdated_note(snapshot: &v1::Snapshot, typed: &str, node: &str) -> Option<String> {
+    let copies = copies(snapshot, typed);
+    let old = copies.iter().find(|copy| copy.node == node && copy.state() == Some(VolumeState::Abandoned))?;
+    let current = copies.iter().find(|copy| matches!(copy.state(), Some(VolumeState::InUse | VolumeState::Idle)))?;
+    Some(format!(
+        "the copy on {} was abandoned earlier. Unless you have updated it, it lacks the data that was since written \
+         on {}",
+        host(snapshot, old),
+        host(snapshot, current)
+    ))
 }
 
 pub(super) async fn remove(session: &mut Session, args: &VolumeRemoveArgs) -> Result<Exit, Failure> {

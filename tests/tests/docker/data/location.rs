@@ -65,7 +65,8 @@ fn services_that_share_data_are_together(cluster: &Cluster) {
 
 /// The hosts share one file system, so a path is the same on all of them.
 fn a_path_is_chosen_only_with_its_data(cluster: &Cluster, path: &str) {
-    let (first, other) = (&cluster.hosts[0], (host_of(cluster, "group-web-1") + 1) % 3);
+    let (first, home) = (&cluster.hosts[0], host_of(cluster, "group-web-1"));
+    let other = (home + 1) % 3;
     let choose = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(other));
     first.ok(&format!("ctl stop group; echo kept >{path}/row; mv {path} {path}.away"));
     first.refuses(&choose, "does not exist; copy the data");
@@ -76,6 +77,8 @@ fn a_path_is_chosen_only_with_its_data(cluster: &Cluster, path: &str) {
     first.refuses(&format!("{choose} --empty"), "has data");
     first.ok(&format!("{choose}; ctl start group"));
     assert_eq!(row(&cluster.hosts[other], "group-web-1").as_deref(), Some("kept"));
+    let back = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(home));
+    first.refuses(&back, "was abandoned earlier");
 }
 
 fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
