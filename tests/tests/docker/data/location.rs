@@ -60,7 +60,6 @@ fn services_that_share_data_are_together(cluster: &Cluster) {
     assert_eq!(at("web"), at("worker"));
     first.refuses("ctl volume use group:/mistyped --node pi --yes", "does not exist; `ctl volume list`");
     a_path_is_chosen_only_with_its_data(cluster, uploads.trim_end_matches(":/data"));
-    first.ok("ctl delete project group --volumes --yes");
 }
 
 /// The hosts share one file system, so a path is the same on all of them.
@@ -79,6 +78,9 @@ fn a_path_is_chosen_only_with_its_data(cluster: &Cluster, path: &str) {
     assert_eq!(row(&cluster.hosts[other], "group-web-1").as_deref(), Some("kept"));
     let back = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(home));
     first.refuses(&back, "was abandoned earlier");
+    // No inventory covers the paths of a deleted project, and they can still be chosen.
+    first.ok("ctl delete project group --yes");
+    eventually("the first copy is chosen again", || first.sh(&back).exit == 0);
 }
 
 fn a_move_follows_the_file_and_can_be_repeated(cluster: &Cluster) {
