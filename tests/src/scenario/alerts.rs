@@ -119,7 +119,7 @@ impl World {
         let due = steps(&self.state, &conditions(&self.state, &self.moment()), &self.moment());
         self.command(Command::ChangeAlerts { change: AlertChange::Track(due) });
         for (name, channel) in self.state.alerts().channels.clone().into_iter().filter(|_| delivers) {
-            for one in &channel.queue {
+            for one in channel.queue.iter() {
                 let word = if one.ended.is_some() { "resolved" } else { one.alert.severity.as_str() };
                 let affected: usize = one.alert.affected.values().map(Vec::len).sum();
                 let at_s = self.now.0 / 1_000;

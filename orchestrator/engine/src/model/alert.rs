@@ -1,12 +1,15 @@
 //! Alerts, the channels that are told of them, and silences. See `docs/decisions/0044-alerts-through-the-log.md`.
 
-use imbl::{OrdMap, Vector};
+use imbl::OrdMap;
+use proto_model::command;
 use proto_model::id::{BlobDigest, ProjectName, ServiceKey, Slot};
 use proto_model::revision::{Time, Wall};
 use proto_model::states::{AlertKind, ChannelType, Severity};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use super::Queue;
 
 /// A slot whose task fails this often within `FAILURES_WITHIN_MS` is in a crash loop.
 pub const FAILURES_COUNTED: usize = 3;
@@ -68,7 +71,7 @@ pub struct AlertChannel {
     /// The URL's host, for display.
     pub host: String,
     /// Oldest first. A notification stays until the receiver has accepted it.
-    pub queue: Vector<Notification>,
+    pub queue: Queue<Notification>,
     pub delivered_at: Option<Wall>,
     /// Empty if the last delivery has succeeded.
     pub last_error: String,
@@ -144,7 +147,7 @@ impl Alert {
         Some(Arc::new(Alert {
             affected,
             next: String::new(),
-            command: format!("ctl why project {project}"),
+            command: command!("ctl why project {}", project).into(),
             ..(**self).clone()
         }))
     }

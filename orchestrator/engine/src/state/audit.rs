@@ -3,12 +3,11 @@
 //!
 //! Records are immutable and are dropped only when their ring is full. Dropped records are counted.
 
-use imbl::Vector;
 use proto_model::limits::{AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-use crate::model::{AuditOutcome, AuditRecord};
+use crate::model::{AuditOutcome, AuditRecord, Queue};
 
 /// All records that are kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
@@ -23,7 +22,7 @@ pub struct Audit {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct RecordRing {
-    kept: Vector<Arc<AuditRecord>>,
+    kept: Queue<Arc<AuditRecord>>,
     lost: u64,
 }
 
@@ -105,11 +104,7 @@ impl Audit {
 
 impl RecordRing {
     fn after(&self, number: u64) -> impl Iterator<Item = &Arc<AuditRecord>> {
-        let from = match self.kept.binary_search_by(|record| record.number.cmp(&number)) {
-            Ok(at) => at + 1,
-            Err(at) => at,
-        };
-        (from..self.kept.len()).filter_map(|at| self.kept.get(at))
+        self.kept.skip_sorted(move |record| record.number <= number)
     }
 }
 

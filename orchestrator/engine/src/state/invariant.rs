@@ -199,7 +199,7 @@ fn removed_members_are_absent(state: &State, found: &mut Vec<String>) {
     for volume in state.volumes().filter(|volume| state.node(volume.key.node).is_none()) {
         found.push(format!("volume {}/{} is on an unknown node", volume.key.project, volume.key.name));
     }
-    for id in &state.removed_servers {
+    for id in state.removed_servers.iter() {
         if state.servers.contains_key(id) || state.identities.contains_key(&Subject::Server(*id)) {
             found.push(format!("server {id} was removed, and is known"));
         }

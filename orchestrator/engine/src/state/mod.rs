@@ -21,7 +21,7 @@ pub(crate) mod versions;
 mod volumes;
 
 use imbl::ordmap::DiffItem;
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, OrdSet};
 use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, ServiceName, Slot, TaskId};
 use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
@@ -34,7 +34,7 @@ use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::job::JobRecord;
-use super::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
+use super::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
 use super::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey,
@@ -67,7 +67,7 @@ pub struct State {
     /// When each released task address may be allocated again.
     pub(crate) address_cooldowns: OrdMap<IpAddr, Time>,
     pub(crate) clients: Clients,
-    pub(crate) events: Vector<Arc<Event>>,
+    pub(crate) events: Queue<Arc<Event>>,
     /// The total number of events ever recorded; 0 in a State written before they were counted.
     pub(crate) events_made: u64,
     pub(crate) next_task: u64,
@@ -79,9 +79,9 @@ pub struct State {
     pub(crate) audit: Audit,
     pub(crate) servers: OrdMap<ServerId, Arc<Server>>,
     /// The ids of removed servers, oldest first. They can never rejoin.
-    pub(crate) removed_servers: Vector<ServerId>,
+    pub(crate) removed_servers: Queue<ServerId>,
     /// Nodes that were removed and did not join again, oldest first.
-    pub(crate) removed_nodes: Vector<NodeId>,
+    pub(crate) removed_nodes: Queue<NodeId>,
     pub(crate) recovery: Option<Arc<Recovery>>,
     pub(crate) sealing: Arc<Sealing>,
     pub(crate) gateway: Arc<GatewayState>,
@@ -126,7 +126,7 @@ impl State {
             blobs: OrdMap::new(),
             address_cooldowns: OrdMap::new(),
             clients: Clients::default(),
-            events: Vector::new(),
+            events: Queue::default(),
             events_made: 0,
             next_task: 1,
             authority: None,
@@ -135,8 +135,8 @@ impl State {
             revoked_nodes: OrdSet::new(),
             audit: Audit::default(),
             servers: OrdMap::new(),
-            removed_servers: Vector::new(),
-            removed_nodes: Vector::new(),
+            removed_servers: Queue::default(),
+            removed_nodes: Queue::default(),
             recovery: None,
             sealing: Arc::default(),
             gateway: Arc::default(),
@@ -410,8 +410,7 @@ impl State {
     pub fn events_after(&self, number: u64) -> (u64, impl Iterator<Item = (u64, &Arc<Event>)>) {
         let oldest = self.events_made() - self.events.len() as u64 + 1;
         let from = oldest.max(number + 1);
-        let skip = usize::try_from(from - oldest).unwrap_or(usize::MAX);
-        let kept = (skip..self.events.len()).filter_map(|at| self.events.get(at));
+        let kept = self.events.skip(from - oldest);
         (from - (number + 1), (from..).zip(kept))
     }
 

@@ -3,7 +3,7 @@
 //! Only this table decides whether an id is new; no clock is used. A full table evicts a session of the caller that
 //! has most, so a flood of ids pushes out only its own.
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, OrdSet};
 use proto_model::digest::hash_u64;
 use proto_model::id::RequestId;
 use proto_model::limits::{CLIENT_SESSIONS_KEPT, EVICTED_SESSIONS_KEPT, OUTCOMES_PER_SESSION_KEPT};
@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use crate::model::Queue;
 use crate::outcome::{Outcome, Rejection};
 
 /// Among callers with at most so many sessions, the oldest session is evicted, whoever has it.
@@ -36,7 +37,7 @@ pub(super) struct Requests {
     /// The highest sequence number of each evicted session.
     evicted: OrdMap<u64, u64>,
     /// The entries of `evicted`, oldest first.
-    evictions: Vector<(u64, u64)>,
+    evictions: Queue<(u64, u64)>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]

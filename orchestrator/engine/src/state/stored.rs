@@ -1,6 +1,6 @@
 //! The serialized form of State in snapshots. Indexes are left out and rebuilt on load.
 
-use imbl::{OrdMap, OrdSet, Vector};
+use imbl::{OrdMap, OrdSet};
 use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
 use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
@@ -16,7 +16,7 @@ use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
 use crate::model::job::JobRecord;
-use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings};
+use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
     Token, Usage, Volume, VolumeGrants, VolumeKey, is_default,
@@ -41,7 +41,7 @@ pub(super) struct StoredState {
     #[serde(rename = "resting")]
     address_cooldowns: OrdMap<IpAddr, Time>,
     clients: Clients,
-    events: Vector<Arc<Event>>,
+    events: Queue<Arc<Event>>,
     #[serde(default, skip_serializing_if = "is_zero")]
     events_made: u64,
     next_task: u64,
@@ -57,13 +57,13 @@ pub(super) struct StoredState {
     audit: Audit,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     servers: OrdMap<ServerId, Arc<Server>>,
-    #[serde(default, skip_serializing_if = "Vector::is_empty")]
-    removed_servers: Vector<ServerId>,
+    #[serde(default, skip_serializing_if = "Queue::is_empty")]
+    removed_servers: Queue<ServerId>,
     #[serde(default, skip_serializing_if = "is_default")]
     sealing: Arc<Sealing>,
     // Since version 10.
-    #[serde(default, skip_serializing_if = "Vector::is_empty")]
-    removed_nodes: Vector<NodeId>,
+    #[serde(default, skip_serializing_if = "Queue::is_empty")]
+    removed_nodes: Queue<NodeId>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     recovery: Option<Arc<Recovery>>,
     #[serde(default, skip_serializing_if = "is_default")]
