@@ -13,6 +13,7 @@ fn event(number: u64, subject: &str) -> v1::Event {
         subject: subject.into(),
         kind: "task-created".into(),
         message: "on alpha".into(),
+        ..Default::default()
     }
 }
 

@@ -391,6 +391,7 @@ async fn describe_shows_fields_tables_and_events() {
         subject: subject.into(),
         kind: kind.into(),
         message: "because".into(),
+        ..Default::default()
     };
     snapshot.events =
         vec![event(3, "shop/web.1", "task-ready"), event(2, "shop/web.1", "task-created"), event(1, "blog", "applied")];

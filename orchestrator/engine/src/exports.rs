@@ -30,7 +30,8 @@ pub struct EventBatch<'a> {
 
 /// The next events to send. Moves `progress` past those that State no longer has, and counts them as lost.
 pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventProgress, now: Wall) -> EventBatch<'a> {
-    let (missed, kept) = state.events_after(progress.through);
+    let mut kept = state.events_after(progress.through).peekable();
+    let missed = kept.peek().map_or(0, |(number, _)| number - progress.through - 1);
     if missed > 0 {
         progress.through += missed;
         let count = Some(missed).filter(|_| export.project.is_none() && export.excluded.is_empty());
@@ -39,7 +40,9 @@ pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventPr
     let (mut batch, mut bytes) = (EventBatch { events: Vec::new(), through: progress.through }, 0);
     for (number, event) in kept {
         let is_far = batch.events.first().is_some_and(|(_, first)| event.at.0.abs_diff(first.at.0) > BATCH_SPAN_MAX_MS);
-        if is_far || batch.events.len() == BATCH_EVENTS_MAX || bytes >= BATCH_BYTES_MAX {
+        // The next call counts the events that are missing at a gap.
+        let is_after_gap = number != batch.through + 1;
+        if is_far || is_after_gap || batch.events.len() == BATCH_EVENTS_MAX || bytes >= BATCH_BYTES_MAX {
             break;
         }
         batch.through = number;

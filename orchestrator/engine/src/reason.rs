@@ -362,7 +362,8 @@ impl fmt::Display for Reason {
                  need the container, remove it with Docker"
             ),
             Reason::ContainerGone => write!(f, "the container no longer exists"),
-            Reason::Preempted { by } => write!(f, "the task makes room for {by}, whose project has a higher priority"),
+            // The task's own project reads this, so it does not name the other.
+            Reason::Preempted { .. } => write!(f, "the task makes room for a project with a higher priority"),
             Reason::AffinityBroken { because } => {
                 write!(f, "moving off a node that breaks a placement rule ({because})")
             }

@@ -1,6 +1,6 @@
 //! The `WatchEvents` stream: cluster events in order, starting after any event number.
 //!
-//! Reads the ring buffer in State at the client's pace. No event is sent twice; evicted ones are counted as missed.
+//! Reads the events in State at the client's pace. No event is sent twice; evicted ones are counted as missed.
 
 use proto::id::ProjectName;
 use proto::v1;
@@ -116,7 +116,7 @@ impl EventCursor {
     /// How many matching events to skip so that only the last `tail` remain.
     fn to_skip(&self, state: &State) -> usize {
         let Some(tail) = self.request.tail else { return 0 };
-        let (_, kept) = state.events_after(self.last_sent.unwrap_or(0));
+        let kept = state.events_after(self.last_sent.unwrap_or(0));
         let wanted =
             kept.filter(|(number, event)| *number <= self.began_with && self.is_wanted(state, *number, event)).count();
         wanted.saturating_sub(usize::try_from(tail).unwrap_or(usize::MAX))
@@ -129,16 +129,17 @@ impl EventCursor {
 
     /// Returns the next batch and whether it reaches the newest event. The first batch omits `skip` matching events.
     fn batch(&mut self, state: &State, skip: usize) -> (v1::EventBatch, bool) {
-        let (missed, kept) = state.events_after(self.last_sent.unwrap_or(0));
-        // A client that gave no start position has missed nothing.
-        let mut batch =
-            v1::EventBatch { missed: if self.last_sent.is_some() { missed } else { 0 }, ..Default::default() };
+        let mut batch = v1::EventBatch::default();
         let mut skip = if self.last_sent == self.request.after { skip } else { 0 };
-        let mut last = self.last_sent.unwrap_or(0) + missed;
-        for (number, event) in kept {
+        let mut last = self.last_sent.unwrap_or(0);
+        for (number, event) in state.events_after(last) {
             if batch.events.len() >= BATCH_MAX {
                 self.last_sent = Some(last);
                 return (v1::EventBatch { last, ..batch }, false);
+            }
+            // A client that gave no start position has missed nothing that was dropped before it came.
+            if self.request.after.is_some() || number > self.began_with {
+                batch.missed += number - last - 1;
             }
             last = number;
             if !self.is_wanted(state, number, event) {
@@ -148,14 +149,14 @@ impl EventCursor {
                 skip -= 1;
                 continue;
             }
-            batch.events.push(view(number, event));
+            batch.events.push(view(state, number, event));
         }
         self.last_sent = Some(last);
         (v1::EventBatch { last, ..batch }, true)
     }
 }
 
-pub(super) fn view(number: u64, event: &Event) -> v1::Event {
+pub(super) fn view(state: &State, number: u64, event: &Event) -> v1::Event {
     v1::Event {
         revision: event.revision.0,
         at_unix_ms: event.at.0,
@@ -163,5 +164,6 @@ pub(super) fn view(number: u64, event: &Event) -> v1::Event {
         kind: event.kind.clone(),
         message: event.message.clone(),
         number,
+        project: state.project_of_event(event).unwrap_or_default().to_owned(),
     }
 }

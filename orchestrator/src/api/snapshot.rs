@@ -192,6 +192,7 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
             // These are about all projects.
             exports: Default::default(),
             registrations: Default::default(),
+            unlisted_tasks: Vec::new(),
             ..(&node.conditions).into()
         }),
         tasks: ledger.tasks(id),
@@ -205,7 +206,6 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
 /// Newest first.
 fn events(state: &State, project: Option<&ProjectName>, count: u32) -> Vec<v1::Event> {
     let is_about = |event| project.is_none_or(|own| state.project_of_event(event) == Some(own.as_str()));
-    let numbers = (1..=state.events_made()).rev();
-    let newest = numbers.zip(state.events().rev()).filter(|(_, e)| is_about(e)).take(count as usize);
-    newest.map(|(number, event)| super::events::view(number, event)).collect()
+    let newest = state.events_after(0).rev().filter(|(_, e)| is_about(e)).take(count as usize);
+    newest.map(|(number, event)| super::events::view(state, number, event)).collect()
 }

@@ -97,7 +97,7 @@ impl World {
         self.agents_obey()?;
         self.transcript.truncate(shown);
         let events =
-            self.state.events_after(seen).1.map(|(_, event)| event).filter(|e| e.subject == service.to_string());
+            self.state.events_after(seen).map(|(_, event)| event).filter(|e| e.subject == service.to_string());
         self.say(String::from_iter(events.map(|event| format!("after {second}s {}: {}\n", event.kind, event.message))));
         Ok(())
     }

@@ -82,7 +82,7 @@ impl World {
             }
             _ => return Err("no such command".to_owned()),
         }
-        for (_, event) in self.state.clone().events_after(seen).1 {
+        for (_, event) in self.state.clone().events_after(seen) {
             if ["job-", "standby-", "backup-", "volume-"].iter().any(|kind| event.kind.starts_with(kind)) {
                 self.say(format!("{} {}: {}", event.subject, event.kind, event.message));
             }

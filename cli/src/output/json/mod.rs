@@ -207,6 +207,9 @@ pub struct Volume {
 pub struct Event {
     /// The event's subject.
     name: String,
+    /// Absent for the cluster's own events.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    project: String,
     /// The event kind, a stable identifier.
     state: String,
     revision: u64,
@@ -429,6 +432,7 @@ impl From<&v1::Event> for Event {
     fn from(e: &v1::Event) -> Event {
         Event {
             name: e.subject.clone(),
+            project: e.project.clone(),
             state: e.kind.clone(),
             revision: e.revision,
             number: e.number,

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use super::done;
 use crate::model::alert::{FAILURES_COUNTED, RecentFailures};
 use crate::model::{
-    Alert, AlertChange, AlertChannel, AlertStep, Alerts, Notification, Origin, Release, Task, TrackedAlert,
+    Alert, AlertChange, AlertChannel, AlertStep, Alerts, EventSubject, Notification, Origin, Release, Task,
+    TrackedAlert,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ALERTS, State};
@@ -108,7 +109,7 @@ fn track(state: &mut State, key: &str, step: &AlertStep) {
         }
         AlertStep::End => {
             if let Some(alert) = &earlier.fired {
-                state.record(alert.subject.clone(), "alert-resolved", alert.summary.clone());
+                state.record(&**alert, "alert-resolved", alert.summary.clone());
                 notify(&mut state.alerts, key, &earlier, Some(state.wall), |channel| {
                     alert.for_project(channel.project.as_ref())
                 });
@@ -131,7 +132,7 @@ fn fire(state: &mut State, key: &str, tracked: &TrackedAlert, alert: &Arc<Alert>
     let mut told = match earlier {
         Some(earlier) if !is_worse => (**earlier).clone(),
         _ => {
-            state.record(alert.subject.clone(), "alert-fired", alert.summary.clone());
+            state.record(&**alert, "alert-fired", alert.summary.clone());
             (**alert).clone()
         }
     };
@@ -179,7 +180,7 @@ fn delivered(state: &mut State, name: &str, through: u64, error: &str) {
         channel.delivered_at = Some(state.wall);
     }
     if is_news {
-        state.record(format!("channel/{name}"), "alert-undelivered", error.to_owned());
+        state.record(EventSubject::cluster(format!("channel/{name}")), "alert-undelivered", error.to_owned());
     }
 }
 

@@ -12,7 +12,7 @@ use crate::state::State;
 
 pub(super) fn change(state: &mut State, project: &ProjectName, change: &ArtifactChange) -> Outcome {
     match change {
-        ArtifactChange::AddHolder { manifest, node } => add_holder(state, project, manifest, *node),
+        ArtifactChange::AddHolder { manifest, node, sizes } => add_holder(state, project, manifest, *node, sizes),
         ArtifactChange::RemoveHolder { id, node } => {
             let artifact = state.artifacts.get_mut(&ArtifactKey::of(project, id));
             let changed = artifact.is_some_and(|artifact| Arc::make_mut(artifact).holders.remove(node));
@@ -30,8 +30,9 @@ pub(super) fn change(state: &mut State, project: &ProjectName, change: &Artifact
     }
 }
 
-fn add_holder(state: &mut State, project: &ProjectName, manifest: &Manifest, node: NodeId) -> Outcome {
-    if let Err(why) = artifacts::admit(state, project, manifest) {
+fn add_holder(state: &mut State, project: &ProjectName, manifest: &Manifest, node: NodeId, sizes: &[u64]) -> Outcome {
+    let sizes = if sizes.len() == manifest.layers().len() { sizes } else { &[] };
+    if let Err(why) = artifacts::admit(state, project, manifest, sizes) {
         return Outcome::Rejected(Rejection::WrongState(why));
     }
     let key = ArtifactKey::of(project, &manifest.id);
@@ -43,6 +44,7 @@ fn add_holder(state: &mut State, project: &ProjectName, manifest: &Manifest, nod
         manifest: kept.unwrap_or(manifest).clone(),
         holders: earlier.copied().chain([node]).collect(),
         modified: state.revision,
+        sizes: known.filter(|_| sizes.is_empty()).map_or(sizes, |known| &known.sizes[..]).to_vec(),
     };
     state.artifacts.insert(key, Arc::new(artifact));
     done(state, true)

@@ -55,7 +55,8 @@ pub(super) fn record(state: &mut State, by: &Asker, command: &Command, outcome: 
         detail: short(&told),
         outcome: became,
     };
-    state.audit.push(record);
+    let eviction = state.eviction();
+    state.audit.push(record, eviction);
 }
 
 /// `NoteAccess` changes nothing itself; `record` writes its audit record.

@@ -21,7 +21,7 @@ pub(super) fn step(state: &mut State, service: &Service, round: Revision, step: 
             if baseline.total > 0 {
                 canary.baseline = baseline.clone();
             }
-            state.record(key.to_string(), "canary-step", format!("{} begins", canary.title()));
+            state.record(key, "canary-step", format!("{} begins", canary.title()));
             put(state, key, canary);
         }
         (CanaryStep::Pass { result, baseline }, CanaryPhase::Observing) if runs => {
@@ -78,7 +78,7 @@ pub(super) fn abort(state: &mut State, service: &Service) -> Outcome {
 fn advance(state: &mut State, key: &ServiceKey, canary: Canary, full: bool) {
     let step = canary.step + 1;
     if full || step as usize >= canary.spec.steps.len() {
-        state.record(key.to_string(), "canary-promoted", "the new version replaces the old version".to_owned());
+        state.record(key, "canary-promoted", "the new version replaces the old version".to_owned());
         put(state, key, Canary { phase: CanaryPhase::Promoted, ..canary });
     } else {
         put(state, key, Canary { phase: CanaryPhase::Starting, step, ..canary });
@@ -97,7 +97,7 @@ fn reject(state: &mut State, service: &Service, mut canary: Canary, cause: &str)
 
 fn note_result(state: &mut State, key: &ServiceKey, canary: &mut Canary, kind: &str, result: &str) -> String {
     let line = format!("{} {result}", canary.title());
-    state.record(key.to_string(), kind, line.clone());
+    state.record(key, kind, line.clone());
     if canary.phase != CanaryPhase::Rejected {
         canary.results.push(line.clone());
     }

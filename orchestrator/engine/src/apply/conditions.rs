@@ -5,6 +5,7 @@ use proto_model::node::NodeConditions;
 use std::sync::Arc;
 
 use super::done;
+use crate::model::EventSubject;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::state::versions::ENGINE_LOSS;
@@ -12,10 +13,13 @@ use crate::state::versions::ENGINE_LOSS;
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {
     let Some(known) = state.nodes.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoNode(id)) };
+    // Reports of several nodes may have found room at the same time.
+    let conditions = &mut conditions.clone();
+    crate::discovery::withhold_excess(state, id, conditions);
     if known.conditions == *conditions {
         return done(state, false);
     }
-    let subject = known.info.hostname.clone();
+    let subject = EventSubject::cluster(&known.info.hostname);
     if known.conditions.engine_problem != conditions.engine_problem {
         match conditions.engine_problem.as_str() {
             "" => state.record(
@@ -55,7 +59,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     for forward in conditions.forwards.iter().filter(|f| !f.problem.is_empty()) {
         if !known.conditions.forwards.contains(forward) {
-            state.record(forward.service.to_string(), "port-problem", forward.problem.clone());
+            state.record(&forward.service, "port-problem", forward.problem.clone());
         }
     }
     super::volume::keep_refused(state, id, &conditions.kept_volumes);
@@ -71,7 +75,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         node.modified = state.revision;
         if node.is_shutting_down() {
             let message = "the host is shutting down; tasks without data move to other nodes";
-            state.record(node.info.hostname.clone(), "node-shutting-down", message.to_owned());
+            state.record(EventSubject::cluster(&node.info.hostname), "node-shutting-down", message.to_owned());
         } else {
             // The host of the only server is back without ever having been marked down.
             node.refill_at = Some(state.clock.after_ms(super::failover::REFILL_AFTER_MS));

@@ -10,8 +10,8 @@ use proto_model::spec::BlobKind;
 use super::world::World;
 use crate::Command;
 use crate::exports::{for_nodes, next_events};
-use crate::model::Content;
 use crate::model::export::ExportChange;
+use crate::model::{Content, EventSubject};
 
 fn settings() -> Export {
     let (project, excluded, sample_ppm, since) = Default::default();
@@ -66,7 +66,7 @@ fn a_replacement_keeps_the_positions_and_the_project() {
 fn a_project_gets_only_its_own_events() {
     let excluded = ["shop/otel".parse().unwrap()].into();
     let mut state = world(Export { project: "shop".parse().ok(), excluded, ..settings() }).0;
-    state.record("shop".to_owned(), "project-applied", String::new());
+    state.record(EventSubject::cluster("shop"), "project-applied", String::new());
     for subject in [
         "shop",
         "shop/otel-run-6c7c27.1",
@@ -77,7 +77,7 @@ fn a_project_gets_only_its_own_events() {
         "shop/otel2.1",
         "blog/shop",
     ] {
-        state.record(subject.to_owned(), "kind", String::new());
+        state.record(EventSubject::cluster(subject), "kind", String::new());
     }
     let export = state.export("store").unwrap();
     let batch = next_events(&state, &export.settings, &mut export.events.clone(), Wall(0));
@@ -88,12 +88,28 @@ fn a_project_gets_only_its_own_events() {
 #[test]
 fn dropped_events_are_counted_once() {
     let mut state = world(settings()).0;
-    (0..EVENTS_KEPT + 7).for_each(|number| state.record("shop".to_owned(), "kind", number.to_string()));
+    (0..EVENTS_KEPT + 7).for_each(|number| state.record(EventSubject::cluster("shop"), "kind", number.to_string()));
     let mut progress = state.export("store").unwrap().events.clone();
     for _ in 0..2 {
         let batch = next_events(&state, &settings(), &mut progress, Wall(5));
         assert_eq!((&*batch.events[0].1.message, batch.events.len(), progress.status.lost_records), ("7", 500, 7));
     }
+}
+
+#[test]
+fn events_that_were_dropped_between_kept_ones_are_counted_too() {
+    let mut world = world(settings());
+    world.done(Command::RaiseVersion { to: crate::POOLS });
+    let (mut state, noisy) = (world.0, "noisy".parse::<proto_model::id::ProjectName>().unwrap());
+    state.record(EventSubject::cluster("alpha"), "kind", "old".to_owned());
+    (0..EVENTS_KEPT + 7).for_each(|number| state.record(&noisy, "kind", number.to_string()));
+    let mut progress = state.export("store").unwrap().events.clone();
+    let batch = next_events(&state, &settings(), &mut progress, Wall(5));
+    assert_eq!((&*batch.events[0].1.message, batch.events.len(), progress.status.lost_records), ("old", 1, 0));
+    progress.through = batch.through;
+    let batch = next_events(&state, &settings(), &mut progress, Wall(5));
+    // The node's registration and the old event are kept in their place.
+    assert_eq!((&*batch.events[0].1.message, progress.status.lost_records), ("9", 9));
 }
 
 #[test]

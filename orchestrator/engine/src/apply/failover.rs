@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::{Refused, done};
 use crate::admission;
 use crate::failover::lease_end;
-use crate::model::{Brake, ClusterSettings};
+use crate::model::{Brake, ClusterSettings, EventSubject};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
 use crate::state::State;
@@ -34,7 +34,7 @@ pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
     } else {
         ("node-activated", "the node accepts tasks again")
     };
-    state.record(state.node_name(id), kind, message.to_owned());
+    state.record(EventSubject::cluster(state.node_name(id)), kind, message.to_owned());
     done(state, true)
 }
 
@@ -59,7 +59,11 @@ pub(super) fn confirm_lost(state: &mut State, id: NodeId) -> Outcome {
     let changed = std::mem::replace(&mut node.brake, Brake::Overridden) != Brake::Overridden;
     if changed {
         node.modified = state.revision;
-        state.record(name, "brake-off", "an operator confirmed that the node is lost".to_owned());
+        state.record(
+            EventSubject::cluster(name),
+            "brake-off",
+            "an operator confirmed that the node is lost".to_owned(),
+        );
     }
     done(state, changed)
 }
@@ -85,7 +89,11 @@ pub(super) fn renew_leases(state: &mut State, id: NodeId) -> Outcome {
 pub(super) fn note_leader(state: &mut State, id: ServerId) -> Outcome {
     let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
     let name = state.server_name(server).to_owned();
-    state.record(name, "leader-elected", "the server on this node is now the cluster's leader".to_owned());
+    state.record(
+        EventSubject::cluster(name),
+        "leader-elected",
+        "the server on this node is now the cluster's leader".to_owned(),
+    );
     done(state, true)
 }
 
@@ -96,7 +104,11 @@ fn no_node(id: NodeId) -> Outcome {
 pub(super) fn set_brake(state: &mut State, id: NodeId, on: bool, reason: &Reason) -> Result<(), Refused> {
     let node = state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
     (node.brake, node.modified) = (if on { Brake::On } else { Brake::Off }, state.revision);
-    state.record(state.node_name(id), if on { "brake-on" } else { "brake-off" }, reason.to_string());
+    state.record(
+        EventSubject::cluster(state.node_name(id)),
+        if on { "brake-on" } else { "brake-off" },
+        reason.to_string(),
+    );
     Ok(())
 }
 
@@ -106,7 +118,7 @@ pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<()
     end.filter(|end| *end <= state.clock).ok_or("its lease has not expired")?;
     let task = state.tasks.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
     (task.fenced_off, task.desired, task.drain_ms, task.modified) = (true, Desired::Stop, 0, state.revision);
-    let subject = format!("{}.{}", task.service, task.slot);
+    let subject = EventSubject::slot(&task.service, task.slot);
     state.record(subject, "task-fenced", reason.to_string());
     Ok(())
 }
@@ -119,7 +131,7 @@ pub(super) fn refill(state: &mut State, id: NodeId, tasks: &[TaskId]) -> Result<
 
 pub(super) fn cancel_move(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
     let task = state.task(id).ok_or("it no longer exists")?;
-    state.record(format!("{}.{}", task.service, task.slot), "move-cancelled", reason.to_string());
+    state.record(EventSubject::slot(&task.service, task.slot), "move-cancelled", reason.to_string());
     set_target(state, id, None);
     Ok(())
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{done, middlewares};
+use crate::model::EventSubject;
 use crate::model::gateway::{GatewayChange, GatewayState, ManagedCertificate};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
@@ -80,8 +81,8 @@ fn nodes_understand(state: &State, changes: &BTreeMap<String, String>) -> Result
 fn record(state: &mut State, name: &str, before: &ManagedCertificate, now: &ManagedCertificate) {
     if now.directory.is_some() && now.content != before.content {
         let left = span(now.expires_at.0.saturating_sub(state.wall.0));
-        state.record("gateway".to_owned(), "certificate-issued", format!("{name}: valid for {left}"));
+        state.record(EventSubject::cluster("gateway"), "certificate-issued", format!("{name}: valid for {left}"));
     } else if let Some(failure) = now.failure.as_ref().filter(|_| now.failure != before.failure) {
-        state.record("gateway".to_owned(), "certificate-failed", format!("{name}: {}", failure.message));
+        state.record(EventSubject::cluster("gateway"), "certificate-failed", format!("{name}: {}", failure.message));
     }
 }

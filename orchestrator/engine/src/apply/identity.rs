@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::done;
 use crate::command::Enrolling;
-use crate::model::{Authority, Grant, Identity, Token};
+use crate::model::{Authority, EventSubject, Grant, Identity, Token};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::PRESENT_WALL;
 use crate::state::State;
@@ -106,7 +106,11 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
         state.revoked_nodes.remove(&node);
         state.removed_nodes.retain(|removed| *removed != node);
     }
-    state.record(subject.to_string(), "enrolled", format!("{subject} joined the cluster with join token {id:016x}"));
+    state.record(
+        EventSubject::cluster(subject.to_string()),
+        "enrolled",
+        format!("{subject} joined the cluster with join token {id:016x}"),
+    );
     Ok(subject)
 }
 
@@ -175,6 +179,10 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
         _ if known.is_none() => return Outcome::Rejected(Rejection::NoIdentity(subject.clone())),
         _ => {}
     }
-    state.record(subject.to_string(), "revoked", format!("the identity of {subject} was revoked"));
+    state.record(
+        EventSubject::cluster(subject.to_string()),
+        "revoked",
+        format!("the identity of {subject} was revoked"),
+    );
     done(state, true)
 }

@@ -102,7 +102,7 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
             service.gates.retain(|dependency, _| !names.contains(dependency));
         }
         let kind = if to == Lifecycle::Stopped { "service-stopped" } else { "service-started" };
-        state.record(key.to_string(), kind, String::new());
+        state.record(&key, kind, String::new());
         if to == Lifecycle::Started && state.has_inventories() {
             rollout::retry_failed(state, &key);
         }

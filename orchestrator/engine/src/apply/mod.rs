@@ -14,6 +14,8 @@ mod console;
 #[cfg(test)]
 mod console_tests;
 #[cfg(test)]
+mod event_tests;
+#[cfg(test)]
 mod export_tests;
 mod exports;
 mod failover;
@@ -64,8 +66,10 @@ use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::versions::REQUESTS_BY_CALLER;
-use crate::state::{PRESENT_WALL, STATE_VERSION, State};
+use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
 use std::sync::Arc;
+
+pub use recovery::trust_nodes_since;
 
 /// Why a change of a plan was not made.
 type Refused = &'static str;
@@ -211,6 +215,9 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
     }
     let changed = to > state.version;
     let had_inventories = state.has_inventories();
+    if state.version < POOLS && to >= POOLS {
+        state.give_events_their_projects();
+    }
     state.version = state.version.max(to);
     if state.has_inventories() && !had_inventories {
         volume::migrate(state);

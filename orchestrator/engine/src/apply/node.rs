@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::done;
 use crate::copies::{restore, standby};
-use crate::model::{Brake, Node, Reachability, VolumeKey};
+use crate::model::{Brake, EventSubject, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::state::versions::UNIQUE_NODE_NAMES;
@@ -61,7 +61,7 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         leases_renewed: Time(0),
         engine_down_since: None,
     };
-    state.record(info.hostname.clone(), "node-registered", format!("node {} joined", info.id));
+    state.record(EventSubject::cluster(&info.hostname), "node-registered", format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));
     done(state, true)
 }
@@ -117,7 +117,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
             true => ("volume-forgotten", "an unused copy of the volume"),
             false => ("volume-lost", "the volume's data"),
         };
-        state.record(key.title(), kind, format!("{what} was on node {name}, which was removed"));
+        state.record(key, kind, format!("{what} was on node {name}, which was removed"));
     }
     state.inventories.remove(&id);
     state.identities.remove(&Subject::Agent(id));
@@ -127,7 +127,7 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         state.removed_nodes.pop_front();
     }
     state.removed_nodes.push_back(id);
-    state.record(name, "node-removed", format!("node {id} was removed with {count} tasks"));
+    state.record(EventSubject::cluster(name), "node-removed", format!("node {id} was removed with {count} tasks"));
     let volumes = lost.iter().map(VolumeKey::title).collect();
     Outcome::NodeRemoved { revision: state.revision, tasks: count, volumes }
 }
@@ -159,7 +159,7 @@ pub(super) fn label(
     node.labels.extend(set.iter().map(|(key, value)| (key.clone(), value.clone())));
     node.labels.retain(|key, _| !remove.contains(key));
     (node.labelled, node.modified) = (state.revision, state.revision);
-    state.record(node.info.hostname.clone(), "node-labelled", labelled(&given, &taken));
+    state.record(EventSubject::cluster(&node.info.hostname), "node-labelled", labelled(&given, &taken));
     state.nodes.insert(id, Arc::new(node));
     done(state, true)
 }

@@ -72,7 +72,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         names_since: is_dated.then(BTreeMap::new),
         scaling: None,
     };
-    state.record(key.to_string(), "service-created", format!("one-off container based on {}", original.key.service));
+    state.record(&key, "service-created", format!("one-off container based on {}", original.key.service));
     state.services.insert(key, Arc::new(service));
 }
 

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{Refused, failover, rollout, volume};
-use crate::model::{Brake, Node, Reachability, Service, Task, VolumeKey};
+use crate::model::{Brake, EventSubject, Node, Reachability, Service, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::placement;
 use crate::plan::{Change, Plan, Planned, Requires};
@@ -110,7 +110,7 @@ fn create_task(
     }
     let (address, last_host) = free_address(state, &host).ok_or("the node's subnet has no free address")?;
     state.address_cooldowns.remove(&address);
-    let subject = format!("{key}.{slot}");
+    let subject = EventSubject::slot(key, slot);
     let text = format!("on {}: {}", host.info.hostname, reason.in_words(state));
     drop(host);
     if let Some(host) = state.nodes.get_mut(&node) {
@@ -182,7 +182,7 @@ fn run_task(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refuse
     task.desired = Desired::Run;
     task.succeeds = None;
     task.modified = state.revision;
-    state.record(format!("{}.{}", task.service, task.slot), "task-starting", reason.to_string());
+    state.record(EventSubject::slot(&task.service, task.slot), "task-starting", reason.to_string());
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }
@@ -196,7 +196,7 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
     task.desired = Desired::Stop;
     task.drain_ms = drain_ms;
     task.modified = state.revision;
-    state.record(format!("{}.{}", task.service, task.slot), "task-stopping", reason.in_words(state));
+    state.record(EventSubject::slot(&task.service, task.slot), "task-stopping", reason.in_words(state));
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }
@@ -208,7 +208,7 @@ fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, rea
     }
     let mut service = (**service).clone();
     service.gates.insert(dependency.clone(), state.revision);
-    state.record(key.to_string(), "gate-opened", reason.to_string());
+    state.record(key, "gate-opened", reason.to_string());
     state.services.insert(key.clone(), Arc::new(service));
     Ok(())
 }
@@ -228,7 +228,7 @@ fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), 
         node.brake = Brake::Off;
     }
     let kind = if up { "node-up" } else { "node-down" };
-    state.record(node.info.hostname.clone(), kind, reason.in_words(state));
+    state.record(EventSubject::cluster(&node.info.hostname), kind, reason.in_words(state));
     state.nodes.insert(id, Arc::new(node));
     Ok(())
 }
@@ -241,7 +241,7 @@ fn forget_service(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resul
         super::one_off::remove_volumes(state, key);
     }
     super::alerts::forget_failures(state, key);
-    state.record(key.to_string(), "service-removed", reason.to_string());
+    state.record(key, "service-removed", reason.to_string());
     Ok(())
 }
 
@@ -253,7 +253,7 @@ fn forget_project(state: &mut State, name: &ProjectName, reason: &Reason) -> Res
     if project.deletion.is_some_and(|deletion| deletion.volumes) {
         volume::forget_paths(state, name);
     }
-    state.record(name.to_string(), "project-removed", reason.to_string());
+    state.record(name, "project-removed", reason.to_string());
     Ok(())
 }
 
@@ -274,7 +274,7 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
 
 fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
     volume::forget(state, key).ok_or("it no longer exists")?;
-    state.record(key.title(), "volume-removed", reason.to_string());
+    state.record(key, "volume-removed", reason.to_string());
     Ok(())
 }
 
@@ -293,7 +293,11 @@ fn decide_orphan(
     };
     if verdict.is_some() {
         let short = &container[..container.len().min(12)];
-        state.record(node.info.hostname.clone(), "stranger-judged", format!("container {short}: {reason}"));
+        state.record(
+            EventSubject::cluster(&node.info.hostname),
+            "stranger-judged",
+            format!("container {short}: {reason}"),
+        );
     }
     state.nodes.insert(id, Arc::new(node));
     Ok(())

@@ -90,7 +90,7 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expec
         return done(state, false);
     }
     let project = Project { deletion: Some(deletion), modified: state.revision, ..(*present).clone() };
-    state.record(name.to_string(), "project-deleting", String::new());
+    state.record(name, "project-deleting", String::new());
     state.projects.insert(name.clone(), Arc::new(project));
     let services: Vec<Arc<Service>> = state.services_of(name).filter(|s| !s.removing).cloned().collect();
     for service in services {

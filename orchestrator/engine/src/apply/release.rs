@@ -30,6 +30,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     problems.extend(admission::quota::admit(state, &spec));
     if let Some(present) = present.filter(|_| origin == Origin::Applied) {
         problems.extend(admission::directories::admit(present.spec(), &spec));
+        problems.extend(crate::artifacts::admit_release(state, &spec));
     }
     // A restart changes no mounts.
     let may_change_data = state.has_inventories() && !matches!(origin, Origin::Restarted { .. });
@@ -233,7 +234,7 @@ fn put_service(
         key: key.clone(),
     };
     state.record(
-        key.to_string(),
+        &key,
         &format!("service-{}", change.as_str()),
         format!("{} x {}", wanted.how_many(), wanted.container.image),
     );
@@ -296,7 +297,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
         applied_at: state.wall,
         modified: state.revision,
     };
-    state.record(name.to_string(), "project-applied", format!("release {number}"));
+    state.record(&name, "project-applied", format!("release {number}"));
     state.projects.insert(name.clone(), Arc::new(project));
     super::volume::follow_manifest(state, &name);
 }
@@ -313,7 +314,7 @@ pub(super) fn mark_removing(state: &mut State, service: &Service) {
     let mut going = service.clone();
     going.removing = true;
     going.modified = state.revision;
-    state.record(going.key.to_string(), "service-removing", String::new());
+    state.record(&going.key, "service-removing", String::new());
     state.services.insert(going.key.clone(), Arc::new(going));
 }
 

@@ -54,7 +54,7 @@ fn set_count(state: &mut State, service: &Service, to: u32, cause: &str) {
         (from, _) => ("service-scaled", format!("scaled from {from} to {to}")),
     };
     let change = format!("{what}: {cause}");
-    state.record(service.key.to_string(), kind, change.clone());
+    state.record(&service.key, kind, change.clone());
     let scaling = Scaling { replicas: to, last_change: Some((state.wall, change)), limit: None };
     put(state, service, scaling);
 }
@@ -62,7 +62,7 @@ fn set_count(state: &mut State, service: &Service, to: u32, cause: &str) {
 pub(super) fn note_limit(state: &mut State, service: &Service, limit: Option<&ScaleLimit>) {
     let Some(scaling) = service.scaling.as_deref().filter(|_| service.spec.scale.is_some()) else { return };
     if let Some(limit) = limit {
-        state.record(service.key.to_string(), "scale-limited", crate::load::describe_limit(service, limit));
+        state.record(&service.key, "scale-limited", crate::load::describe_limit(service, limit));
     }
     put(state, service, Scaling { limit: limit.cloned(), ..scaling.clone() });
 }

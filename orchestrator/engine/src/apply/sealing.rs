@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::done;
 use crate::model::sealing::RETIRED_KEPT;
-use crate::model::{Authority, Blob, Content, KeyRotation, RotationPhase, SealedPart, Sealing};
+use crate::model::{Authority, Blob, Content, EventSubject, KeyRotation, RotationPhase, SealedPart, Sealing};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -30,7 +30,11 @@ pub(super) fn begin(state: &mut State, to: &str) -> Outcome {
         None => sealing.rotations += 1,
     }
     sealing.rotation = Some(KeyRotation { from: used, to: to.to_owned(), phase: RotationPhase::Spreading });
-    state.record(SUBJECT.to_owned(), "key-rotation-begun", format!("the rotation to the new key {to} has started"));
+    state.record(
+        EventSubject::cluster(SUBJECT),
+        "key-rotation-begun",
+        format!("the rotation to the new key {to} has started"),
+    );
     done(state, true)
 }
 
@@ -92,7 +96,7 @@ pub(super) fn finish(state: &mut State, to: &str) -> Outcome {
     sealing.rotation = None;
     let message = format!("the cluster now uses key {to}, and has retired the old key {}", rotation.from);
     retire(sealing, rotation.from);
-    state.record(SUBJECT.to_owned(), "key-rotated", message);
+    state.record(EventSubject::cluster(SUBJECT), "key-rotated", message);
     done(state, true)
 }
 

@@ -29,7 +29,7 @@ fn image(config: char, layer: char) -> Manifest {
 }
 
 fn held(name: &str, manifest: Manifest, node: u64) -> Command {
-    let change = ArtifactChange::AddHolder { manifest, node: NodeId(node) };
+    let change = ArtifactChange::AddHolder { manifest, node: NodeId(node), sizes: Vec::new() };
     Command::ChangeArtifact { project: project(name), change }
 }
 

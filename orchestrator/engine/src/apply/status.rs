@@ -7,7 +7,7 @@ use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::{done, rollout};
-use crate::model::{Setback, Task, VolumeKey};
+use crate::model::{EventSubject, Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::state::versions::{KILLS, SLOW_STARTS};
@@ -110,7 +110,7 @@ fn setback(before: &TaskStatus, task: &Task, may_be_slow: bool) -> Option<String
 fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let before = &task.status;
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
-    let subject = format!("{}.{}", task.service, task.slot);
+    let subject = EventSubject::slot(&task.service, task.slot);
     if let Some(kills) = status.child_kills().filter(|kills| before.child_kills() != Some(kills)) {
         state.record(subject.clone(), "task-out-of-memory", kills.clone());
     } else if before.warnings != status.warnings && !status.warnings.is_empty() {
@@ -156,5 +156,5 @@ fn record_kill_event(state: &mut State, task: &Task, status: &TaskStatus) {
         "the container had not exited {grace} after {asks}. If the program ignores {asks}, {remedy}. If it needs \
          more time, increase `stop_grace_period`"
     );
-    state.record(format!("{}.{}", task.service, task.slot), "task-killed", message);
+    state.record(EventSubject::slot(&task.service, task.slot), "task-killed", message);
 }

@@ -36,6 +36,7 @@ pub(crate) use blob::as_bytes;
 pub use blob::{Blob, Content};
 pub use data::{Need, Tie};
 pub use event::Event;
+pub(crate) use event::EventSubject;
 pub use identity::{Authority, ConsoleUser, Grant, Identity, Token};
 pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;

@@ -27,25 +27,6 @@ impl<T: Clone> Queue<T> {
         self.items.values()
     }
 
-    /// All but the oldest `count`. Only for a queue that has lost items at its front alone.
-    pub fn skip(&self, count: u64) -> impl Iterator<Item = &T> {
-        let first = self.items.get_min().map_or(0, |(key, _)| *key);
-        self.items.range(first.saturating_add(count)..).map(|(_, item)| item)
-    }
-
-    /// Like `skip_while`, by binary search. All items for which `is_skipped` holds must come before the others.
-    pub fn skip_sorted<F: Fn(&T) -> bool>(&self, is_skipped: F) -> impl Iterator<Item = &T> + use<'_, T, F> {
-        let (mut low, mut high) = (0, self.next_key());
-        while low < high {
-            let middle = low + (high - low) / 2;
-            match self.items.range(middle..).next() {
-                Some((key, item)) if is_skipped(item) => low = key + 1,
-                _ => high = middle,
-            }
-        }
-        self.items.range(low..).map(|(_, item)| item)
-    }
-
     pub fn push_back(&mut self, item: T) {
         self.items.insert(self.next_key(), item);
     }
@@ -165,8 +146,6 @@ mod tests {
                 assert!(queue.len() == model.len() && queue.iter().rev().eq(model.iter().rev()));
                 assert!(earlier.iter().eq(&earlier_model));
                 assert_eq!(queue == earlier, model == earlier_model);
-                let is_old = |item: &u32| item + n <= next;
-                assert!(queue.skip_sorted(is_old).eq(model.iter().skip_while(|item| is_old(item))));
             }
         }
     }

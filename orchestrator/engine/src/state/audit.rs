@@ -4,10 +4,11 @@
 //! Records are immutable and are dropped only when their ring is full. Dropped records are counted.
 
 use proto_model::limits::{AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::sync::Arc;
 
-use crate::model::{AuditOutcome, AuditRecord, Queue};
+use super::history::{Eviction, History, Record};
+use crate::model::{AuditOutcome, AuditRecord};
 
 /// All records that are kept.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
@@ -22,7 +23,7 @@ pub struct Audit {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 struct RecordRing {
-    kept: Queue<Arc<AuditRecord>>,
+    kept: History<AuditRecord>,
     lost: u64,
 }
 
@@ -57,7 +58,7 @@ impl Audit {
     }
 
     /// Appends a record, which must have the next number.
-    pub(crate) fn push(&mut self, record: AuditRecord) {
+    pub(crate) fn push(&mut self, record: AuditRecord, eviction: Eviction) {
         self.made += 1;
         debug_assert_eq!(record.number, self.made, "records are numbered without gaps");
         let (ring, kept) = match record.outcome {
@@ -65,11 +66,7 @@ impl Audit {
             AuditOutcome::Given => (&mut self.reads, AUDIT_READS_KEPT),
             AuditOutcome::Refused => (&mut self.refusals, AUDIT_REFUSALS_KEPT),
         };
-        if ring.kept.len() >= kept {
-            ring.kept.pop_front();
-            ring.lost += 1;
-        }
-        ring.kept.push_back(Arc::new(record));
+        ring.lost += u64::from(ring.kept.push(record.number, record, kept, eviction));
     }
 
     /// Describes each violated invariant.
@@ -91,7 +88,7 @@ impl Audit {
         }
         // Check only the newest two; a full scan after every command would be too slow.
         for (ring, _) in rings {
-            let newest: Vec<u64> = ring.kept.iter().rev().take(2).map(|record| record.number).collect();
+            let newest: Vec<u64> = ring.kept.after(0).rev().take(2).map(|(_, record)| record.number).collect();
             if newest.first().is_some_and(|n| *n > self.made) || matches!(newest[..], [a, b] if a <= b) {
                 found.push(format!("records of the audit are out of order: {newest:?} of {}", self.made));
             }
@@ -104,7 +101,28 @@ impl Audit {
 
 impl RecordRing {
     fn after(&self, number: u64) -> impl Iterator<Item = &Arc<AuditRecord>> {
-        self.kept.skip_sorted(move |record| record.number <= number)
+        self.kept.after(number).map(|(_, record)| record)
+    }
+}
+
+impl Record for AuditRecord {
+    /// A restricted caller can name any project in a call that is refused.
+    fn holder(&self) -> &str {
+        self.by.project.as_ref().map_or(&self.project, |own| own.as_str())
+    }
+}
+
+/// As a list; each record has its number.
+impl Serialize for History<AuditRecord> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        Vec::from_iter(self.after(0).map(|(_, record)| record)).serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for History<AuditRecord> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let records = Vec::<Arc<AuditRecord>>::deserialize(deserializer)?;
+        Ok(records.into_iter().map(|record| (record.number, record)).collect())
     }
 }
 
@@ -132,13 +150,13 @@ mod tests {
     #[test]
     fn each_kind_has_a_ring_of_its_own_and_what_it_loses_is_counted() {
         let mut audit = Audit::default();
-        audit.push(record(1, AuditOutcome::Done));
+        audit.push(record(1, AuditOutcome::Done), Eviction::ByShare);
         let (refusals, reads) = (AUDIT_REFUSALS_KEPT as u64 + 5, AUDIT_READS_KEPT as u64 + 7);
         for number in 2..2 + refusals {
-            audit.push(record(number, AuditOutcome::Refused));
+            audit.push(record(number, AuditOutcome::Refused), Eviction::ByShare);
         }
         for number in 2 + refusals..2 + refusals + reads {
-            audit.push(record(number, AuditOutcome::Given));
+            audit.push(record(number, AuditOutcome::Given), Eviction::ByShare);
         }
         assert_eq!(audit.lost(), AuditLoss { changes: 0, reads: 7, refusals: 5 });
         assert_eq!(audit.after(0).next().map(|r| r.number), Some(1), "the change is kept");
@@ -154,7 +172,7 @@ mod tests {
         let mut audit = Audit::default();
         let outcomes = [AuditOutcome::Given, AuditOutcome::Done, AuditOutcome::Refused, AuditOutcome::Unchanged];
         for (number, outcome) in (1..).zip(outcomes.into_iter().cycle().take(40)) {
-            audit.push(record(number, outcome));
+            audit.push(record(number, outcome), Eviction::ByShare);
         }
         let numbers: Vec<u64> = audit.after(3).map(|r| r.number).collect();
         assert_eq!(numbers, (4..=40).collect::<Vec<u64>>());

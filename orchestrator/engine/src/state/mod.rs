@@ -7,8 +7,9 @@ pub(crate) mod addresses;
 mod audit;
 pub(crate) mod clients;
 mod data;
-mod event_scope;
+mod events;
 pub(crate) mod hash;
+mod history;
 pub mod invariant;
 mod ownership;
 pub(crate) mod requests;
@@ -41,10 +42,11 @@ use super::model::{
 };
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
+use history::History;
 use versions::FIRST_VERSION;
 pub use versions::{
     ALERTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS,
-    PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
+    POOLS, PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };
 
 /// The whole cluster state at one revision.
@@ -67,9 +69,9 @@ pub struct State {
     /// When each released task address may be allocated again.
     pub(crate) address_cooldowns: OrdMap<IpAddr, Time>,
     pub(crate) clients: Clients,
-    pub(crate) events: Queue<Arc<Event>>,
-    /// The total number of events ever recorded; 0 in a State written before they were counted.
-    pub(crate) events_made: u64,
+    events: History<Event>,
+    /// The total number of events ever recorded.
+    events_made: u64,
     pub(crate) next_task: u64,
     pub(crate) authority: Option<Arc<Authority>>,
     pub(crate) tokens: OrdMap<u64, Arc<Token>>,
@@ -126,7 +128,7 @@ impl State {
             blobs: OrdMap::new(),
             address_cooldowns: OrdMap::new(),
             clients: Clients::default(),
-            events: Queue::default(),
+            events: History::default(),
             events_made: 0,
             next_task: 1,
             authority: None,
@@ -397,22 +399,6 @@ impl State {
     pub fn audit(&self) -> &Audit {
         &self.audit
     }
-    /// Events, oldest first.
-    pub fn events(&self) -> impl DoubleEndedIterator<Item = &Arc<Event>> {
-        self.events.iter()
-    }
-
-    /// How many events there have ever been: the number of the newest. They are numbered from 1 without gaps.
-    pub fn events_made(&self) -> u64 {
-        self.events_made
-    }
-    /// The events after a number, oldest first, with their numbers; and how many there were that are no longer kept.
-    pub fn events_after(&self, number: u64) -> (u64, impl Iterator<Item = (u64, &Arc<Event>)>) {
-        let oldest = self.events_made() - self.events.len() as u64 + 1;
-        let from = oldest.max(number + 1);
-        let kept = self.events.skip(from - oldest);
-        (from - (number + 1), (from..).zip(kept))
-    }
 
     /// The services that differ between two States, before and after.
     pub(super) fn services_changed<'a>(
@@ -446,18 +432,6 @@ impl State {
 
     pub(crate) fn uid(&self) -> Uid {
         Uid { epoch: self.epoch, created: self.revision }
-    }
-
-    pub(crate) fn record(&mut self, subject: String, kind: &str, message: String) {
-        if self.is_routine_of_run(&subject, kind) {
-            return;
-        }
-        self.events_made += 1;
-        if self.events.len() >= proto_model::limits::EVENTS_KEPT {
-            self.events.pop_front();
-        }
-        let event = Event { revision: self.revision, at: self.wall, subject, kind: kind.to_owned(), message };
-        self.events.push_back(Arc::new(event));
     }
 
     pub(crate) fn insert_task(&mut self, task: Task) {

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
+use super::events;
 use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
@@ -41,7 +42,7 @@ pub(super) struct StoredState {
     #[serde(rename = "resting")]
     address_cooldowns: OrdMap<IpAddr, Time>,
     clients: Clients,
-    events: Queue<Arc<Event>>,
+    events: Vec<Arc<Event>>,
     #[serde(default, skip_serializing_if = "is_zero")]
     events_made: u64,
     next_task: u64,
@@ -87,6 +88,9 @@ pub(super) struct StoredState {
     backup_targets: OrdMap<String, Arc<BackupTarget>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     exports: OrdMap<String, Arc<StoredExport>>,
+    // Since version 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    event_numbers: Vec<u64>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -96,6 +100,7 @@ fn is_zero(count: &u64) -> bool {
 
 impl From<State> for StoredState {
     fn from(s: State) -> StoredState {
+        let (events, event_numbers) = events::to_stored(&s.events, s.events_made);
         StoredState {
             version: s.version,
             cluster: s.cluster,
@@ -112,7 +117,8 @@ impl From<State> for StoredState {
             blobs: s.blobs,
             address_cooldowns: s.address_cooldowns,
             clients: s.clients,
-            events: s.events,
+            events,
+            event_numbers,
             events_made: s.events_made,
             next_task: s.next_task,
             authority: s.authority,
@@ -173,8 +179,8 @@ impl From<StoredState> for State {
             blobs: s.blobs,
             address_cooldowns: s.address_cooldowns,
             clients: s.clients,
-            events: s.events,
-            events_made: s.events_made,
+            events_made: s.events_made.max(s.events.len() as u64),
+            events: events::from_stored(s.events, s.event_numbers, s.events_made),
             next_task: s.next_task,
             authority: s.authority,
             tokens: s.tokens,

@@ -1,7 +1,7 @@
 //! The State version that introduced each feature. A command that needs a newer version than State's is rejected.
 
 /// The newest version of State that this program understands.
-pub const STATE_VERSION: u32 = 11;
+pub const STATE_VERSION: u32 = 12;
 /// The version of an empty State. Every log begins with `Bootstrap` and a raise to `FIRST_RELEASE` or later.
 pub(crate) const FIRST_VERSION: u32 = 1;
 /// The oldest version that was released. Versions below it have no rules of their own.
@@ -69,3 +69,5 @@ pub const SCHEDULES: u32 = 11;
 pub(crate) const CONSOLE: u32 = 11;
 /// Autoscaling, canary updates, affinities and quotas.
 pub(crate) const SCALING: u32 = 11;
+/// Each project has a share of the pools, the events, the audit and the alert queues. Events name their project.
+pub const POOLS: u32 = 12;

@@ -76,6 +76,7 @@ impl Api {
             subject: new.settings.project.as_ref().map_or("cluster".to_owned(), ToString::to_string),
             kind: "export-tested".to_owned(),
             message: format!("this is a test of export {name}"),
+            project: new.settings.project.clone(),
         };
         let test = event_export::request(&state, &[(0, &test)]);
         let path_of = |signal: &Signal| if *signal == Signal::Events { Signal::Logs } else { *signal };

@@ -12,7 +12,7 @@ use proto_model::spec::ProjectSpec;
 use super::super::{plan, release};
 use super::{routes, service, take_statuses};
 use crate::adoption;
-use crate::model::{FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
+use crate::model::{EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
 use crate::state::State;
 use crate::state::versions::ROUTE_CLASHES;
 
@@ -68,7 +68,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
     for finding in adoption::compare(&before, state).into_iter().filter(|finding| !finding.difference.is_empty()) {
-        state.record(finding.service.to_string(), "service-adopted", finding.difference);
+        state.record(&finding.service, "service-adopted", finding.difference);
     }
     Ok(recovery)
 }
@@ -78,7 +78,11 @@ fn mark_up(state: &mut State, id: NodeId) {
     if let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) {
         (node.reachability, node.leases_renewed, node.modified) = (Reachability::Up, state.clock, state.revision);
     }
-    state.record(state.node_name(id), "node-adopted", "the cluster manages the node's containers again".to_owned());
+    state.record(
+        EventSubject::cluster(state.node_name(id)),
+        "node-adopted",
+        "the cluster manages the node's containers again".to_owned(),
+    );
 }
 
 fn adopt_task(state: &mut State, node: NodeId, found: &FoundTask) {

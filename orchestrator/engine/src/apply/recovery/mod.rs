@@ -22,7 +22,9 @@ use super::{node, server, status};
 use crate::command::Command;
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
-use crate::model::{Brake, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo};
+use crate::model::{
+    Brake, EventSubject, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo,
+};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::state::versions::RECOVERY;
@@ -95,7 +97,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
     let down = Reachability::Down { since: state.clock, since_wall: state.wall };
     edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
-    state.record("cluster".to_owned(), "cluster-restored", format!("from revision {}", base.1));
+    state.record(EventSubject::cluster("cluster"), "cluster-restored", format!("from revision {}", base.1));
     Recovery {
         base,
         resumed: None,
@@ -106,6 +108,17 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
         ahead: BTreeMap::new(),
         volumes: OrdMap::new(),
         found: OrdMap::new(),
+    }
+}
+
+/// For a State that was just restored from a log with a gap; `before` is State before that gap. A server that did apply
+/// the missing command may have told the nodes, so they win over all that follows it, as they do over a backup. The
+/// later tasks are dropped, because their ids may have shifted: the nodes report those that exist.
+pub fn trust_nodes_since(state: &mut State, before: &State) {
+    let Some(recovery) = state.recovery.as_mut().map(Arc::make_mut) else { return };
+    recovery.base = recovery.base.min((before.epoch, before.revision));
+    for task in Vec::from_iter(state.tasks.range(before.next_task()..).map(|(id, _)| *id)) {
+        state.remove_task(task);
     }
 }
 

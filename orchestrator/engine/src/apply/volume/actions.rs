@@ -175,7 +175,7 @@ fn is_only_forgotten(state: &State, volume: &Volume) -> bool {
 fn remove(state: &mut State, volume: &Volume) {
     if is_only_forgotten(state, volume) {
         forget(state, &volume.key);
-        state.record(volume.key.title(), "volume-forgotten", format!("on {}", state.node_name(volume.key.node)));
+        state.record(&volume.key, "volume-forgotten", format!("on {}", state.node_name(volume.key.node)));
     } else {
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (true, false));
     }
@@ -237,7 +237,7 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     });
     let which = if empty { "an empty" } else { "the" };
     let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
-    state.record(key.title(), "volume-chosen", message);
+    state.record(key, "volume-chosen", message);
     retry_blocked(state, key.node, name);
 }
 
@@ -261,7 +261,7 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
         standby: Box::default(),
         ..source
     });
-    state.record(key.title(), "volume-moved", format!("to {}", state.node_name(node)));
+    state.record(key, "volume-moved", format!("to {}", state.node_name(node)));
     abandon(state, key);
 }
 
@@ -269,6 +269,6 @@ pub(in crate::apply) fn end_lock(state: &mut State, key: &VolumeKey, reason: &Re
     let end = state.volume(key).and_then(|volume| volume.locked_until);
     end.filter(|end| *end <= state.clock).ok_or("its lock has not expired")?;
     update(state, key, |volume| volume.locked_until = None);
-    state.record(key.title(), "volume-unlocked", reason.to_string());
+    state.record(key, "volume-unlocked", reason.to_string());
     Ok(())
 }

@@ -9,10 +9,10 @@ use super::records::follow_manifest;
 use crate::apply::{backup_targets, done};
 use crate::command::VolumeAction;
 use crate::copies::standby;
-use crate::model::Volume;
 use crate::model::copies::{
     CopyChange, CopyFailure, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
 };
+use crate::model::{EventSubject, Volume};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::words::ago;
@@ -36,7 +36,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::RemoveTarget { name } => backup_targets::remove(state, name)?,
         CopyChange::Copied { set, kind, outcome, warnings } => {
             for volume in records(state, set)? {
-                announce(state, volume.key.title(), *kind, volume.copy_log(*kind), outcome, warnings);
+                announce(state, (&volume.key).into(), *kind, volume.copy_log(*kind), outcome, warnings);
                 update(state, &volume.key, |volume| match kind {
                     CopyKind::Standby => note(&mut volume.standby, outcome, now),
                     CopyKind::Backup => note(&mut volume.backups, outcome, now),
@@ -45,7 +45,14 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         }
         CopyChange::StateSaved { target: name, outcome, warnings } => {
             let mut target = Arc::clone(state.backup_target(name).ok_or("the backup target was removed")?);
-            announce(state, format!("target:{name}"), CopyKind::Backup, &target.state_backups, outcome, warnings);
+            announce(
+                state,
+                EventSubject::cluster(format!("target:{name}")),
+                CopyKind::Backup,
+                &target.state_backups,
+                outcome,
+                warnings,
+            );
             note(&mut Arc::make_mut(&mut target).state_backups, outcome, now);
             state.backup_targets.insert(name.clone(), target);
         }
@@ -70,7 +77,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
                     "a volume's content was replaced; the previous data on {} is kept in Docker volume {name}",
                     state.node_name(to.node)
                 );
-                state.record(set.project.to_string(), "volume-set-aside", message);
+                state.record(&set.project, "volume-set-aside", message);
             }
         }
     }
@@ -100,7 +107,7 @@ fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
 /// A standby copy is renewed too often for an event each time.
 fn announce(
     state: &mut State,
-    subject: String,
+    subject: EventSubject,
     kind: CopyKind,
     before: &CopyLog,
     outcome: &CopyOutcome,
@@ -155,14 +162,14 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
         let taken = volume.standby.last_good.as_ref().map(|copy| ago(copy.taken_at, state.wall)).unwrap_or_default();
         match cause {
             SwitchCause::Promotion => state.record(
-                volume.key.title(),
+                &volume.key,
                 "volume-promoted",
                 format!("the standby copy on {host}, taken {taken}, is used from now on"),
             ),
             SwitchCause::Restore => {
                 let is_reported = state.found(to.node, &volume.docker_name).is_some();
                 update(state, &volume.key, |volume| volume.has_inherited_data |= is_reported);
-                state.record(volume.key.title(), "volume-restored", format!("on {host}"));
+                state.record(&volume.key, "volume-restored", format!("on {host}"));
             }
             SwitchCause::Move => {}
         }

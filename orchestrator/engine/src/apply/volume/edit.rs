@@ -6,7 +6,7 @@ use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;
 
-use crate::model::{Task, Volume, VolumeKey};
+use crate::model::{EventSubject, Task, Volume, VolumeKey};
 use crate::state::State;
 
 pub(super) fn update(state: &mut State, key: &VolumeKey, change: impl FnOnce(&mut Volume)) {
@@ -30,13 +30,13 @@ pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
     update(state, key, |volume| (volume.abandoned, volume.is_primary) = (true, false));
     let message = format!("the copy on {} is kept but not used; see `ctl volume list`", state.node_name(key.node));
-    state.record(key.title(), "volume-abandoned", message);
+    state.record(key, "volume-abandoned", message);
 }
 
 pub(super) fn reuse(state: &mut State, key: &VolumeKey) {
     update(state, key, |volume| volume.abandoned = false);
     let message = format!("the earlier copy on {} is used again", state.node_name(key.node));
-    state.record(key.title(), "volume-reused", message);
+    state.record(key, "volume-reused", message);
 }
 
 /// Drops a record. What an admin has allowed ends with the last copy, so that the next owner does not inherit it.
@@ -64,7 +64,7 @@ pub(super) fn retry_blocked(state: &mut State, node: NodeId, name: &str) {
 pub(in crate::apply) fn replace_tasks(state: &mut State, tasks: Vec<Arc<Task>>, why: &str) {
     for task in tasks.into_iter().filter(|task| task.is_wanted()) {
         state.record(
-            format!("{}.{}", task.service, task.slot),
+            EventSubject::slot(&task.service, task.slot),
             "task-stopping",
             format!("the task is being replaced: {why}"),
         );

@@ -93,7 +93,7 @@ fn withdraw_removals(state: &mut State) {
     for volume in state.volumes().filter(is_needed).cloned().collect::<Vec<_>>() {
         update(state, &volume.key, |volume| volume.removing = false);
         let message = "the pending removal of the volume was cancelled, because a service mounts it".to_owned();
-        state.record(volume.key.title(), "volume-kept", message);
+        state.record(&volume.key, "volume-kept", message);
     }
 }
 
@@ -108,7 +108,7 @@ fn announce_new_ties(state: &mut State) {
                  every node has that same data (as with NFS), set `x-wherry: {{shared_storage: [{}]}}`",
                 need.key
             );
-            state.record(service.key.to_string(), "failover-changed", message);
+            state.record(&service.key, "failover-changed", message);
         }
     }
 }
