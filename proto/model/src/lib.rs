@@ -15,6 +15,7 @@ pub mod endpoint;
 pub mod export;
 pub mod finding;
 pub mod gateway;
+pub mod hint;
 pub mod id;
 pub mod identity;
 pub mod image_name;
