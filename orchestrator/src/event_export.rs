@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::engine::exports::{next_events, note_loss};
+use crate::engine::exports::{next_events, note_loss, note_missed};
 use crate::engine::model::Event;
 use crate::engine::model::export::{ExportChange, StoredExport};
 use crate::engine::{Command, State};
@@ -63,7 +63,7 @@ impl EventExporter {
             let (state, now) = (states.borrow().clone(), self.clock.wall());
             let batch = next_events(&state, &export.settings, &mut progress, now);
             let outcome = Box::pin(self.send(&mut client, &state, &export.settings, &batch.events)).await;
-            let (count, through) = (batch.events.len() as u64, batch.through);
+            let (count, through, missed) = (batch.events.len() as u64, batch.through, batch.missed);
             let mut pause = if through < state.events_made() { Duration::ZERO } else { BATCH_EVERY };
             drop(state);
             let mut is_due = false;
@@ -73,6 +73,7 @@ impl EventExporter {
                 if let Some((lost, why)) = rejected(outcome, count) {
                     note_loss(&mut progress.status, Some(lost), &format!("events were rejected: {why}"), now);
                 }
+                note_missed(&mut progress.status, &export.settings, missed, now);
                 (progress.through, progress.status.problem) = (through, String::new());
                 is_due = count > 0 || through >= committed.through + SKIPPED_MAX;
                 backoff.reset();

@@ -26,18 +26,17 @@ pub struct EventBatch<'a> {
     pub events: Vec<(u64, &'a Event)>,
     /// The position once they are sent. It is also past the events that the export does not get.
     pub through: u64,
+    /// How many events before `through` State has dropped. Pass it to `note_missed` once the batch is sent.
+    pub missed: u64,
 }
 
 /// The next events to send. Moves `progress` past those that State no longer has, and counts them as lost.
 pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventProgress, now: Wall) -> EventBatch<'a> {
     let mut kept = state.events_after(progress.through).peekable();
     let missed = kept.peek().map_or(0, |(number, _)| number - progress.through - 1);
-    if missed > 0 {
-        progress.through += missed;
-        let count = Some(missed).filter(|_| export.project.is_none() && export.excluded.is_empty());
-        note_loss(&mut progress.status, count, "the cluster's oldest events were dropped before they were sent", now);
-    }
-    let (mut batch, mut bytes) = (EventBatch { events: Vec::new(), through: progress.through }, 0);
+    progress.through += missed;
+    note_missed(&mut progress.status, export, missed, now);
+    let (mut batch, mut bytes) = (EventBatch { events: Vec::new(), through: progress.through, missed: 0 }, 0);
     for (number, event) in kept {
         let is_far = batch.events.first().is_some_and(|(_, first)| event.at.0.abs_diff(first.at.0) > BATCH_SPAN_MAX_MS);
         // The next call counts the events that are missing at a gap.
@@ -45,13 +44,21 @@ pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventPr
         if is_far || is_after_gap || batch.events.len() == BATCH_EVENTS_MAX || bytes >= BATCH_BYTES_MAX {
             break;
         }
-        batch.through = number;
+        (batch.missed, batch.through) = (batch.missed + (number - batch.through - 1), number);
         if gets(state, export, event) {
             bytes += event.subject.len() + event.message.len();
             batch.events.push((number, event));
         }
     }
     batch
+}
+
+/// For events that State dropped before they were sent.
+pub fn note_missed(status: &mut ExportStatus, export: &Export, missed: u64, now: Wall) {
+    if missed > 0 {
+        let count = Some(missed).filter(|_| export.project.is_none() && export.excluded.is_empty());
+        note_loss(status, count, "the cluster's oldest events were dropped before they were sent", now);
+    }
 }
 
 /// `count` is `None` if it is unknown how many were lost.

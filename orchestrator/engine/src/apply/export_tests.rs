@@ -105,11 +105,9 @@ fn events_that_were_dropped_between_kept_ones_are_counted_too() {
     (0..EVENTS_KEPT + 7).for_each(|number| state.record(&noisy, "kind", number.to_string()));
     let mut progress = state.export("store").unwrap().events.clone();
     let batch = next_events(&state, &settings(), &mut progress, Wall(5));
-    assert_eq!((&*batch.events[0].1.message, batch.events.len(), progress.status.lost_records), ("old", 1, 0));
-    progress.through = batch.through;
-    let batch = next_events(&state, &settings(), &mut progress, Wall(5));
-    // The node's registration and the old event are kept in their place.
-    assert_eq!((&*batch.events[0].1.message, progress.status.lost_records), ("9", 9));
+    // The node's registration and the old event are kept in the place of two more.
+    assert_eq!((&*batch.events[0].1.message, &*batch.events[1].1.message), ("old", "9"));
+    assert_eq!((batch.events.len(), batch.missed, progress.status.lost_records), (500, 9, 0));
 }
 
 #[test]
