@@ -39,7 +39,8 @@ states! {
         NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
         PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
         JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed",
-        ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data"
+        ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
+        AlertsDropped = "alerts-dropped"
     }
     /// Of one run of a job. `Skipped`: an earlier run was active. `Missed`: no server led at its time. `Lost`: its node
     /// was lost, so its outcome is unknown.

@@ -7,10 +7,10 @@
 use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot};
 use proto_model::limits::{ALERT_CHANNELS_MAX, SILENCES_MAX};
 use proto_model::revision::Wall;
-use proto_model::states::ChannelType;
 use proto_model::task_state::Phase;
 use std::sync::Arc;
 
+use super::alert_queue::{enqueue, report_dropped};
 use super::done;
 use crate::model::alert::{FAILURES_COUNTED, RecentFailures};
 use crate::model::{
@@ -20,9 +20,6 @@ use crate::model::{
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ALERTS, State};
 use crate::words::span;
-
-/// Beyond this many notifications, a channel that cannot be reached loses the oldest.
-const QUEUE_MAX: usize = 200;
 
 pub(super) fn change(state: &mut State, change: &AlertChange) -> Outcome {
     let before = state.alerts.clone();
@@ -60,20 +57,25 @@ fn put_channel(state: &mut State, name: &str, channel: &AlertChannel, replace: b
         (&earlier.project, earlier.channel_type) == (&channel.project, channel.channel_type)
     };
     let (mut channel, kept) = (channel.clone(), earlier.filter(is_same).map(|earlier| earlier.queue.clone()));
+    if kept.is_none() {
+        alerts.dropped.remove(name);
+    }
     channel.queue = kept.unwrap_or_default();
-    for notification in alerts.firing(&channel) {
-        if channel.queue.iter().all(|queued| queued.key != notification.key) {
-            alerts.notified += 1;
-            enqueue(&mut channel, Notification { number: alerts.notified, ..notification });
+    let firing = alerts.firing(&channel);
+    alerts.channels.insert(name.to_owned(), Arc::new(channel));
+    for notification in firing {
+        if state.alerts.channels[name].queue.iter().all(|queued| queued.key != notification.key) {
+            state.alerts.notified += 1;
+            enqueue(state, name, Notification { number: state.alerts.notified, ..notification });
         }
     }
-    alerts.channels.insert(name.to_owned(), Arc::new(channel));
     Ok(())
 }
 
 fn remove_channel(alerts: &mut Alerts, name: &str) -> Result<(), String> {
     let none = || format!("there is no channel `{name}`; see `ctl alert list`");
     alerts.channels.remove(name).ok_or_else(none)?;
+    alerts.dropped.remove(name);
     if alerts.channels.is_empty() {
         alerts.tracked.clear();
     }
@@ -110,7 +112,8 @@ fn track(state: &mut State, key: &str, step: &AlertStep) {
         AlertStep::End => {
             if let Some(alert) = &earlier.fired {
                 state.record(&**alert, "alert-resolved", alert.summary.clone());
-                notify(&mut state.alerts, key, &earlier, Some(state.wall), |channel| {
+                let ended = Some(state.wall);
+                notify(state, key, &earlier, ended, |channel| {
                     alert.for_project(channel.project.as_ref())
                 });
             }
@@ -125,7 +128,7 @@ fn track(state: &mut State, key: &str, step: &AlertStep) {
 fn fire(state: &mut State, key: &str, tracked: &TrackedAlert, alert: &Arc<Alert>) -> Arc<Alert> {
     let earlier = tracked.fired.as_ref();
     let is_worse = earlier.is_none_or(|earlier| alert.is_worse_than(earlier));
-    notify(&mut state.alerts, key, tracked, None, |channel| {
+    notify(state, key, tracked, None, |channel| {
         let project = channel.project.as_ref();
         alert.for_project(project).filter(|_| is_worse || earlier.and_then(|told| told.for_project(project)).is_none())
     });
@@ -145,29 +148,18 @@ fn fire(state: &mut State, key: &str, tracked: &TrackedAlert, alert: &Arc<Alert>
 }
 
 fn notify(
-    alerts: &mut Alerts,
+    state: &mut State,
     key: &str,
     tracked: &TrackedAlert,
     ended: Option<Wall>,
     for_channel: impl Fn(&AlertChannel) -> Option<Arc<Alert>>,
 ) {
-    alerts.notified += 1;
-    for (name, mut channel) in alerts.channels.clone() {
+    state.alerts.notified += 1;
+    let (number, began) = (state.alerts.notified, tracked.since_wall);
+    for (name, channel) in state.alerts.channels.clone() {
         if let Some(alert) = for_channel(&channel) {
-            let notification =
-                Notification { number: alerts.notified, key: key.to_owned(), alert, began: tracked.since_wall, ended };
-            enqueue(Arc::make_mut(&mut channel), notification);
-            alerts.channels.insert(name, channel);
+            enqueue(state, &name, Notification { number, key: key.to_owned(), alert, began, ended });
         }
-    }
-}
-
-fn enqueue(channel: &mut AlertChannel, notification: Notification) {
-    if channel.channel_type != ChannelType::Heartbeat {
-        channel.queue.push_back(notification);
-    }
-    if channel.queue.len() > QUEUE_MAX {
-        channel.queue.pop_front();
     }
 }
 
@@ -181,6 +173,9 @@ fn delivered(state: &mut State, name: &str, through: u64, error: &str) {
     }
     if is_news {
         state.record(EventSubject::cluster(format!("channel/{name}")), "alert-undelivered", error.to_owned());
+    }
+    if error.is_empty() {
+        report_dropped(state, name);
     }
 }
 

@@ -2,6 +2,9 @@
 //!
 //! One file per family of commands. No side effects outside State.
 
+mod alert_queue;
+#[cfg(test)]
+mod alert_queue_tests;
 mod alerts;
 mod artifact;
 mod audit;

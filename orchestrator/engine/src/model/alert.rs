@@ -27,6 +27,9 @@ pub struct Alerts {
     pub failures: OrdMap<(ServiceKey, Slot), RecentFailures>,
     /// The number of the newest notification.
     pub notified: u64,
+    /// By channel: how many notifications its full queue has dropped since it was last told. Since State version 12.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub dropped: OrdMap<String, u64>,
 }
 
 /// Something that needs a person, in the words of `ctl why`.

@@ -4,6 +4,7 @@
 
 mod certificates;
 mod exports;
+mod grouping;
 mod hosts;
 mod schedules;
 mod services;
@@ -60,6 +61,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     schedules::find(state, moment, &mut found);
     exports::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
+    grouping::group(state, moment, &mut found);
     for lines in found.values_mut().flat_map(|condition| condition.alert.affected.values_mut()) {
         if lines.len() > AFFECTED_MAX {
             let more = lines.len() - AFFECTED_MAX;
