@@ -23,7 +23,7 @@ use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPa
 use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
 use super::plan::Plan;
 use super::state::versions::{
-    ALERTS, CONSOLE, EXPORTS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED,
+    ALERTS, CONSOLE, EXPORTS, POOLS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED,
 };
 use super::state::versions::{
     FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
@@ -322,6 +322,7 @@ impl Command {
             } => INVENTORIES,
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
             Command::ReportConditions { conditions, .. } if conditions.shutting_down => SHUTDOWNS,
+            Command::ChangeSettings { change: SettingsChange::Limit { .. }, .. } => POOLS,
             Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,
             Command::RegisterNode { info } if !info.other_addresses.is_empty() => ISOLATION,
             Command::RegisterNode { info } if !info.routes.is_empty() => SHIPPING,

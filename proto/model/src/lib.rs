@@ -29,6 +29,7 @@ pub mod names;
 pub mod needs;
 pub mod node;
 pub mod overlay;
+pub mod pool;
 pub mod ranges;
 pub mod revision;
 mod route_size;

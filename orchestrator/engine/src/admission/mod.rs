@@ -8,6 +8,7 @@ pub(crate) mod failover;
 pub(crate) mod fixed_addresses;
 pub(crate) mod forward_auth;
 pub mod labels;
+pub mod pools;
 pub mod quota;
 pub(crate) mod recovered_volumes;
 mod reserved_ports;

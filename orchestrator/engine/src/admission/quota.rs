@@ -43,7 +43,7 @@ const RESOURCES: [Resource; 3] = [
 ];
 
 /// A service, and how many replicas of it count.
-type Claim<'a> = (&'a ServiceName, &'a ServiceSpec, u64);
+pub(super) type Claim<'a> = (&'a ServiceName, &'a ServiceSpec, u64);
 
 /// It is apart from the other rules, because an automatic rollback must not fail for it.
 pub(crate) fn admit(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
@@ -93,7 +93,7 @@ fn present<'a>(state: &'a State, project: &ProjectName) -> Vec<Claim<'a>> {
 }
 
 /// The services of `spec`, and the containers of `ctl run` that have not exited. A job counts as one run.
-fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'a>> {
+pub(super) fn claims<'a>(state: &'a State, spec: &'a ProjectSpec) -> Vec<Claim<'a>> {
     let count = |service: &ServiceSpec| match &service.job {
         Some(job) if !job.every_node => 1,
         None if service.mode == ServiceMode::Replicated => service.replicas_max().into(),

@@ -42,6 +42,8 @@ mod node;
 mod node_tests;
 mod one_off;
 mod plan;
+#[cfg(test)]
+mod pool_tests;
 mod project;
 mod project_settings;
 mod recovery;
@@ -65,6 +67,7 @@ mod volume;
 #[cfg(test)]
 mod world;
 
+use crate::admission::pools;
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
@@ -91,10 +94,12 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.revision.0 += 1;
     let services = state.services.clone();
     let release = author::release_of(state, &stamped.command);
-    let outcome = match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
-        Some(project) => restricted::within(state, project, &stamped.command, dispatch),
-        None => dispatch(state, &stamped.command),
-    };
+    let outcome = refuse_upload(state, stamped).unwrap_or_else(|| {
+        match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
+            Some(project) => restricted::within(state, project, &stamped.command, dispatch),
+            None => dispatch(state, &stamped.command),
+        }
+    });
     jobs::follow_services(state, &services);
     if let Some(by) = &stamped.by {
         author::record(state, by, &stamped.command, release);
@@ -109,6 +114,13 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
         assert!(broken.is_empty(), "after {:?}: {broken:#?}", stamped.command);
     }
     outcome
+}
+
+/// What the servers store for themselves, such as certificates, has no caller and is never refused.
+fn refuse_upload(state: &State, stamped: &Stamped) -> Option<Outcome> {
+    let (Command::PutBlob { digest, content, .. }, Some(by)) = (&stamped.command, &stamped.by) else { return None };
+    let problem = pools::admit_uploads(state, by.project.as_ref(), &[(digest.clone(), content.size())])?;
+    Some(Outcome::Rejected(Rejection::Inadmissible(vec![problem])))
 }
 
 fn dispatch(state: &mut State, command: &Command) -> Outcome {

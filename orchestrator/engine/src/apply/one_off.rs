@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use super::refusal::{self, refused};
 use super::{done, release};
+use crate::admission::{pools, quota};
 use crate::jobs::{ONE_OFFS_MAX, has_too_many_one_offs};
 use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
@@ -33,7 +34,7 @@ pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, option
                 .to_owned();
         return refused(of, &format!("the project has reached its limit of {ONE_OFFS_MAX} one-off containers"), hint);
     }
-    if let Some(problem) = crate::admission::quota::admit_one_off(state, &original) {
+    if let Some(problem) = quota::admit_one_off(state, &original).or_else(|| pools::admit_one_off(state, &original)) {
         return Outcome::Rejected(Rejection::Inadmissible(vec![problem]));
     }
     let mut spec = spec(&original.spec, options);

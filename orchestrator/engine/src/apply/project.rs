@@ -184,6 +184,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
     wanted.replicas = replicas;
     let mut problems = admission::admit(state, &spec);
     problems.extend(admission::quota::admit(state, &spec));
+    problems.extend(admission::pools::admit(state, &spec));
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }

@@ -7,8 +7,10 @@ use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
 use super::done;
+use crate::admission::pools;
 use crate::model::{ProjectSettings, SettingsChange, StoredSecret};
 use crate::outcome::{Outcome, Rejection};
+use crate::placement::filter::Bytes;
 use crate::state::State;
 
 pub(super) fn change(state: &mut State, project: Option<&ProjectName>, change: &SettingsChange) -> Outcome {
@@ -16,6 +18,9 @@ pub(super) fn change(state: &mut State, project: Option<&ProjectName>, change: &
     match changed(state, before.clone(), change) {
         Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
         Ok(after) => {
+            if let Some(problem) = pools::admit_settings(state, project, &after) {
+                return Outcome::Rejected(Rejection::WrongState(format!("{}; {}", problem.message, problem.hint)));
+            }
             let changed = after != before;
             put(state, project, after);
             done(state, changed)
@@ -27,6 +32,8 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
     match change {
         SettingsChange::Permissions { grant, revoke } => settings.granted = &(&settings.granted | grant) - revoke,
         SettingsChange::Quota(quota) => settings.quota = *quota,
+        SettingsChange::Limit { pool, bytes: Some(bytes) } => _ = settings.limits.insert(*pool, *bytes),
+        SettingsChange::Limit { pool, bytes: None } => _ = settings.limits.remove(pool),
         SettingsChange::PutLogin { registry, login } => _ = settings.logins.insert(registry.clone(), login.clone()),
         SettingsChange::RemoveLogin { registry } => {
             let none = || {
@@ -94,11 +101,8 @@ pub(super) fn forget_pulled(state: &mut State, spec: &ProjectSpec) {
 /// After a restore without the sealing key.
 pub(super) fn forget_sealed(state: &mut State) {
     for (project, settings) in state.project_settings.clone() {
-        put(
-            state,
-            project.as_ref(),
-            ProjectSettings { granted: settings.granted.clone(), quota: settings.quota, ..Default::default() },
-        );
+        let ProjectSettings { granted, quota, limits, .. } = (*settings).clone();
+        put(state, project.as_ref(), ProjectSettings { granted, quota, limits, ..Default::default() });
     }
 }
 
@@ -115,6 +119,10 @@ pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String
         }
         SettingsChange::RemoveLogin { registry } => ("RemoveLogin", format!("registry/{registry}"), String::new()),
         SettingsChange::Quota(quota) => ("SetQuota", "quota".to_owned(), crate::admission::quota::describe(quota)),
+        SettingsChange::Limit { pool, bytes } => {
+            let detail = bytes.map_or("the default".to_owned(), |bytes| Bytes(bytes).to_string());
+            ("SetPoolLimit", format!("pool/{pool}"), detail)
+        }
         SettingsChange::PutSecret { name, .. } => ("PutSecret", format!("secret/{name}"), String::new()),
         SettingsChange::RemoveSecret { name } => ("RemoveSecret", format!("secret/{name}"), String::new()),
         SettingsChange::Pulled { image, digest } => ("PullImage", format!("image/{image}"), digest.clone()),

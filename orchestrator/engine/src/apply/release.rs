@@ -28,6 +28,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     let NewRelease { spec, origin, mut notices } = made;
     let mut problems = admission::admit(state, &spec);
     problems.extend(admission::quota::admit(state, &spec));
+    problems.extend(admission::pools::admit(state, &spec));
     if let Some(present) = present.filter(|_| origin == Origin::Applied) {
         problems.extend(admission::directories::admit(present.spec(), &spec));
         problems.extend(crate::artifacts::admit_release(state, &spec));

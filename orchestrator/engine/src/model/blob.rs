@@ -6,6 +6,11 @@ use proto_model::spec::BlobKind;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// How long an unreferenced blob is kept, because an apply uploads it before the spec that references it.
+pub const BLOB_KEPT_MS: u64 = 3_600_000;
+/// What encryption adds to a secret's bytes.
+const TAG_BYTES: usize = 16;
+
 /// One config's or secret's content.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -47,6 +52,14 @@ pub enum Content {
 // === impl Content ===
 
 impl Content {
+    /// The size of the plaintext, in bytes.
+    pub fn size(&self) -> usize {
+        match self {
+            Content::Plain { bytes } => bytes.len(),
+            Content::Sealed { bytes, .. } => bytes.len().saturating_sub(TAG_BYTES),
+        }
+    }
+
     /// The id of the sealing key; `None` for plaintext.
     pub fn key_id(&self) -> Option<&str> {
         match self {

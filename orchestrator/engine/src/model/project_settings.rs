@@ -2,6 +2,7 @@
 
 use proto_model::id::BlobDigest;
 use proto_model::needs::Grants;
+use proto_model::pool::Pool;
 use proto_model::revision::Wall;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -20,6 +21,10 @@ pub struct ProjectSettings {
     pub pulled: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub quota: Quota,
+    /// In bytes, where an admin has set them: a project's shares, or the limits on the sums of all projects. Since State
+    /// version 12.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub limits: BTreeMap<Pool, u64>,
 }
 
 /// How much of the cluster a project may have.
@@ -58,6 +63,8 @@ pub enum SettingsChange {
     RemoveSecret { name: String },
     Pulled { image: String, digest: String },
     Quota(Quota),
+    /// `None` returns to the default.
+    Limit { pool: Pool, bytes: Option<u64> },
 }
 
 impl ProjectSettings {

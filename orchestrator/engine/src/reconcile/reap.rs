@@ -6,11 +6,9 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::worklist::Worklist;
+pub use crate::model::blob::BLOB_KEPT_MS;
 use crate::plan::Change;
 use crate::reason::Reason;
-
-/// How long an unreferenced blob is kept, because an apply uploads it before the spec that references it.
-pub const BLOB_KEPT_MS: u64 = 3_600_000;
 
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     for (digest, _) in expiries(draft.work).filter(|(_, at)| *at <= now) {

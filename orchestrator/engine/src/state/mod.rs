@@ -12,6 +12,7 @@ pub(crate) mod hash;
 mod history;
 pub mod invariant;
 mod ownership;
+mod pools;
 pub(crate) mod requests;
 mod schedules;
 mod sealing;
