@@ -13,6 +13,7 @@ use agent_dataplane::network::plan::NetworkPlan;
 use agent_dataplane::network::ruleset::{discovery_address, echo_address};
 use agent_dataplane::publish::publish;
 use proto::assignment::NodeNetwork;
+use proto::command;
 use tokio::sync::watch;
 
 /// Probe interval while DNS works: a firewall may be enabled at any time.
@@ -77,8 +78,8 @@ fn diagnose(plan: &NetworkPlan) -> Option<String> {
 fn forwarding_advice(bridge: &str) -> String {
     format!(
         "containers on this node cannot reach each other: a firewall blocks forwarding; allow it with \
-         `iptables -I FORWARD -i {bridge} -o {bridge} -j ACCEPT`, or in an nftables forward chain with \
-         `iifname {bridge} oifname {bridge} accept`"
+         `{}`, or in an nftables forward chain with `iifname {bridge} oifname {bridge} accept`",
+        command!("iptables -I FORWARD -i {} -o {} -j ACCEPT", bridge, bridge)
     )
 }
 
@@ -111,14 +112,21 @@ fn advice(blocked: &str, network: &NodeNetwork, has_ufw: bool) -> String {
     let NodeNetwork { subnet, prefix, gateway } = network;
     let port = PORT;
     let command = if has_ufw {
-        format!("`ufw allow from {subnet}/{prefix} to {gateway} port {port}`")
+        command!("ufw allow from {}/{} to {} port {}", subnet, prefix, gateway, port)
     } else {
-        let rule = |protocol| {
-            format!("iptables -I INPUT -s {subnet}/{prefix} -d {gateway} -p {protocol} --dport {port} -j ACCEPT")
+        let rule = |protocol: &str| {
+            command!(
+                "iptables -I INPUT -s {}/{} -d {} -p {} --dport {} -j ACCEPT",
+                subnet,
+                prefix,
+                gateway,
+                protocol,
+                port
+            )
         };
-        format!("`{} && {}`", rule("udp"), rule("tcp"))
+        command!("{} && {}", rule("udp"), rule("tcp"))
     };
-    format!("containers on this node cannot {blocked}: the firewall blocks DNS to {gateway}; allow it with {command}")
+    format!("containers on this node cannot {blocked}: the firewall blocks DNS to {gateway}; allow it with `{command}`")
 }
 
 #[cfg(test)]

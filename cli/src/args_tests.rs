@@ -63,7 +63,7 @@ fn a_word_mistyped_is_answered_with_the_one_meant() {
 fn up_remembers_its_file_and_project() {
     let args = Args::of_words("ctl up --file=x.yml --project=shop -d web".split(' ')).expect("is hidden");
     let Command::Up(up) = args.command else { panic!("another command") };
-    assert_eq!(up.selection(), " --file=x.yml --project=shop");
+    assert_eq!(up.selection().to_string(), "--file=x.yml --project=shop");
 }
 
 #[test]

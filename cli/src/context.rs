@@ -8,6 +8,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use proto::command;
 use proto::join_token::JoinToken;
 use proto::peer::{
     self, EnrolError, IdentityFileError, KEY_NOT_PROVED, KeyError, PrivateKey, Remote, StoredIdentity, usable_addresses,
@@ -81,7 +82,8 @@ impl Contexts {
             Some(kept) if kept.cluster().map_err(|e| unusable(name, &e))? != token.cluster => {
                 return Err(Failure::refused(format!("context {name} belongs to a different cluster than the token"))
                     .hint(format!(
-                        "choose another name, or first remove the context with `ctl context remove {name}`"
+                        "choose another name, or first remove the context with `{}`",
+                        command!("ctl context remove {}", name)
                     )));
             }
             Some(kept) => kept.key().map_err(|e| unusable(name, &e))?,
@@ -138,8 +140,8 @@ impl Contexts {
             return Err(Failure::refused(format!("the certificate of context {name} has expired"))
                 .hint("ask an admin to create a new token with `ctl token create operator`")
                 .hint(format!(
-                    "then run `ctl context add {name} --server {} --token-file FILE`",
-                    kept.servers.join(",")
+                    "then run `{}`",
+                    command!("ctl context add {} --server {} --token-file FILE", name, kept.servers.join(","))
                 )));
         }
         let remote = kept.remote().map_err(|e| unusable(name, &e))?;
@@ -223,14 +225,17 @@ fn check(name: &str) -> Result<(), Failure> {
 fn absent(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no context `{name}`"));
     match others {
-        [] => failure.hint(format!("add the context with `ctl context add {name} --server HOST --token-file FILE`")),
+        [] => failure.hint(format!(
+            "add the context with `{}`",
+            command!("ctl context add {} --server HOST --token-file FILE", name)
+        )),
         others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
 
 fn unusable(name: &str, error: &IdentityFileError) -> Failure {
     Failure::refused(format!("context {name} cannot be used: {error}"))
-        .hint(format!("remove the context with `ctl context remove {name}`, and add it again"))
+        .hint(format!("remove the context with `{}`, and add it again", command!("ctl context remove {}", name)))
 }
 
 fn cannot(verb: &str, path: &Path, error: &io::Error) -> Failure {

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::CommandFactory;
 
+use proto::command;
+
 use crate::args::{Args, ManifestArgs};
 use crate::exit::Failure;
 
@@ -63,14 +65,17 @@ pub fn move_behind_verb(
     } else if !verb.is_hide_set()
         && let Some((name, _)) = options.iter().find(|(name, _)| !takes(verb, name) && !takes(&root, name))
     {
-        let typed = Vec::from_iter((verb_at..rest_at).filter_map(word)).join(" ");
+        let typed = proto::hint::list((verb_at..rest_at).filter_map(word));
         let hint = match takes(verb, "project") {
             true => {
-                format!("this command does not read a Compose file; select the project with `ctl {typed} -p PROJECT`")
+                format!(
+                    "this command does not read a Compose file; select the project with `{}`",
+                    command!("ctl {} -p PROJECT", typed)
+                )
             }
-            false => format!("see `ctl {typed} --help`"),
+            false => format!("see `{}`", command!("ctl {} --help", typed)),
         };
-        return Err(Failure::usage(format!("`ctl {typed}` does not accept --{name}")).hint(hint));
+        return Err(Failure::usage(format!("`{}` does not accept --{name}", command!("ctl {}", typed))).hint(hint));
     }
     let options = Vec::from_iter(options.iter().map(|(name, value)| OsString::from(format!("--{name}={value}"))));
     Ok([&words[..1], &words[verb_at..rest_at], &options[..], &words[rest_at..]].concat())

@@ -42,6 +42,7 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use clap::error::ErrorKind;
+use proto::command;
 use proto::v1::LifecycleAction;
 
 use args::{
@@ -233,7 +234,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Version(args) => command::version::run(session, args).await,
         // The usual hints mean the file of this directory, which may be another project.
         Command::Up(args) if !args.selection().is_empty() => {
-            Err(elsewhere("up", &[format!("ctl apply{}", args.selection()).as_str()]))
+            Err(elsewhere("up", &[command!("ctl apply {}", args.selection()).to_string().as_str()]))
         }
         Command::Down(args) if !args.selection().is_empty() => Err(elsewhere("down", &["ctl delete project PROJECT"])),
         Command::Up(_) => Err(elsewhere("up", &["ctl apply", "ctl dev"])),
@@ -254,7 +255,7 @@ fn complete(shell: &str, words: &[OsString]) -> ExitCode {
 
 /// The error for a Docker-style command that ctl lacks, with the equivalents to use.
 fn elsewhere(word: &str, ours: &[&str]) -> Failure {
-    Failure::usage(format!("there is no `ctl {word}`")).hint(format!("use `{}`", ours.join("` or `")))
+    Failure::usage(format!("there is no `{}`", command!("ctl {}", word))).hint(format!("use `{}`", ours.join("` or `")))
 }
 
 /// Prints clap's output: help and version to stdout, errors to stderr.

@@ -4,6 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
+use proto::command;
+
 use crate::args::Target;
 use crate::exit::{Exit, Failure};
 use crate::platform::environment;
@@ -98,7 +100,7 @@ pub fn alive(path: &Path) -> bool {
 fn no_such(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no dev cluster `{name}`"));
     match others {
-        [] => failure.hint(format!("start the cluster with `ctl dev --name {name}`")),
+        [] => failure.hint(format!("start the cluster with `{}`", command!("ctl dev --name {}", name))),
         others => failure.hint(format!("available: {}", others.join(", "))),
     }
 }
@@ -111,7 +113,9 @@ fn nothing_runs(stopped: &[String]) -> Failure {
     }
     let failure = Failure::new(Exit::Unreachable, "no server is running on this machine");
     let failure = match stopped {
-        [one] if one != DEFAULT_DEV => failure.hint(format!("start your dev cluster with `ctl dev --name {one}`")),
+        [one] if one != DEFAULT_DEV => {
+            failure.hint(format!("start your dev cluster with `{}`", command!("ctl dev --name {}", one)))
+        }
         _ => failure.hint("start a local cluster with `ctl dev`"),
     };
     if environment::is_root() {
@@ -123,8 +127,10 @@ fn nothing_runs(stopped: &[String]) -> Failure {
 fn several_run(names: &[&String]) -> Failure {
     let list: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
     let message = format!("several dev clusters are running: {}", list.join(", "));
-    Failure::usage(message)
-        .hint(format!("select a cluster with --cluster NAME or WHERRY_DEV, such as `ctl --cluster {} ps`", list[0]))
+    Failure::usage(message).hint(format!(
+        "select a cluster with --cluster NAME or WHERRY_DEV, such as `{}`",
+        command!("ctl --cluster {} ps", list[0])
+    ))
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{OPERATORS_PORT, Remote, Trust, with_port};
 
@@ -117,16 +119,16 @@ impl Session {
     }
 
     /// `ctl` plus the options that select this cluster, as a prefix for suggested commands.
-    pub fn ctl(&self) -> String {
+    pub fn ctl(&self) -> CommandLine {
         if let Some(name) = self.target.context.as_ref().filter(|_| !self.env.contains_key("WHERRY_CONTEXT")) {
-            return format!("ctl --context {name}");
+            return command!("ctl --context {}", name);
         }
         match (&self.target.socket, &self.target.cluster) {
-            (Some(path), _) if !self.env.contains_key("WHERRY_SOCKET") => format!("ctl --socket {}", path.display()),
+            (Some(path), _) if !self.env.contains_key("WHERRY_SOCKET") => command!("ctl --socket {}", path.display()),
             (None, Some(name)) if !self.env.contains_key("WHERRY_DEV") && name != paths::DEFAULT_DEV => {
-                format!("ctl --cluster {name}")
+                command!("ctl --cluster {}", name)
             }
-            _ => "ctl".to_owned(),
+            _ => command!("ctl"),
         }
     }
 }

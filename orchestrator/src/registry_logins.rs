@@ -1,5 +1,6 @@
 //! Unseals a project's registry login for one pull. Nothing leaves this server before the audit has it.
 
+use proto::command;
 use proto::id::ProjectName;
 use proto::image_name::registry;
 use proto::needs::Permission;
@@ -45,8 +46,8 @@ impl RegistryLogins<'_> {
         let blob = self.raft.state().borrow().blob(&stored.password).cloned();
         let blob = blob.ok_or_else(|| {
             Status::not_found(format!(
-                "the login for {registry} has been removed; log in again with `ctl registry login {registry} \
-                 -u USER -p PROJECT`"
+                "the login for {registry} has been removed; log in again with `{}`",
+                command!("ctl registry login {} -u USER -p PROJECT", registry)
             ))
         })?;
         let content: Zeroizing<Vec<u8>> = self.sealer.unseal(&blob).map_err(|e| Status::unavailable(e.to_string()))?;

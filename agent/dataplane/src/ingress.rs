@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig, Split, TraceExport, WakeSignal};
+use proto::command;
 use proto::endpoint::EndpointTable;
 use proto::export::Signal;
 use proto::gateway::{CONSOLE_SERVICE, ServiceRoute};
@@ -264,7 +265,7 @@ fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> Strin
     }
     let setting = if entrypoint == Entrypoint::Http { "http-port" } else { "https-port" };
     format!(
-        "port {number} is used by {UNNAMED}; stop that program, or move the gateway to another port with `ctl gateway \
-     settings {setting}=PORT`"
+        "port {number} is used by {UNNAMED}; stop that program, or move the gateway to another port with `{}`",
+        command!("ctl gateway settings {}=PORT", setting)
     )
 }

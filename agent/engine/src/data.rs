@@ -5,6 +5,7 @@
 
 use proto_model::assignment::Assignment;
 use proto_model::cause::DATA_BLOCKED;
+use proto_model::command;
 use proto_model::inventory::{DataCheck, Inventory, describe};
 
 use super::observed::VolumesByPath;
@@ -26,8 +27,10 @@ pub fn verify(checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
 
 fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     let (what, title) = (describe(&check.name), &check.title);
-    let promote = check.has_standby.then(|| format!("switch to the standby copy: `ctl volume promote {title}`"));
-    let empty = format!("start the service without the data: `ctl volume use {title} --empty`");
+    let promote = check
+        .has_standby
+        .then(|| format!("switch to the standby copy: `{}`", command!("ctl volume promote {}", title)));
+    let empty = format!("start the service without the data: `{}`", command!("ctl volume use {} --empty", title));
     let Some(found) = now.found.get(&check.name) else {
         let hint = format!("restore it if you can. Otherwise, {}", promote.unwrap_or(empty));
         return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
@@ -41,14 +44,15 @@ fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
         return Some(format!("{what} was deleted and replaced by an empty volume; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled {
-        let hint =
-            promote.unwrap_or_else(|| format!("if it holds the right data, accept it with `ctl volume use {title}`"));
+        let hint = promote.unwrap_or_else(|| {
+            format!("if it holds the right data, accept it with `{}`", command!("ctl volume use {}", title))
+        });
         return Some(format!("{what} was deleted and then recreated outside Wherry; {hint}"));
     }
     let container = found.foreign_writer(&check.allowed_writers).filter(|_| check.exclusive)?;
     Some(format!(
-        "the container `{container}` can write to {what}; stop that container, or allow it to write: `ctl volume \
-         allow-writer {title} {container}`"
+        "the container `{container}` can write to {what}; stop that container, or allow it to write: `{}`",
+        command!("ctl volume allow-writer {} {}", title, container)
     ))
 }
 

@@ -11,6 +11,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use agent_dataplane::network::kernel;
+use proto::command;
 use proto::finding::{Finding, Level};
 use proto::node::FEATURE_NO_MEMORY_CGROUP;
 use proto::overlay::VXLAN_PORT;
@@ -121,7 +122,7 @@ fn ports(plan: &HostPlan<'_>) -> Vec<Finding> {
     let udp = |port: &u16| UdpSocket::bind((Ipv4Addr::UNSPECIFIED, *port)).is_err_and(in_use);
     let taken = |level, protocol: &str, port: u16, needed_by: &str| {
         Finding::new("ports", level, format!("port {port}/{protocol} is in use, and {needed_by}"))
-            .remedy(format!("stop the program that `ss -lnp sport = :{port}` shows"))
+            .remedy(format!("stop the program that `{}` shows", command!("ss -lnp sport = :{}", port)))
     };
     let servers = plan
         .tcp_ports()
@@ -150,8 +151,8 @@ fn with_package(finding: Finding, package: &str) -> Finding {
         return finding.remedy("install it with the system's package manager");
     }
     // A new server is often still busy with its own first upgrade.
-    let install = "DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y";
-    finding.command(format!("apt-get update && {install} {package}"))
+    let install = command!("DEBIAN_FRONTEND=noninteractive apt-get -o DPkg::Lock::Timeout=300 install -y {}", package);
+    finding.command(command!("apt-get update && {}", install))
 }
 
 fn is_installed(program: &str) -> bool {

@@ -1,6 +1,7 @@
 //! `cp`: tar archives into and out of a container. Docker confines paths and links to the container.
 
 use futures_util::{StreamExt, TryStreamExt};
+use proto::command;
 use proto::spec::MountSource;
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1;
@@ -82,7 +83,11 @@ async fn resolve(target: &StreamTarget<'_>, path: &str, follow: bool) -> Result<
     let mut kind = target.access.path_kind(&target.container, &path).await?;
     // Docker answers the same for a missing path and a missing container.
     if kind == PathKind::Missing && target.access.path_kind(&target.container, "/").await? == PathKind::Missing {
-        return Err(problem(format!("{0} has no container now; see `ctl why {0}`", target.name)));
+        return Err(problem(format!(
+            "{} has no container now; see `{}`",
+            target.name,
+            command!("ctl why {}", target.name)
+        )));
     }
     if let (PathKind::Link(to), true) = (&kind, follow) {
         path = to.clone();
@@ -99,9 +104,8 @@ fn refuse_tmpfs(target: &StreamTarget<'_>, path: &Path) -> Result<(), StreamErro
     let mounts = spec.mounts.iter().map(|m| (m.target.as_str(), matches!(m.source, MountSource::Tmpfs { .. })));
     match hidden.chain(mounts).filter(|(at, _)| path.starts_with(at)).max_by_key(|(at, _)| at.len()) {
         Some((at, true)) => Err(problem(format!(
-            "`{at}` is an in-memory file system, which Docker cannot copy to or from; pipe the files through `ctl \
-             exec {} tar`",
-            target.name
+            "`{at}` is an in-memory file system, which Docker cannot copy to or from; pipe the files through `{}`",
+            command!("ctl exec {} tar", target.name)
         ))),
         _ => Ok(()),
     }

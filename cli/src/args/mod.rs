@@ -27,6 +27,8 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Parser, Subcommand, ValueEnum};
 
+use proto::hint::CommandLine;
+
 use crate::name::kind::NameKind;
 
 pub use access::*;
@@ -207,11 +209,11 @@ pub struct IgnoredArgs {
 }
 
 impl IgnoredArgs {
-    /// The options among them that choose files or a project, each after a space.
-    pub fn selection(&self) -> String {
-        let selects =
-            |word: &str| matches!(word.split_once('='), Some(("--file" | "--project" | "--profile" | "--env-file", _)));
-        self.rest.iter().filter(|word| selects(word)).flat_map(|word| [" ", word.as_str()]).collect()
+    /// The options among them that choose files or a project.
+    pub fn selection(&self) -> CommandLine {
+        let options = self.rest.iter().filter_map(|word| word.strip_prefix("--")?.split_once('='));
+        let selecting = options.filter(|(name, _)| ["file", "project", "profile", "env-file"].contains(name));
+        selecting.map(|(name, value)| proto::command!("--{}={}", name, value)).collect()
     }
 }
 

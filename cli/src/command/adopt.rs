@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use proto::hint::CommandLine;
 use proto::v1;
 use tokio::time::Instant;
 
@@ -24,7 +25,7 @@ pub async fn run(session: &mut Session, args: &ClusterAdoptArgs) -> Result<Exit,
 pub(super) async fn with(
     session: &mut Session,
     client: &Client,
-    ctl: &str,
+    ctl: &CommandLine,
     args: &ClusterAdoptArgs,
 ) -> Result<Exit, Failure> {
     let adoption = reports(session, client, if args.dry_run { Duration::ZERO } else { args.timeout }).await?;

@@ -1,5 +1,6 @@
 //! `ctl alert`: channels and silences.
 
+use proto::command;
 use proto::limits::CHANNEL_URL_MAX_BYTES;
 use proto::v1;
 use serde_json::json;
@@ -9,7 +10,6 @@ use crate::args::{AlertAddArgs, AlertCommand, Format, SettingsListArgs, SilenceA
 use crate::exit::{Exit, Failure};
 use crate::name;
 use crate::output::json::{List, to_json, to_yaml};
-use crate::output::shell_word;
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
@@ -61,7 +61,7 @@ async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> 
         session.terminal.notes([format!("there is no project {project} yet")]);
     }
     let ctl = session.ctl();
-    session.terminal.say(&format!("{} {ctl} alert test {}", paint(DIM, "next:"), shell_word(name)));
+    session.terminal.say(&format!("{} {}", paint(DIM, "next:"), command!("{} alert test {}", ctl, name)));
     Ok(())
 }
 

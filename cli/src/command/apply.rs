@@ -6,6 +6,7 @@ use super::take_over;
 use std::collections::BTreeSet;
 
 use compose::Loaded;
+use proto::command;
 use proto::id::ServiceName;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
 use proto::states::{ServiceChange, VolumeState};
@@ -106,7 +107,10 @@ async fn await_release(
         let ctl = session.ctl();
         session.terminal.say(&paint(
             DIM,
-            &format!("not waiting for the services to become ready; check them with `{ctl} ps -p {}`", spec.name),
+            &format!(
+                "not waiting for the services to become ready; check them with `{}`",
+                command!("{} ps -p {}", ctl, spec.name)
+            ),
         ));
         return Ok(Exit::Done);
     }
@@ -231,7 +235,11 @@ fn say_anonymous_volumes(
 fn suggest(session: &mut Session, spec: &ProjectSpec) {
     if let Some(service) = entrance(spec) {
         let ctl = session.ctl();
-        session.terminal.say(&format!("\n{} {ctl} logs -f {}/{service}", paint(DIM, "next:"), spec.name));
+        session.terminal.say(&format!(
+            "\n{} {}",
+            paint(DIM, "next:"),
+            command!("{} logs -f {}/{}", ctl, spec.name, service)
+        ));
     }
 }
 

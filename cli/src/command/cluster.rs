@@ -7,6 +7,8 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::needs::Permission;
 use proto::peer::{AGENTS_PORT, with_port};
@@ -25,7 +27,6 @@ use crate::host::processes::{self, Launch};
 use crate::host::supervisor::Supervisor;
 use crate::host::survey::is_own;
 use crate::host::{agent_files, files, saved_flags};
-use crate::output::shell_word;
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::token_text;
@@ -50,9 +51,10 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     if is_only_node || layout.server.join(JOINED_AS_SERVER).exists() {
         let dir = dir_flag(&args.host);
         let again = format!(
-            "if you meant to upgrade this host, run `{} cluster upgrade --local{dir}`. If you meant to start \
-             Wherry again, such as after a reboot, run `wherry cluster join SERVER{dir}`",
-            called(&processes::program()?)
+            "if you meant to upgrade this host, run `{}`. If you meant to start Wherry \
+             again, such as after a reboot, run `{}`",
+            command!("{} cluster upgrade --local {}", called(&processes::program()?), dir),
+            command!("wherry cluster join SERVER {}", dir)
         );
         let failure = has_joined("a cluster", &args.host).hint(again);
         return Err(if is_only_node { restore::offer(&layout, failure) } else { failure });
@@ -98,8 +100,9 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     }
     let times = if uses == 1 { "once".to_owned() } else { format!("{uses} times") };
     let note = format!(
-        "to add a host, run the join command below on that host. The token can be used {times} and expires in \
-         one hour. Create more tokens with `{ctl} token create {kind}`"
+        "to add a host, run the join command below on that host. The token can be used {times} and expires in one \
+         hour. Create more tokens with `{}`",
+        command!("{} token create {}", ctl, kind)
     );
     session.terminal.say(&paint(DIM, &note));
     let policy = "with `--allow cluster`, the cluster's admin decides which projects get host paths and other \
@@ -111,12 +114,14 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
 }
 
 fn has_joined(what: &str, host: &HostArgs) -> Failure {
-    Failure::refused(format!("this host has already joined {what}"))
-        .hint(format!("to remove this host from its cluster, run `wherry cluster leave{}`", dir_flag(host)))
+    Failure::refused(format!("this host has already joined {what}")).hint(format!(
+        "to remove this host from its cluster, run `{}`",
+        command!("wherry cluster leave {}", dir_flag(host))
+    ))
 }
 
-fn dir_flag(host: &HostArgs) -> String {
-    host.dir.as_ref().map(|dir| format!(" --dir {}", shell_word(&dir.to_string_lossy()))).unwrap_or_default()
+fn dir_flag(host: &HostArgs) -> CommandLine {
+    host.dir.as_ref().map(|dir| command!("--dir {}", dir.display())).unwrap_or_default()
 }
 
 pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit, Failure> {

@@ -1,5 +1,7 @@
 //! Follows a copy that the cluster makes: its progress goes to stderr, and its result to stdout.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::v1;
 
 use crate::client::Client;
@@ -48,14 +50,17 @@ pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> 
     })
 }
 
-fn after_unknown_outcome(ctl: &str, call: &CopyCall) -> String {
+fn after_unknown_outcome(ctl: &CommandLine, call: &CopyCall) -> String {
     let look = match call {
         CopyCall::Verify(_) => return "run the command again".to_owned(),
-        CopyCall::PutTarget(_) => "backup target list",
-        CopyCall::Backup(_) => "backup list",
-        CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => "volume list",
+        CopyCall::PutTarget(_) => command!("backup target list"),
+        CopyCall::Backup(_) => command!("backup list"),
+        CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => command!("volume list"),
     };
-    format!("see `{ctl} {look}` and `{ctl} events` for the outcome before you run the command again")
+    format!(
+        "see `{}` and `{ctl} events` for the outcome before you run the command again",
+        command!("{} {}", ctl, look)
+    )
 }
 
 pub fn warn(session: &mut Session, text: &str) {
@@ -66,8 +71,9 @@ pub fn say_previous(session: &mut Session, names: &[String]) {
     let ctl = session.ctl();
     session.terminal.notes(names.iter().map(|name| {
         format!(
-            "the data that was replaced is kept in Docker volume `{name}`. When you no longer need it, delete \
-             it permanently with `{ctl} volume remove {name}`"
+            "the data that was replaced is kept in Docker volume `{name}`. When you no longer need it, delete it \
+             permanently with `{}`",
+            command!("{} volume remove {}", ctl, name)
         )
     }));
 }

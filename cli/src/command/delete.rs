@@ -2,6 +2,7 @@
 //!
 //! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
+use proto::command;
 use proto::states::VolumeState;
 
 use proto::v1;
@@ -71,8 +72,8 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
             session,
             &kept,
             &format!(
-                "`{ctl} volume list -p {project}` shows what each volume contains, and `{ctl} volume remove \
-                 NAME` deletes a volume permanently"
+                "`{}` shows what each volume contains, and `{ctl} volume remove NAME` deletes a volume permanently",
+                command!("{} volume list -p {}", ctl, project)
             ),
         );
     }
@@ -90,8 +91,8 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
     let found = name::find(name, &scope, &snapshot)?;
     if found.slot.is_some() {
         return Err(Failure::usage(format!(
-            "`{found}` is a single replica; to remove replicas, use `ctl scale {}=N`",
-            full(&found.key)
+            "`{found}` is a single replica; to remove replicas, use `{}`",
+            command!("ctl scale {}=N", full(&found.key))
         )));
     }
     let kind = kind_of(&found, args.kind, &snapshot)?;

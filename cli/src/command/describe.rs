@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
+use proto::command;
+use proto::hint::CommandLine;
 use proto::states::SlotState;
 use proto::v1;
 use serde_json::{Value, json};
@@ -56,7 +58,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     session.terminal.print(&page.render(session.terminal.width))?;
     if let Some(next) = page.next {
         let ctl = session.ctl();
-        session.terminal.say(&format!("\n{} {ctl} {next}", paint(DIM, "next:")));
+        session.terminal.say(&format!("\n{} {}", paint(DIM, "next:"), command!("{} {}", ctl, next)));
     }
     Ok(Exit::Done)
 }
@@ -92,7 +94,7 @@ fn kind_and_name<'a>(
 struct Page {
     fields: Vec<(&'static str, String)>,
     sections: Vec<(&'static str, Table)>,
-    next: Option<String>,
+    next: Option<CommandLine>,
     /// For `-o`: the item of `ctl get`, with its kind and events.
     data: Value,
     /// The service whose container settings belong on the page.
@@ -222,7 +224,7 @@ fn service_or_task(text: &str, kind: Kind, scope: &Scope, snapshot: &v1::Snapsho
     let of_slot = snapshot.tasks.iter().filter(|t| t.service.as_ref() == Some(&found.key) && t.slot == slot);
     match of_slot.max_by_key(|t| (t.is_wanted(), t.id)) {
         Some(task) => Ok(task_page(task, snapshot)),
-        None => Err(Failure::refused(format!("`{found}` has no container now")).hint(format!("ctl why {found}"))),
+        None => Err(Failure::refused(format!("`{found}` has no container now")).hint(command!("ctl why {}", found))),
     }
 }
 
@@ -273,7 +275,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
     page.section("Tasks", views::tasks(&part, false));
     page.section("Anonymous volumes", views::volumes(&part, false));
     page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}.")));
-    page.next = Some(format!("why {name}"));
+    page.next = Some(command!("why {}", name));
     page
 }
 
@@ -293,7 +295,7 @@ fn job_page(service: &v1::Service, snapshot: &v1::Snapshot) -> Page {
     page.section("Runs", jobs::runs_table(name::runs::of(service), snapshot.at_unix_ms));
     let own = Vec::from_iter(name::runs::of(service).map(|run| full(&run.key())));
     page.events(snapshot, |subject| subject == name || own.iter().any(|run| run == subject));
-    page.next = Some(format!("why {name}"));
+    page.next = Some(command!("why {}", name));
     page
 }
 
@@ -312,7 +314,7 @@ fn run_page(run: Run<'_>, snapshot: &v1::Snapshot) -> Page {
     page.moment("Started", now, record.started_at_unix_ms.unwrap_or(0));
     page.moment("Finished", now, record.finished_at_unix_ms.unwrap_or(0));
     page.events(snapshot, |subject| subject == name || subject.starts_with(&format!("{name}.")));
-    page.next = Some(format!("{} {name}", if run.had_container() { "logs" } else { "why" }));
+    page.next = Some(command!("{} {}", if run.had_container() { "logs" } else { "why" }, name));
     page
 }
 
@@ -349,7 +351,7 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
     page.field("Next try", retry.unwrap_or_default());
     page.field("Last output", status.last_log.iter().map(|l| one_line(l)).collect::<Vec<_>>().join("\n"));
     page.events(snapshot, |subject| subject == name);
-    page.next = Some(format!("why {name}"));
+    page.next = Some(command!("why {}", name));
     page
 }
 
@@ -387,7 +389,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     part.tasks.retain(|t| t.node == info.id);
     page.section("Tasks", views::tasks(&part, false));
     page.events(snapshot, |subject| subject == info.id || subject == info.hostname);
-    page.next = Some(format!("why node {}", info.hostname));
+    page.next = Some(command!("why node {}", info.hostname));
     Ok(page)
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The directory, lock, preflight checks and process handling are in `dev/`.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::inventory::{is_generated_name, is_path};
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -198,7 +200,7 @@ async fn foreground(
     let again = async {
         end.next().await;
         Err(Failure::new(Exit::Interrupted, "the shutdown was interrupted: containers may still be running")
-            .hint(format!("run `{}` to manage these containers again", dev_line("", &config.name))))
+            .hint(format!("run `{}` to manage these containers again", dev_line(command!("ctl dev"), &config.name))))
     };
     tokio::select! {
         stopped = stop(session, cluster, &config.name) => stopped?,
@@ -212,7 +214,7 @@ async fn foreground(
 async fn stop(session: &mut Session, cluster: Cluster, name: &str) -> Result<(), Failure> {
     session.terminal.say("\nstopping… (press Ctrl-C again to exit immediately)");
     cluster.stop_with_tasks().await.map_err(|e| Failure::refused(format!("containers could not be stopped: {e:#}")))?;
-    let (again, down) = (dev_line("", name), dev_line(" down", name));
+    let (again, down) = (dev_line(command!("ctl dev"), name), dev_line(command!("ctl dev down"), name));
     session.terminal.say(&paint(
         DIM,
         &format!("stopped; the data is kept. Run `{again}` to start the cluster again, or `{down}` to remove it"),
@@ -221,9 +223,8 @@ async fn stop(session: &mut Session, cluster: Cluster, name: &str) -> Result<(),
 }
 
 /// Formats a `ctl dev` command for this cluster, such as `ctl dev down --name b`.
-fn dev_line(words: &str, name: &str) -> String {
-    let named = if name == DEFAULT_DEV { String::new() } else { format!(" --name {name}") };
-    format!("ctl dev{words}{named}")
+fn dev_line(line: CommandLine, name: &str) -> CommandLine {
+    if name == DEFAULT_DEV { line } else { command!("{} --name {}", line, name) }
 }
 
 /// Applies the manifest and follows logs. Continues after a failed apply, so that the user can fix it and reapply.

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use proto::command;
 use proto::finding::{Finding, Level};
 use proto::states::NodeState;
 use proto::v1;
@@ -127,8 +128,8 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
         let name = &server.hostname;
         Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
             format!(
-                "run `sudo wherry doctor --local` on that host; if the host is permanently lost, run \
-                 `ctl server remove {name}`"
+                "run `sudo wherry doctor --local` on that host; if the host is permanently lost, run `{}`",
+                command!("ctl server remove {}", name)
             ),
         )
     }));
@@ -151,7 +152,7 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
 
 /// From the node's state and conditions, which `ctl why` reads too. The text of a condition has its own remedy.
 fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
-    let why = format!("see `ctl why node {name}`");
+    let why = format!("see `{}`", command!("ctl why node {}", name));
     let state = format!("the node is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
     let mut findings = vec![match node.state() {
         Some(NodeState::Down) => {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use proto::command;
 use proto::states::{ServiceState, TaskState};
 use proto::v1;
 use tokio::time::sleep;
@@ -62,22 +63,25 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
         }
     };
     let goes_on = format!(
-        "the drain continues; check it with `{ctl} why node {hostname}`, or cancel it with `{ctl} \
-             node activate {hostname}`"
+        "the drain continues; check it with `{}`, or cancel it with `{}`",
+        command!("{} why node {}", ctl, hostname),
+        command!("{} node activate {}", ctl, hostname)
     );
     let left = within(args.waiting.timeout, drained).await.map_err(|failure| failure.hint(&goes_on))?;
     if !args.partial {
         let hint = format!(
-            "see the reason with `{ctl} why node {hostname}`. The node accepts no new tasks until you run \
-             `{ctl} node activate {hostname}`"
+            "see the reason with `{}`. The node accepts no new tasks until you run `{}`",
+            command!("{} why node {}", ctl, hostname),
+            command!("{} node activate {}", ctl, hostname)
         );
         all_can_leave(&left, &hostname).map_err(|failure| failure.hint(hint))?;
     }
     let but = if left.is_empty() { String::new() } else { format!(", except for {}", names(&left)) };
     session.terminal.line(&format!("{hostname} is drained{but}"))?;
     session.terminal.say(&format!(
-        "to use the node again, run `{ctl} node activate {hostname}`. To remove it from the cluster, run \
-         `{ctl} node remove {hostname}`"
+        "to use the node again, run `{}`. To remove it from the cluster, run `{}`",
+        command!("{} node activate {}", ctl, hostname),
+        command!("{} node remove {}", ctl, hostname)
     ));
     Ok(Exit::Done)
 }

@@ -1,5 +1,6 @@
 //! `ctl get` and `ctl ps`: list or watch objects, as a table, JSON, YAML or names.
 
+use proto::command;
 use proto::v1;
 
 use super::wait::Watch;
@@ -199,7 +200,8 @@ fn select(selection: &Selection, mut snapshot: v1::Snapshot) -> Result<v1::Snaps
             let found = name::find(name, &selection.scope, &snapshot)?;
             let job = runs::job(&snapshot, &found.key);
             if job.is_some() && selection.kind == Kind::Services {
-                return Err(Failure::refused(format!("`{found}` is a job")).hint(format!("see `ctl get jobs {found}`")));
+                return Err(Failure::refused(format!("`{found}` is a job"))
+                    .hint(format!("see `{}`", command!("ctl get jobs {}", found))));
             }
             // A job's tasks are those of its runs.
             let keys = job.map_or(vec![Some(found.key)], |job| runs::of(job).map(|run| Some(run.key())).collect());
@@ -262,7 +264,7 @@ fn exists(kind: &str, name: &str, empty: bool, known: &[String]) -> Result<(), F
     if !empty {
         return Ok(());
     }
-    let list = format!("see `ctl get {kind}s`");
+    let list = format!("see `{}`", command!("ctl get {}s", kind));
     Err(name::suggest(name::not_found(kind, name), name, known.iter().map(String::as_str), &list))
 }
 

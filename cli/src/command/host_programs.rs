@@ -7,6 +7,8 @@ use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::ranges::Cidr;
 use proto::states::NodeState;
 use proto::v1;
@@ -269,10 +271,10 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
 }
 
 /// The command that reaches the server of this host. With `--dir` nothing is installed, and the socket is elsewhere.
-pub(super) fn local_ctl(host: &HostArgs, layout: &Layout) -> String {
+pub(super) fn local_ctl(host: &HostArgs, layout: &Layout) -> CommandLine {
     match (&host.dir, processes::program()) {
-        (Some(_), Ok(program)) => format!("{} --socket {}", called(&program), layout.api_socket().display()),
-        _ => "ctl".to_owned(),
+        (Some(_), Ok(program)) => command!("{} --socket {}", called(&program), layout.api_socket().display()),
+        _ => command!("ctl"),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::command;
 use proto::states::RunState;
 
 use super::wait::Watch;
@@ -50,7 +51,8 @@ fn verdict(run: Run<'_>, seen: &Result<ConsoleEnd, Failure>) -> Result<Exit, Fai
         (Some(RunState::Lost), _) => Exit::TimedOut,
         _ => run.record.exit_code.filter(|code| *code != 0).map_or(Exit::Refused, Exit::of_command),
     };
-    Err(Failure::new(exit, format!("run {name} finished with state {}", run.status())).hint(format!("ctl why {name}")))
+    Err(Failure::new(exit, format!("run {name} finished with state {}", run.status()))
+        .hint(command!("ctl why {}", name)))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::io::ErrorKind;
 
 use proto::assignment::Desired;
+use proto::command;
 use proto::states::ServerRole;
 
 use super::delete::confirm;
@@ -31,8 +32,9 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     checks::docker(docker).await?;
     if let Some(node) = node.as_ref().filter(|_| !args.force && has_tasks(&layout)) {
         return Err(Failure::refused("this host still has tasks").hint(format!(
-            "run `ctl node drain {node}` and `ctl node remove {node}` first; or use --force \
-                 to stop the tasks now"
+            "run `{}` and `{}` first; or use --force to stop the tasks now",
+            command!("ctl node drain {}", node),
+            command!("ctl node remove {}", node)
         )));
     }
     if !args.yes && !confirm(session, "Remove this host's containers and cluster data?", "nothing was removed")? {
@@ -71,9 +73,9 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     session.terminal.line("this host has left the cluster; its volumes stay in Docker")?;
     if args.force || server.is_none() {
         for (kind, id) in [("node", node), ("server", server)] {
-            session
-                .terminal
-                .notes(id.map(|id| format!("if the cluster still lists this host, run `ctl {kind} remove {id}`")));
+            session.terminal.notes(id.map(|id| {
+                format!("if the cluster still lists this host, run `{}`", command!("ctl {} remove {}", kind, id))
+            }));
         }
     }
     Ok(Exit::Done)

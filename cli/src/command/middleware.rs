@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use compose::{Disk, MiddlewareFiles};
+use proto::command;
 use proto::route::middleware_name;
 use proto::v1;
 use serde_json::json;
@@ -81,7 +82,7 @@ fn chosen(mut read: MiddlewareFiles, only: &[String]) -> Result<BTreeMap<String,
     let failure = if others.is_empty() {
         failure
     } else {
-        failure.hint(format!("to import the other middlewares, add `--only {others}`"))
+        failure.hint(format!("to import the other middlewares, add `{}`", command!("--only {}", others)))
     };
     Err(failure.with_problems(problems))
 }

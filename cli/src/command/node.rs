@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::states::{NodeState, ServerState, TaskState, VolumeState};
 use proto::v1;
 use serde::Serialize;
@@ -26,7 +28,9 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
         session.terminal.say(&format!(
             "the certificate of {host} is revoked, but that host still has access because it is also a server"
         ));
-        session.terminal.say(&format!("to block the host completely, also run `{ctl} server remove {host}`"));
+        session
+            .terminal
+            .say(&format!("to block the host completely, also run `{}`", command!("{} server remove {}", ctl, host)));
         return Ok(Exit::Done);
     }
     session.terminal.say(&format!("node {} ({}) is revoked; its containers keep running", info.hostname, info.id));
@@ -61,8 +65,8 @@ struct Removed<'a> {
     server: Option<&'a str>,
 }
 
-fn restore_command(volume: &v1::Volume) -> String {
-    format!("volume restore {} FILE", crate::output::volumes::title(volume))
+fn restore_command(volume: &v1::Volume) -> CommandLine {
+    command!("volume restore {} FILE", crate::output::volumes::title(volume))
 }
 
 fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
@@ -173,23 +177,21 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
             .terminal
             .say(&format!("the node's server was removed too; remaining servers: {}", snapshot.servers.len() - 1)),
         (_, _, Some(error)) => session.terminal.notes([format!(
-            "the node's server was not removed: {error}. When that is fixed, run `{ctl} server remove {host}`"
+            "the node's server was not removed: {error}. When that is fixed, run `{}`",
+            command!("{} server remove {}", ctl, host)
         )]),
         (Some(_), ..) => session.terminal.notes([format!(
-            "the node's server is still a member of the cluster; remove it \
-                 with `{ctl} server remove {host}`"
+            "the node's server is still a member of the cluster; remove it with `{}`",
+            command!("{} server remove {}", ctl, host)
         )]),
         (None, ..) => {}
     }
     if is_lost {
-        let restores = needed
-            .iter()
-            .filter(|volume| volume.service.is_none())
-            .map(|volume| format!("to restore the data from a backup file, run `{ctl} {}`", restore_command(volume)));
-        let add = format!(
-            "to replace the host, run `{ctl} cluster add USER@HOST{}`",
-            if server_gone.is_some() { " --server" } else { "" }
-        );
+        let restores = needed.iter().filter(|volume| volume.service.is_none()).map(|volume| {
+            format!("to restore the data from a backup file, run `{}`", command!("{} {}", ctl, restore_command(volume)))
+        });
+        let role = if server_gone.is_some() { command!("--server") } else { CommandLine::default() };
+        let add = format!("to replace the host, run `{}`", command!("{} cluster add USER@HOST {}", ctl, role));
         std::collections::BTreeSet::from_iter(restores)
             .into_iter()
             .chain([add])
@@ -239,7 +241,7 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
         }
     }
     let ctl = session.ctl();
-    session.terminal.say(&format!("{} {ctl} describe node {}", paint(DIM, "next:"), args.node));
+    session.terminal.say(&format!("{} {}", paint(DIM, "next:"), command!("{} describe node {}", ctl, args.node)));
     Ok(Exit::Done)
 }
 

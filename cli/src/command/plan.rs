@@ -2,6 +2,8 @@
 //!
 //! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::spec::{DirectoryMode, ProjectSpec};
 use proto::states::ServiceChange;
 use proto::v1;
@@ -13,7 +15,7 @@ use crate::manifest_loader;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
 use crate::output::style::{DIM, paint};
-use crate::output::{shell_word, timetable, volumes};
+use crate::output::{timetable, volumes};
 use crate::session::Session;
 use crate::ship::Purpose;
 use crate::ship::paths::PathReport;
@@ -43,8 +45,8 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
             (volumes::hostname(&snapshot, &answer.compose_node), &prepared.spec.name, session.ctl());
         session.terminal.notes([format!(
             "the take-over first stops the Docker Compose containers on {host}, so the project is unavailable until \
-             its services are ready. The containers are kept, so that `{ctl} hand-back {project}` can switch back to \
-             them"
+             its services are ready. The containers are kept, so that `{}` can switch back to them",
+            command!("{} hand-back {}", ctl, project)
         )]);
     }
     show(session, &prepared, &answer, args.output.format)?;
@@ -97,22 +99,20 @@ fn show(
 
 /// Suggests the matching `ctl apply`, with `--expect-release` to guard against concurrent changes.
 fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
-    let mut words = vec![session.ctl(), "apply".to_owned()];
-    words.extend(args.manifest.file.iter().map(|file| format!("-f {}", file.display())));
-    words.extend(args.manifest.project.iter().map(|project| format!("-p {project}")));
-    words.extend(args.manifest.profile.iter().map(|profile| format!("--profile {profile}")));
-    let answer = |(path, mode): &(Option<String>, DirectoryMode)| {
-        let path = path.as_ref().map(|path| shell_word(path) + "=").unwrap_or_default();
-        format!("--directory {path}{}", mode.as_str())
+    let mut words = vec![session.ctl(), command!("apply")];
+    words.extend(args.manifest.file.iter().map(|file| command!("-f {}", file.display())));
+    words.extend(args.manifest.project.iter().map(|project| command!("-p {}", project)));
+    words.extend(args.manifest.profile.iter().map(|profile| command!("--profile {}", profile)));
+    let answer = |(path, mode): &(Option<String>, DirectoryMode)| match path {
+        Some(path) => command!("--directory {}={}", path, mode.as_str()),
+        None => command!("--directory {}", mode.as_str()),
     };
     words.extend(args.ship.directories.iter().map(answer));
-    words.extend(args.ship.leave_data.iter().map(|data| format!("--leave-data {}", shell_word(data))));
-    words.extend(args.ship.allow.iter().map(|permission| format!("--allow {permission}")));
-    let flags = [(args.ship.build, "--build"), (args.ship.no_build, "--no-build")];
-    words.extend(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.to_owned()));
-    if args.prune {
-        words.push("--prune".to_owned());
-    }
-    words.push(if args.take_over { "--take-over".to_owned() } else { format!("--expect-release {present_release}") });
-    session.terminal.say(&format!("\n{} {}", paint(DIM, "next:"), words.join(" ")));
+    words.extend(args.ship.leave_data.iter().map(|data| command!("--leave-data {}", data)));
+    words.extend(args.ship.allow.iter().map(|permission| command!("--allow {}", permission)));
+    words.extend(args.ship.build.then(|| command!("--build")));
+    words.extend(args.ship.no_build.then(|| command!("--no-build")));
+    words.extend(args.prune.then(|| command!("--prune")));
+    words.push(if args.take_over { command!("--take-over") } else { command!("--expect-release {}", present_release) });
+    session.terminal.say(&format!("\n{} {}", paint(DIM, "next:"), CommandLine::from_iter(words)));
 }

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::command;
 use proto::states::{RolloutStatus, ServiceState, SlotState};
 use proto::v1;
 
@@ -76,10 +77,10 @@ async fn status(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, F
     if matches!(args.output.format, Format::Table | Format::Wide) {
         let (ctl, name) = (session.ctl(), full(&service.key.clone().unwrap_or_default()));
         let more = match service.rollout.as_ref().map_or(Some(RolloutStatus::Done), |r| r.state()) {
-            Some(RolloutStatus::Done | RolloutStatus::RolledBack) => format!("rollout history {name}"),
-            _ => format!("why {name}"),
+            Some(RolloutStatus::Done | RolloutStatus::RolledBack) => command!("{} rollout history {}", ctl, name),
+            _ => command!("{} why {}", ctl, name),
         };
-        session.terminal.say(&format!("\n{} {ctl} {more}", paint(DIM, "more:")));
+        session.terminal.say(&format!("\n{} {more}", paint(DIM, "more:")));
     }
     Ok(Exit::Done)
 }

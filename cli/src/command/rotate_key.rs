@@ -2,6 +2,8 @@
 //!
 //! Starts a rotation unless one is running, and polls its progress. Only the new key's id goes to stdout.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::states::RotationState;
 use proto::v1;
 use std::time::Duration;
@@ -70,12 +72,12 @@ pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Fa
 }
 
 /// Does not suggest `rotate-key`, which starts another rotation once this one has finished.
-fn continues(ctl: &str) -> String {
+fn continues(ctl: &CommandLine) -> String {
     format!("the key rotation continues in the background. `{ctl} events sealing-key` shows when the new key is in use")
 }
 
 /// Describes the rotation's progress.
-fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
+fn progress(ctl: &CommandLine, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
     let mut lines: Vec<String> = match now.phase() {
         Some(RotationState::Resealing) => {
             vec![format!("{} of {} secrets and keys are still encrypted with the old key", now.left, now.contents)]
@@ -92,12 +94,15 @@ fn progress(ctl: &str, now: &v1::RotateSealingKeyResponse) -> Vec<String> {
     lines
 }
 
-fn lacks(ctl: &str, server: &v1::WaitsFor) -> String {
+fn lacks(ctl: &CommandLine, server: &v1::WaitsFor) -> String {
     if !server.away {
         return waits(server, "store the new key");
     }
     let (name, id) = (named(server), &server.server);
-    format!("waiting for server {name}, which is unreachable: bring it back online, or run `{ctl} server remove {id}`")
+    format!(
+        "waiting for server {name}, which is unreachable: bring it back online, or run `{}`",
+        command!("{} server remove {}", ctl, id)
+    )
 }
 
 fn waits(server: &v1::WaitsFor, to: &str) -> String {

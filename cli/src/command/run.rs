@@ -3,6 +3,7 @@
 //! A job's run may wait before that service exists, or end without one.
 
 use compose::split_command;
+use proto::command;
 use proto::id::ServiceName;
 use proto::states::{RunState, TaskState};
 use proto::streams::{Action, Input, start_failure};
@@ -53,7 +54,9 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
     let ctl = session.ctl();
     let unknown = |failure| Failure {
         hints: vec![format!(
-            "the command may still be running: see `{ctl} ps {name}` and `{ctl} logs {name}` before you repeat it"
+            "the command may still be running: see `{}` and `{}` before you repeat it",
+            command!("{} ps {}", ctl, name),
+            command!("{} logs {}", ctl, name)
         )],
         ..failure
     };

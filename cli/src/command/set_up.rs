@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use proto::command;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{OPERATORS_PORT, with_port};
 use proto::states::NodeState;
@@ -16,7 +17,6 @@ use crate::client::Client;
 use crate::context::Contexts;
 use crate::exit::{Exit, Failure};
 use crate::host_report::HostReport;
-use crate::output::shell_word;
 use crate::remote::address_book::{Address, AddressBook};
 use crate::remote::host::RemoteHost;
 use crate::remote::programs::Programs;
@@ -39,7 +39,10 @@ pub async fn init(session: &mut Session, destination: &str, args: &ClusterInitAr
             "context {name} already exists for another cluster, so it cannot be used for a new cluster on \
              {destination}"
         ))
-        .hint(format!("choose another name with --context NAME, or run `ctl context remove {name}`")));
+        .hint(format!(
+            "choose another name with --context NAME, or run `{}`",
+            command!("ctl context remove {}", name)
+        )));
     }
     if host.report.is_member() && host.report.server.is_none() {
         return Err(Failure::refused(format!(
@@ -91,9 +94,9 @@ async fn make_context(session: &mut Session, host: &RemoteHost, name: &str) -> R
     {
         return Ok(client);
     }
-    let socket = shell_word(&host.report.socket);
     let script =
-        format!("{} token create operator --role admin --expires 10m --socket {socket}", shell_word(&host.copy()));
+        command!("{} token create operator --role admin --expires 10m --socket {}", host.copy(), host.report.socket)
+            .to_string();
     let text = host.ssh.ok("creating a token for this machine", &script, std::io::empty())?.out;
     let token = JoinToken::read(&text, TokenKind::Operator).map_err(|error| Failure::refused(error.to_string()))?;
     // Behind NAT only ssh's name leads to the host; through a jump host or a tunnel only the host's own address may.

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use compose::{Loaded, Problem};
+use proto::command;
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::spec::{BlobKind, ProjectSpec};
@@ -126,11 +127,14 @@ fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> R
     let absent = Vec::from_iter(loaded.external.values().filter(|name| !cluster.secrets.contains_key(*name)));
     if !absent.is_empty() {
         let names = Vec::from_iter(absent.iter().map(|name| format!("`{name}`"))).join(", ");
-        let hint = |name| {
-            format!("create the secret with `{} secret create {name} FILE -p {}`", session.ctl(), cluster.project)
-        };
+        let hints = absent.iter().map(|name| {
+            format!(
+                "create the secret with `{}`",
+                command!("{} secret create {} FILE -p {}", session.ctl(), name, cluster.project)
+            )
+        });
         let failure = Failure::refused(format!("the cluster has no secret {names}; nothing was sent"));
-        return Err(absent.iter().map(hint).fold(failure, Failure::hint));
+        return Err(hints.fold(failure, Failure::hint));
     }
     Ok(loaded.external.iter().map(|(key, name)| (key.clone(), BlobDigest(cluster.secrets[name].clone()))).collect())
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use futures_util::future::try_join_all;
+use proto::command;
 use proto::inventory::leaving_by_hand;
 use proto::spec::ProjectSpec;
 use proto::v1::{self, TakeOverStep};
@@ -177,9 +178,10 @@ impl Retired {
     pub fn explain(&self, session: &mut Session, exit: Exit) -> Exit {
         let (Retired { project, host, .. }, ctl) = (self, session.ctl());
         session.terminal.notes([format!(
-            "Compose's containers on {host} are stopped and renamed, so that `{ctl} hand-back {project}` \
-             can switch back to them. Do not run `docker compose up` on that host. When you no longer need \
-             them, you can remove them with `docker compose down` without -v"
+            "Compose's containers on {host} are stopped and renamed, so that `{}` can switch back to them. Do not run \
+             `docker compose up` on that host. When you no longer need them, you can remove them with `docker compose \
+             down` without -v",
+            command!("{} hand-back {}", ctl, project)
         )]);
         exit
     }
@@ -208,7 +210,7 @@ impl Retired {
             Ok(()) => failure.lines([format!("Docker Compose runs project {project} on {host} again")]),
             Err(why) => failure
                 .lines([format!("the Docker Compose containers on {host} could not be restored: {}", why.message)])
-                .hint(format!("run `{} hand-back {project}`", session.ctl())),
+                .hint(format!("run `{}`", command!("{} hand-back {}", session.ctl(), project))),
         }
     }
 
@@ -228,8 +230,10 @@ impl Retired {
         let ended = wait::until_gone(&mut session.terminal, client, &self.project, None, timeout).await?;
         if !matches!(ended, WaitOutcome::Done(_)) {
             let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;
-            let again =
-                format!("they do not start by themselves; run `{} hand-back {}` again", session.ctl(), self.project);
+            let again = format!(
+                "they do not start by themselves; run `{}` again",
+                command!("{} hand-back {}", session.ctl(), self.project)
+            );
             return Err(Failure::new(exit, "the Docker Compose containers have not been started yet").hint(again));
         }
         client.take_over(self.step(TakeOverStep::Restore)).await

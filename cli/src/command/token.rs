@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::command;
 use proto::v1;
 use serde::Serialize;
 
@@ -71,19 +72,19 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
              with `ctl cluster init`"
             .to_owned(),
         (address, Joining::Agent) => format!(
-            "save the token in FILE on the other host, and run there: \
-         wherry cluster join {address} --token-file FILE"
+            "save the token in FILE on the other host, and run there: {}",
+            command!("wherry cluster join {} --token-file FILE", address)
         ),
         (address, Joining::Server) => {
             format!(
-                "save the token in FILE on the other host, and run there: wherry cluster join {address} \
-             --token-file FILE"
+                "save the token in FILE on the other host, and run there: {}",
+                command!("wherry cluster join {} --token-file FILE", address)
             )
         }
         (address, Joining::Operator) => {
             format!(
-                "save the token in FILE on the other machine, and run there: ctl context add NAME \
-             --server {address} --token-file FILE"
+                "save the token in FILE on the other machine, and run there: {}",
+                command!("ctl context add NAME --server {} --token-file FILE", address)
             )
         }
     });

@@ -4,6 +4,8 @@
 
 use std::time::Duration;
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::states::{NodeState, VolumeState};
 use proto::v1;
 use tokio::sync::mpsc;
@@ -151,7 +153,9 @@ fn say_canaries(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision
         terminal.notes(rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")));
         if rollout.awaits_promotion {
             terminal.notes([format!(
-                "{name} is waiting for you to run `ctl rollout promote {name}` or `ctl rollout abort {name}`"
+                "{name} is waiting for you to run `{}` or `{}`",
+                command!("ctl rollout promote {}", name),
+                command!("ctl rollout abort {}", name)
             )]);
         }
     }
@@ -253,7 +257,7 @@ fn lost_node<'a>(snapshot: &'a v1::Snapshot, id: &str) -> Option<&'a str> {
 
 /// The message for a wait that is blocked by a lost node, with the command that unblocks it.
 fn lost_words(node: &str) -> String {
-    format!("node {node} is lost; if it does not come back, run `ctl node remove {node}`")
+    format!("node {node} is lost; if it does not come back, run `{}`", command!("ctl node remove {}", node))
 }
 
 /// Says which containers had to be killed since a revision, and what to do about it.
@@ -295,11 +299,12 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
                 reason => format!("{}: {} {}: {reason}", l.name, l.state, l.count),
             });
             // `what` is "KIND NAME", as `ctl why` takes it, except for a deletion.
-            let is_thing = what.starts_with("project ") || what.starts_with("service ");
-            let see = if is_thing { format!("why {what}") } else { "ps".to_owned() };
+            let see = match what.split_once(' ') {
+                Some((kind @ ("project" | "service"), name)) => command!("{} why {} {}", ctl, kind, name),
+                _ => command!("{} ps", ctl),
+            };
             Err(Failure::new(Exit::TimedOut, message).lines(detail).hint(format!(
-                "the operation continues in the background; see `{ctl} {see}`, or use \
-                     --timeout to wait longer"
+                "the operation continues in the background; see `{see}`, or use --timeout to wait longer"
             )))
         }
         WaitOutcome::Failed(troubles) => Err(failed(&ctl, &troubles)),
@@ -307,20 +312,20 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
     }
 }
 
-fn rolled_back(ctl: &str, taken: &Rollback) -> Failure {
+fn rolled_back(ctl: &CommandLine, taken: &Rollback) -> Failure {
     let Rollback { release, to, trouble } = taken;
     let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
     Failure::new(Exit::RolledBack, message)
         .lines(log_lines(trouble))
         .hint("fix the error above, and apply again")
-        .hint(format!("to list the releases, run `{ctl} rollout history {}`", trouble.subject))
+        .hint(format!("to list the releases, run `{}`", command!("{} rollout history {}", ctl, trouble.subject)))
 }
 
 /// Limits on the problems printed, and on the log lines of each.
 const TROUBLES_SHOWN: usize = 3;
 const LOG_SHOWN: usize = 10;
 
-fn failed(ctl: &str, troubles: &[Trouble]) -> Failure {
+fn failed(ctl: &CommandLine, troubles: &[Trouble]) -> Failure {
     let Some(first) = troubles.first() else { return Failure::refused("it failed") };
     let named =
         |t: &Trouble| if t.subject.is_empty() { t.reason.clone() } else { format!("{}: {}", t.subject, t.reason) };
@@ -342,11 +347,12 @@ fn failed(ctl: &str, troubles: &[Trouble]) -> Failure {
     }
     if first.reason.starts_with("its rollout is paused") {
         let subject = &first.subject;
-        failure = failure.hint(format!("{ctl} rollout resume {subject}, or {ctl} rollout undo {subject}"));
+        let [resume, undo] = ["resume", "undo"].map(|verb| command!("{} rollout {} {}", ctl, verb, subject));
+        failure = failure.hint(format!("{resume}, or {undo}"));
     }
     match first.subject.as_str() {
         "" => failure.hint(format!("see `{ctl} get nodes`")),
-        subject => failure.hint(format!("{ctl} why {subject}")),
+        subject => failure.hint(command!("{} why {}", ctl, subject)),
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The server writes the explanation; this resolves the name and formats the output.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::v1;
 
 use super::routes;
@@ -53,10 +55,13 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     }
     let ctl = session.ctl();
     for other in others {
-        session.terminal.say(&format!("\nnote: there is also a {other}; for that, run `{ctl} why {other}`"));
+        session.terminal.say(&format!(
+            "\nnote: there is also a {other}; for that, run `{}`",
+            command!("{} why {}", ctl, other.arguments())
+        ));
     }
     let more = more(&thing, &snapshot);
-    session.terminal.say(&format!("\n{} {ctl} {more}", paint(DIM, "more:")));
+    session.terminal.say(&format!("\n{} {}", paint(DIM, "more:"), command!("{} {}", ctl, more)));
     Ok(Exit::Done)
 }
 
@@ -126,13 +131,13 @@ fn detail(line: &str, width: Option<usize>) -> Vec<String> {
 }
 
 /// The most useful follow-up command to suggest.
-fn more(thing: &Thing, snapshot: &v1::Snapshot) -> String {
+fn more(thing: &Thing, snapshot: &v1::Snapshot) -> CommandLine {
     match thing {
-        Thing::Project(name) => format!("ps -p {name}"),
-        Thing::Node { host, .. } => format!("describe node {host}"),
-        Thing::Service(found) if runs::job(snapshot, &found.key).is_some() => format!("get runs {found}"),
+        Thing::Project(name) => command!("ps -p {}", name),
+        Thing::Node { host, .. } => command!("describe node {}", host),
+        Thing::Service(found) if runs::job(snapshot, &found.key).is_some() => command!("get runs {}", found),
         Thing::Service(found) if runs::find(snapshot, &found.key).is_some_and(|run| run.had_container()) => {
-            format!("logs --tail 50 {found}")
+            command!("logs --tail 50 {}", found)
         }
         Thing::Service(found) => {
             let is_it =
@@ -142,9 +147,9 @@ fn more(thing: &Thing, snapshot: &v1::Snapshot) -> String {
             let has_run = tasks.any(|t| t.status.as_ref().is_some_and(|s| !s.container_id.is_empty()));
             let lacks_node = snapshot.services.iter().any(|s| s.key.as_ref() == Some(&found.key) && s.unplaced > 0);
             match (has_run, is_placed) {
-                (true, _) => format!("logs --tail 50 {found}"),
-                (false, false) if lacks_node => "get nodes -o wide".to_owned(),
-                _ => format!("describe service {}", full(&found.key)),
+                (true, _) => command!("logs --tail 50 {}", found),
+                (false, false) if lacks_node => command!("get nodes -o wide"),
+                _ => command!("describe service {}", full(&found.key)),
             }
         }
     }

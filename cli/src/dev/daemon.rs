@@ -10,6 +10,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
+use proto::command;
+
 use super::cluster::DevConfig;
 use super::home::Home;
 use crate::client::Client;
@@ -131,7 +133,7 @@ pub async fn stop(home: &Home) -> Result<(), Failure> {
     while home.holder() == Some(id) {
         if Instant::now() >= end {
             return Err(failed(format!("the process is still running after {} s", GONE_DEADLINE.as_secs()))
-                .hint(format!("kill -9 {id}")));
+                .hint(command!("kill -9 {}", id)));
         }
         sleep(POLL).await;
     }

@@ -4,6 +4,8 @@ use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
+use proto::command;
+
 /// Where the units expect the program.
 pub const PROGRAM: &str = "/usr/local/bin/wherry";
 
@@ -199,8 +201,8 @@ impl Layout {
 
 /// The join command to paste on the next host. Passes the token in the environment, where `ps` does not show it.
 pub fn next_line(program: &str, address: &str, token: &str, dir: Option<&str>) -> String {
-    let dir = dir.map(|dir| format!(" --dir {}", crate::output::shell_word(dir))).unwrap_or_default();
-    format!("WHERRY_TOKEN={token} {program} cluster join {address}{dir} --allow cluster")
+    let dir = dir.map(|dir| command!("--dir {}", dir)).unwrap_or_default();
+    command!("WHERRY_TOKEN={} {} cluster join {} {} --allow cluster", token, program, address, dir).into()
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
+use proto::command;
+
 use super::layout::{Layout, Role};
 use super::processes::{self, Launch};
 use super::{agent_files, systemd};
@@ -146,7 +148,7 @@ impl Supervisor {
         let file = self.layout.log_file(role);
         let (lines, place) = match program {
             Started::Unit { at_unix_s } => {
-                (systemd::journal(role, *at_unix_s), format!("`journalctl -u {}`", role.unit()))
+                (systemd::journal(role, *at_unix_s), format!("`{}`", command!("journalctl -u {}", role.unit())))
             }
             _ => (log_tail(&file), file.display().to_string()),
         };

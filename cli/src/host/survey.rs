@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
+use proto::command;
 use proto::finding::{Finding, Level};
+use proto::hint::CommandLine;
 
 use super::files::have_same_content;
 use super::install::version_of;
@@ -13,7 +15,6 @@ use crate::args::HostSelection;
 use crate::dev::checks::{self, HostPlan};
 use crate::exit::Failure;
 use crate::host_report::HostReport;
-use crate::output::shell_word;
 use crate::time::now_ms;
 
 pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostReport, Failure> {
@@ -76,31 +77,32 @@ pub fn is_own(ip: std::net::IpAddr) -> bool {
 /// The command that starts this host's programs as they were.
 fn start_command(host: &Supervisor, asked: &HostSelection, has_server: bool) -> String {
     let verb = match has_server && !host.layout.server.join(JOINED_AS_SERVER).exists() {
-        true => "init".to_owned(),
+        true => command!("init"),
         false => {
             let servers = agent_files::identity(&host.layout).map(|identity| identity.servers.join(","));
-            format!("join {}", shell_word(servers.as_deref().unwrap_or("SERVER")))
+            command!("join {}", servers.as_deref().unwrap_or("SERVER"))
         }
     };
-    format!("wherry cluster {verb}{}{}", dir_flag(host, asked), if host.has_units { "" } else { " --keep-flags" })
+    let keep = if host.has_units { CommandLine::default() } else { command!("--keep-flags") };
+    command!("wherry cluster {} {} {}", verb, dir_flag(host, asked), keep).into()
 }
 
-fn dir_flag(host: &Supervisor, asked: &HostSelection) -> String {
-    let dir = asked.dir.as_ref().map(|_| format!(" --dir {}", shell_word(&host.layout.log.to_string_lossy())));
+fn dir_flag(host: &Supervisor, asked: &HostSelection) -> CommandLine {
+    let dir = asked.dir.as_ref().map(|_| command!("--dir {}", host.layout.log.display()));
     dir.unwrap_or_default()
 }
 
 /// For an agent without a session. A removed server only reports that it finds no leader, as a cut-off one does.
-fn reconnect_remedy(has_server: bool, flags: &str) -> String {
+fn reconnect_remedy(has_server: bool, flags: &CommandLine) -> String {
     let check = "check that a server is running, and that this host can reach the server's port 7421";
     if !has_server {
         return check.to_owned();
     }
     format!(
         "{check}. This host's server may also have been removed from the cluster: run `ctl get servers` on another \
-         server's host. If the list lacks this host, run `sudo wherry cluster leave --force{flags}` here, which \
-         removes the cluster's containers and data from this host but keeps the volumes. You can then join again \
-         with a new token"
+         server's host. If the list lacks this host, run `{}` here, which removes the cluster's containers and data \
+         from this host but keeps the volumes. You can then join again with a new token",
+        command!("sudo wherry cluster leave --force {}", flags)
     )
 }
 
@@ -108,8 +110,11 @@ fn reconnect_remedy(has_server: bool, flags: &str) -> String {
 fn of_program(host: &Supervisor, role: Role, runs: bool, start: &str, reconnect: &str) -> Finding {
     let (name, problem) = (role.word(), |message| Finding::new(role.word(), Level::Warning, message));
     match agent_files::session(&host.layout) {
-        _ if !runs && host.has_units => problem(format!("the {name} is not running"))
-            .remedy(format!("see `journalctl -u {0}`, and run `systemctl start {0}`", role.unit())),
+        _ if !runs && host.has_units => problem(format!("the {name} is not running")).remedy(format!(
+            "see `{}`, and run `{}`",
+            command!("journalctl -u {}", role.unit()),
+            command!("systemctl start {}", role.unit())
+        )),
         _ if !runs => problem(format!("the {name} is not running")).remedy(format!("run `{start}`")),
         Some(Err(why)) if role == Role::Agent => {
             problem(format!("the agent is not connected to a server: {why}")).remedy(reconnect)
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn only_a_host_with_a_server_is_told_that_it_may_have_been_removed() {
-        assert!(reconnect_remedy(true, " --dir w").contains("`sudo wherry cluster leave --force --dir w`"));
-        assert!(!reconnect_remedy(false, "").contains("removed"));
+        assert!(reconnect_remedy(true, &command!("--dir w")).contains("`sudo wherry cluster leave --force --dir w`"));
+        assert!(!reconnect_remedy(false, &CommandLine::default()).contains("removed"));
     }
 }

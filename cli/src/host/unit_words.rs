@@ -56,7 +56,9 @@ pub fn with_variables(file: &str, variables: &[(&str, Option<String>)]) -> Strin
     let ours = variables.iter().filter_map(|(name, value)| {
         let value = value.as_ref()?;
         let is_plain = quote(value) == *value;
-        Some(format!("{name}={}", if is_plain { value.clone() } else { crate::output::shell_word(value) }))
+        // systemd reads a shell's quotes here, but runs no `printf`.
+        let quoted = shlex::try_quote(value).ok().filter(|_| !is_plain);
+        Some(format!("{name}={}", quoted.as_deref().unwrap_or(value)))
     });
     others.map(str::to_owned).chain(ours).map(|line| line + "\n").collect()
 }

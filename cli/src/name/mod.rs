@@ -6,6 +6,7 @@ pub mod kind;
 pub mod runs;
 pub mod thing;
 
+use proto::command;
 use proto::names::TypedName;
 use proto::v1;
 
@@ -97,7 +98,7 @@ fn in_project<'a>(project: &str, service: &str, keys: &[&'a v1::ServiceKey]) -> 
         return Err(suggest(absent, project, projects, "see `ctl get projects`"));
     }
     let siblings = keys.iter().filter(|k| k.project == project).map(|k| k.service.as_str());
-    Err(suggest(failure, service, siblings, &format!("see `ctl get services -p {project}`")))
+    Err(suggest(failure, service, siblings, &format!("see `{}`", command!("ctl get services -p {}", project))))
 }
 
 fn anywhere<'a>(service: &str, keys: &[&'a v1::ServiceKey]) -> Result<&'a v1::ServiceKey, Failure> {
@@ -130,7 +131,7 @@ fn check_slot(found: &ResolvedName, snapshot: &v1::Snapshot) -> Result<(), Failu
         return Ok(());
     }
     let message = format!("`{}` has no replica {slot}: it has {wanted} replica{}", full(&found.key), plural(wanted));
-    Err(Failure::refused(message).hint(format!("see `ctl ps {}`", full(&found.key))))
+    Err(Failure::refused(message).hint(format!("see `{}`", command!("ctl ps {}", full(&found.key)))))
 }
 
 /// The plural suffix for `count`.

@@ -2,6 +2,8 @@
 //!
 //! Pure. For an unknown name it suggests the closest one of any kind.
 
+use proto::command;
+use proto::hint::CommandLine;
 use proto::v1;
 
 use super::{ResolvedName, Scope, find, nearest, not_found, suggest};
@@ -17,6 +19,17 @@ pub enum Thing {
         id: String,
         host: String,
     },
+}
+
+impl Thing {
+    /// How `ctl why` names it.
+    pub fn arguments(&self) -> CommandLine {
+        match self {
+            Thing::Service(found) => command!("{}", found),
+            Thing::Project(name) => command!("project {}", name),
+            Thing::Node { host, .. } => command!("node {}", host),
+        }
+    }
 }
 
 impl std::fmt::Display for Thing {

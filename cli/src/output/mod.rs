@@ -47,11 +47,6 @@ impl std::fmt::Debug for Terminal {
     }
 }
 
-/// Text as one word of a command that the user may paste.
-pub fn shell_word(text: &str) -> String {
-    shlex::try_quote(text).map_or_else(|_| text.to_owned(), Into::into)
-}
-
 /// A buffer shared with a test.
 #[derive(Debug, Clone, Default)]
 pub struct Buffer(Arc<Mutex<Vec<u8>>>);

@@ -3,6 +3,7 @@
 use std::io;
 
 use proto::finding::{Finding, Level, clock_offset_ms};
+use proto::hint::quote;
 use proto::v1;
 
 use super::address_book::Address;
@@ -10,7 +11,7 @@ use super::programs::Programs;
 use super::ssh::{Answer, Ssh};
 use crate::exit::Failure;
 use crate::host_report::HostReport;
-use crate::output::{findings, shell_word};
+use crate::output::findings;
 use crate::session::Session;
 use crate::time::now_ms;
 
@@ -49,7 +50,7 @@ impl RemoteHost {
         let file = std::fs::File::open(&program.path);
         let file =
             file.map_err(|error| Failure::refused(format!("cannot read {}: {error}", program.path.display())))?;
-        let (dir, copy) = (shell_word(&host.incoming), shell_word(&host.copy()));
+        let (dir, copy) = (quote(&host.incoming), quote(&host.copy()));
         let script = format!(
             "umask 022 && mkdir -p {dir} && rm -f {copy} && cat >{copy} && chmod 755 {copy} && sha256sum <{copy}"
         );
@@ -97,7 +98,7 @@ impl RemoteHost {
         let dir = self.address.dir.as_ref().map(|dir| format!("--dir={dir}"));
         let all =
             [program].into_iter().chain(words.iter().copied()).chain(flags.iter().chain(&dir).map(String::as_str));
-        self.ssh.run(&Vec::from_iter(all.map(shell_word)).join(" "), input.as_bytes())
+        self.ssh.run(&Vec::from_iter(all.map(quote)).join(" "), input.as_bytes())
     }
 
     /// The same for a command that must succeed.
@@ -182,7 +183,7 @@ impl Drop for RemoteHost {
         // Its parents go only if they are empty, and none that the system or the user owns.
         let parent = self.incoming.trim_end_matches("/incoming");
         let own_lib = self.address.dir.as_ref().map(|_| parent.trim_end_matches("/wherry"));
-        let dirs = Vec::from_iter([&*self.incoming, parent].into_iter().chain(own_lib).map(shell_word)).join(" ");
-        let _ = self.ssh.run(&format!("rm -f {}; rmdir {dirs}", shell_word(&self.copy())), io::empty());
+        let dirs = Vec::from_iter([&*self.incoming, parent].into_iter().chain(own_lib).map(quote)).join(" ");
+        let _ = self.ssh.run(&format!("rm -f {}; rmdir {dirs}", quote(&self.copy())), io::empty());
     }
 }

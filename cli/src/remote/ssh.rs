@@ -8,8 +8,9 @@ use std::process::{Command, Stdio};
 
 use zeroize::Zeroizing;
 
+use proto::command;
+
 use crate::exit::{Exit, Failure};
-use crate::output::shell_word;
 use crate::session::Session;
 
 /// The exit code of `ssh` for its own errors.
@@ -115,9 +116,10 @@ impl Ssh {
 
     /// Runs a script for `sh`. Fails only if ssh itself does.
     pub fn run(&self, script: &str, input: impl Read + Send) -> Result<Answer, Failure> {
-        // The login shell may be any; it only has to read one quoted word.
-        let shell =
-            format!("sh -c {}", shell_word(&format!("echo {OUTPUT_MARK}; PATH=$PATH:/usr/sbin:/sbin; {script}")));
+        // The login shell may be any; it only has to read one quoted word. A hint's quoting may need `$(...)`.
+        let script = format!("echo {OUTPUT_MARK}; PATH=$PATH:/usr/sbin:/sbin; {script}");
+        let quoted = shlex::try_quote(&script).map_err(|error| Failure::refused(format!("cannot run ssh: {error}")))?;
+        let shell = format!("sh -c {quoted}");
         let (line, password) = match &self.privilege {
             Privilege::Login => (shell, &[][..]),
             Privilege::Sudo => (format!("env LC_ALL=C sudo -n {shell}"), &[][..]),
@@ -145,7 +147,7 @@ impl Ssh {
             Answer { code: output.status.code().unwrap_or(SSH_FAILED), out: begun.clone().unwrap_or_default(), err };
         match (answer.code, begun) {
             (SSH_FAILED, None) => Err(Failure { exit: Exit::Unreachable, ..self.failure("logging in", &answer) }
-                .hint(format!("check that `ssh {}` works", shell_word(&self.destination)))),
+                .hint(format!("check that `{}` works", command!("ssh {}", self.destination)))),
             (SSH_FAILED, Some(_)) => Err(Failure { exit: Exit::TimedOut, ..self.failure("the connection", &answer) }
                 .hint("the command may still be running on the host; it is safe to run the same command again")),
             // Such as the message of a cloud image that root may not log in.

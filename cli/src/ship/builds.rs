@@ -9,6 +9,7 @@ use std::sync::{Arc, OnceLock};
 use builder::{BuildEngine, BuildLine, build_image};
 use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, repository};
 use proto::build::BuildSpec;
+use proto::command;
 use proto::id::ServiceName;
 use proto::image_name::architecture;
 use proto::needs::Permission;
@@ -227,8 +228,8 @@ fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentN
     let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
     if !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
         return Err(format!(
-            "ask an admin to run `ctl permission grant build -p {}`, so that a node can build the image",
-            cluster.project
+            "ask an admin to run `{}`, so that a node can build the image",
+            command!("ctl permission grant build -p {}", cluster.project)
         ));
     }
     let mut able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);

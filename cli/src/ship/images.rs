@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use compose::Loaded;
 use proto::artifact::ArtifactOrigin;
+use proto::command;
 use proto::id::ServiceName;
 use proto::image_name::{is_same_repository, registry, repository};
 use proto::login::is_refusal;
@@ -275,8 +276,10 @@ impl Pinning<'_> {
                 if !cluster.nodes.is_empty() && cluster.nodes.iter().all(|node| node.arch != arch) {
                     let why =
                         format!("the local image `{name}` is built for {arch}, but no node has that architecture");
-                    return Err(Failure::refused(why)
-                        .hint(format!("build the image with `--platform linux/{}`", cluster.nodes[0].arch)));
+                    return Err(Failure::refused(why).hint(format!(
+                        "build the image with `{}`",
+                        command!("--platform linux/{}", cluster.nodes[0].arch)
+                    )));
                 }
                 // A release may have it already, under the id that it has in the other image store.
                 let same = cluster.artifact_with(&saved.manifest.config).map(|known| known.id.clone());

@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 
+use proto::command;
 use proto::image_name::registry;
 use proto::login::Login;
 use shipping::docker_config::DockerConfig;
@@ -46,9 +47,9 @@ impl builder::Logins for BuildLogins {
 pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, words: &str) -> Result<(), Failure> {
     let (host, project) = (registry(image), &shipment.cluster.project);
     let own = docker_config(session).login(&host).await.inspect_err(|why| session.terminal.notes([why])).ok().flatten();
-    let login = format!("`{} registry login {host} --username NAME --password-stdin -p {project}`", session.ctl());
+    let login = command!("{} registry login {} --username NAME --password-stdin -p {}", session.ctl(), host, project);
     let mut failure = Failure::refused(format!("{host} denied access to image `{image}`: {words}"))
-        .hint(format!("check the image name; if the image is private, run {login}"));
+        .hint(format!("check the image name; if the image is private, run `{login}`"));
     if let Some(own) = own {
         let question = format!(
             "{host} denied access to `{image}`. Store your login (user {}) in the cluster for project {project}?",

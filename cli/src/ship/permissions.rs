@@ -1,5 +1,6 @@
 //! Finds the permissions that a project lacks. An admin is asked once; a deployer is told what to ask for.
 
+use proto::command;
 use proto::needs::{self, Grants, Permission};
 use proto::spec::ProjectSpec;
 
@@ -29,8 +30,8 @@ pub fn to_grant(session: &mut Session, shipment: Shipment<'_>, spec: &ProjectSpe
     let head = format!("project {project} needs permissions that it does not have");
     let lines = missing.iter().map(|(permission, what)| format!("{permission}: {what}"));
     let hint = match cluster.is_admin {
-        true => format!("add --allow {listed}; the cluster remembers the granted permissions"),
-        false => format!("ask an admin to run `ctl permission grant {listed} -p {project}`"),
+        true => format!("add {}; the cluster remembers the granted permissions", command!("--allow {}", listed)),
+        false => format!("ask an admin to run `{}`", command!("ctl permission grant {} -p {}", listed, project)),
     };
     if shipment.purpose == Purpose::Plan {
         session.terminal.notes([format!("{head}; {hint}")]);

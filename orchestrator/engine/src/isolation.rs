@@ -1,5 +1,6 @@
 //! What a deployer who is restricted to one project may not do to the others. See `docs/decisions/0046-isolation.md`.
 
+use proto_model::command;
 use proto_model::id::{BlobDigest, ProjectName, ServiceKey};
 use proto_model::needs::Permission;
 use proto_model::route::rule::{ANY_HOST, Rule};
@@ -65,7 +66,10 @@ pub(crate) fn intrusions(before: &State, after: &State, project: &ProjectName) -
     let problem = |(key, what): Intrusion| FieldProblem {
         field: format!("services.{}", key.service),
         message: format!("{what}. This needs permission from an admin"),
-        hint: format!("an admin can run `ctl permission grant {} -p {project}`", Permission::CrossProject),
+        hint: format!(
+            "an admin can run `{}`",
+            command!("ctl permission grant {} -p {}", Permission::CrossProject, project)
+        ),
     };
     found.into_iter().flatten().map(problem).collect()
 }

@@ -2,6 +2,7 @@
 //!
 //! A move is a replacement in the same slot on another node; `reconcile/moves` carries it out.
 
+use proto_model::command;
 use proto_model::id::{NodeId, Slot};
 use proto_model::inventory::describe;
 use proto_model::spec::{OnLost, UpdateOrder};
@@ -92,8 +93,8 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
     if volume.is_path() {
         let (title, host) = (key.title(), &node.info.hostname);
         return Err(format!(
-            "Wherry does not copy host paths; stop the services that use the path, copy the directory, and \
-                 run `ctl volume use {title} --node {host}`"
+            "Wherry does not copy host paths; stop the services that use the path, copy the directory, and run `{}`",
+            command!("ctl volume use {} --node {}", title, host)
         ));
     }
     if let Some(other) =
@@ -111,7 +112,10 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
             match (volume.is_primary, service.is_stopped()) {
                 (true, true) => continue,
                 (true, false) => {
-                    return cannot(format!("{why}. To move this copy anyway, run `ctl stop {}` first", service.key));
+                    return cannot(format!(
+                        "{why}. To move this copy anyway, run `{}` first",
+                        command!("ctl stop {}", service.key)
+                    ));
                 }
                 (false, _) => return cannot(why.to_owned()),
             }

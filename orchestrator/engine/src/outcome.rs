@@ -1,5 +1,6 @@
 //! The result of applying a command. The engine has no errors: a rejection is an ordinary outcome.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
 use proto_model::identity::Subject;
 use proto_model::revision::Revision;
@@ -60,8 +61,9 @@ pub enum Rejection {
     NoNode(NodeId),
     /// The node cannot be removed because it is up and has tasks.
     #[error(
-        "node {node} is still up and has {}: run `ctl node drain {node}` first",
-if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
+        "node {node} is still up and has {}: run `{}` first",
+if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") },
+        command!("ctl node drain {}", node)
     )]
     NodeInUse {
         /// The node's hostname.
@@ -133,8 +135,9 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") }
     TokenOver { id: u64, why: String },
     /// The join token is for a different kind of identity.
     #[error(
-        "join token {id:016x} is not for {}; create a new token with `ctl token create {kind}`",
-        with_article(kind)
+        "join token {id:016x} is not for {}; create a new token with `{}`",
+        with_article(kind),
+        command!("ctl token create {}", kind)
     )]
     TokenKind {
         id: u64,

@@ -1,6 +1,7 @@
 //! The calls that bring images and directories into the cluster: uploads, and builds on a node.
 
 use proto::artifact::{Manifest, repository};
+use proto::command;
 use proto::convert::{checked_manifest, parsed};
 use proto::id::ProjectName;
 use proto::needs::Permission;
@@ -160,7 +161,8 @@ impl Api {
             return Ok(project);
         }
         let why = format!(
-            "project {project} may not build on nodes; ask an admin to run `ctl permission grant build -p {project}`"
+            "project {project} may not build on nodes; ask an admin to run `{}`",
+            command!("ctl permission grant build -p {}", project)
         );
         Err(call.refused(project.as_str(), String::new(), Status::permission_denied(why)))
     }

@@ -2,6 +2,7 @@
 //!
 //! Nothing reaches a node before its audit record is committed.
 
+use proto::command;
 use proto::convert::required;
 use proto::id::ServiceKey;
 use proto::streams::{Action, Input, Output};
@@ -223,7 +224,7 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
             (explained.state.as_str(), explained.reason)
         }
         None if service.spec.job.is_some() => ("a job", "specify one of the job's runs".to_owned()),
-        None if service.is_asleep() => ("sleeping", format!("wake it with `ctl start {key}`")),
+        None if service.is_asleep() => ("sleeping", format!("wake it with `{}`", command!("ctl start {}", key))),
         None if service.spec.replicas == 0 && !service.is_global() => ("scaled to 0", String::new()),
         None => {
             let explained = explain::service(state, service);
@@ -233,6 +234,7 @@ fn choose(state: &State, key: &ServiceKey, slot: Option<u32>, action: &Action) -
     let name = slot.map_or(key.to_string(), |slot| format!("{key}.{slot}"));
     let reason = if reason.is_empty() { reason } else { format!(" ({reason})") };
     Err(Status::failed_precondition(format!(
-        "{name} has no running container: it is {word}{reason}. For details, see `ctl why {name}`"
+        "{name} has no running container: it is {word}{reason}. For details, see `{}`",
+        command!("ctl why {}", name)
     )))
 }

@@ -1,5 +1,6 @@
 //! Has a node run restic: saves volumes and the cluster's state, lists, restores and checks.
 
+use proto::command;
 use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::spec::{BackupHook, BackupPolicy};
 use proto::streams::{CHUNK_BYTES, Input};
@@ -223,7 +224,8 @@ fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::T
         let task = running.min_by_key(|task| !task.status.is_ready()).map(|task| task.id.0);
         let task = task.ok_or_else(|| {
             Status::failed_precondition(format!(
-                "a backup hook cannot run, because {key} is not running; see `ctl why {key}`"
+                "a backup hook cannot run, because {key} is not running; see `{}`",
+                command!("ctl why {}", key)
             ))
         })?;
         Ok(v1::TaskHook { task, hook: Some(hook.into()) })

@@ -4,6 +4,7 @@
 
 use chacha20poly1305::aead::{Aead, KeyInit, Payload};
 use chacha20poly1305::{Key, XChaCha20Poly1305, XNonce};
+use proto::command;
 use proto::digest::hex;
 use proto::id::BlobDigest;
 use sha2::{Digest, Sha256};
@@ -24,7 +25,10 @@ pub enum SealError {
          written by a key rotation; restore the file from your backup"
     )]
     NotAKey { path: PathBuf },
-    #[error("the sealing key {path} can be read by other users (mode {mode:o}); run `chmod 600 {path}`")]
+    #[error(
+        "the sealing key {path} can be read by other users (mode {mode:o}); run `{}`",
+        command!("chmod 600 {}", path.display())
+    )]
     Exposed { path: PathBuf, mode: u32 },
     /// The content was encrypted with a key that this server does not have.
     #[error(

@@ -6,6 +6,8 @@
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::command;
+use crate::hint::CommandLine;
 use crate::revision::Wall;
 use crate::spec::is_default;
 
@@ -159,10 +161,12 @@ pub fn is_generated_name(name: &str) -> bool {
 
 /// How to return a project to Docker Compose without containers from a take-over. Compose would start empty on a host
 /// that lacks the data, and does not find anonymous volumes.
-pub fn leaving_by_hand(ctl: &str, project: &str) -> String {
+pub fn leaving_by_hand(ctl: &CommandLine, project: &str) -> String {
     format!(
-        "to go back to Compose, first list the project's data with `{ctl} volume list -p {project}`. Move all of \
-         it to one node, and name any anonymous volumes in the file. Then run `{ctl} delete project {project}`. \
-         Finally, run `docker compose up -d --force-recreate` on that node"
+        "to go back to Compose, first list the project's data with `{}`. Move all of it to one node, and name any \
+         anonymous volumes in the file. Then run `{}`. Finally, run `docker compose up -d --force-recreate` on that \
+         node",
+        command!("{} volume list -p {}", ctl, project),
+        command!("{} delete project {}", ctl, project)
     )
 }

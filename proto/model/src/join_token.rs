@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 use std::fmt;
 use std::str::FromStr;
 
+use crate::command;
 use crate::id::ClusterId;
 
 /// Bytes of a token's secret: 128 bits.
@@ -58,9 +59,10 @@ pub enum TokenError {
     #[error("the join token is damaged (its checksum does not match): copy it again, or create a new token")]
     Damaged,
     #[error(
-        "this join token is for {}, but {} token is required; create one with `ctl token create {wanted}`",
+        "this join token is for {}, but {} token is required; create one with `{}`",
         one(found),
-        one(wanted)
+        one(wanted),
+        command!("ctl token create {}", wanted)
     )]
     Kind { found: &'static str, wanted: &'static str },
 }

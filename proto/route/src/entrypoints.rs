@@ -43,15 +43,9 @@ impl Entrypoints {
         self.http.iter().chain(&self.https).find(|name| self.is_http(name) && self.is_https(name))
     }
 
-    /// What gives an unknown name a meaning, and keeps the meaning of the others.
-    pub fn remedy(&self, name: &str) -> String {
-        let with = |known: &[String]| [known, &[name.to_owned()]].concat().join(",");
-        format!(
-            "`ctl gateway settings https-entrypoints={}` (for plain HTTP, `http-entrypoints={}`). That setting \
-             serves the entrypoint on all addresses of the nodes",
-            with(&self.https),
-            with(&self.http)
-        )
+    /// The settings for HTTPS and for HTTP that give an unknown name a meaning, and keep the meaning of the others.
+    pub fn settings_with(&self, name: &str) -> [String; 2] {
+        [&self.https, &self.http].map(|known| [&known[..], &[name.to_owned()]].concat().join(","))
     }
 
     fn is_http(&self, name: &String) -> bool {
@@ -123,7 +117,7 @@ mod tests {
             assert_eq!(route.refused.is_none().then_some(route.scheme), expected, "{names}");
             assert!(route.entrypoints.is_empty(), "nodes do not get them");
         }
-        assert!(known.remedy("vpn").contains("https-entrypoints=public,vpn`"));
+        assert_eq!(known.settings_with("vpn")[0], "public,vpn");
     }
 
     #[test]

@@ -25,6 +25,8 @@ pub(crate) mod fixture;
 
 use std::net::SocketAddr;
 
+use proto::command;
+
 pub const PORT: u16 = 53;
 
 /// The cluster's zone. Queries for names in it are never forwarded.
@@ -38,9 +40,9 @@ pub const SERVICE_DOMAIN: &str = "svc.cluster.local";
 #[derive(Debug, thiserror::Error)]
 pub enum DnsError {
     #[error(
-        "cannot serve DNS on {address}: another program listens on that address; `ss -lnptu 'sport = :{port}'` \
-         shows the program; stop it, or make it listen on another address",
-        port = address.port()
+        "cannot serve DNS on {address}: another program listens on that address; `{}` shows the program; stop it, \
+         or make it listen on another address",
+        command!("ss -lnptu 'sport = :{}'", address.port())
     )]
     Taken { address: SocketAddr },
     /// Ports below 1024 need a privilege.

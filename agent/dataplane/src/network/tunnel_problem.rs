@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use proto::command;
 use proto::overlay::{OverlayNode, Transport, is_private};
 
 use super::peer_probe::TunnelHealth;
@@ -31,9 +32,9 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         }
         (TunnelHealth::BadChecksums, ..) => {
             return Some(format!(
-                "packets to node {name} arrive only when checksum offload is not used, so this host's network card \
-                 or hypervisor computes checksums incorrectly; run `ethtool -K {} tx off` on this host",
-                seen.device
+                "packets to node {name} arrive only when checksum offload is not used, so this host's network card or \
+                 hypervisor computes checksums incorrectly; run `{}` on this host",
+                command!("ethtool -K {} tx off", seen.device)
             ));
         }
         (_, Transport::Encrypted { .. }, _) => encrypted_remedy(own, peer, seen)?,
@@ -47,8 +48,8 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         (_, _, Some((source, _))) if source != local => {
             format!(
                 "this node sends from {local} instead of the host's outgoing address, so a cloud provider's source \
-                check would drop the packets. Start this node's agent with --advertise-ip {source}, and allow UDP \
-                port {UDP_PORT}"
+                check would drop the packets. Start this node's agent with {}, and allow UDP port {UDP_PORT}",
+                command!("--advertise-ip {}", source)
             )
         }
         (TunnelHealth::OneWay, ..) => {

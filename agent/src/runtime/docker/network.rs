@@ -11,6 +11,7 @@ use bollard::models::{
 };
 use bollard::query_parameters::{InspectNetworkOptions, RemoveVolumeOptions};
 use proto::assignment::NodeNetwork;
+use proto::command;
 use proto::label;
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -147,7 +148,8 @@ impl DockerRuntime {
             }
             Err(RuntimeError::NotFound { .. }) if wanted.external => {
                 let cause = format!(
-                    "external volume `{name}` does not exist; create it on the node with `docker volume create {name}`"
+                    "external volume `{name}` does not exist; create it on the node with `{}`",
+                    command!("docker volume create {}", name)
                 );
                 return Err(RuntimeError::Precondition { cause });
             }
@@ -209,7 +211,8 @@ impl DockerRuntime {
 fn checked(identity: &Identity, wanted: &NodeNetwork, found: NetworkInspect) -> Result<String, RuntimeError> {
     let conflict = |cause: String| {
         let name = identity.network_name();
-        let cause = format!("{cause}. If you no longer need that network, run `docker network rm {name}`");
+        let cause =
+            format!("{cause}. If you no longer need that network, run `{}`", command!("docker network rm {}", name));
         Err(RuntimeError::Conflict { what: format!("the name of network `{name}`"), cause })
     };
     let labels = found.labels.unwrap_or_default();

@@ -21,6 +21,7 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 use proto::assignment::{Assignment, NodeNetwork};
+use proto::command;
 use proto::id::ProjectName;
 use proto::image_name::repository;
 use proto::label;
@@ -245,9 +246,8 @@ fn network_mode(request: &CreateRequest) -> Result<String, RuntimeError> {
         (Some(_), Some(container)) => Ok(format!("container:{container}")),
         (Some(owner), None) => Err(RuntimeError::Precondition {
             cause: format!(
-                "this service uses the network of `{owner}`, which is not running on this node; see `ctl why \
-                 {}/{owner}`",
-                request.assignment.service.project
+                "this service uses the network of `{owner}`, which is not running on this node; see `{}`",
+                command!("ctl why {}/{}", request.assignment.service.project, owner)
             ),
         }),
         (None, _) if isolation.no_network => Ok("none".to_owned()),

@@ -7,6 +7,7 @@ use bollard::models::{
     MountType, MountVolumeOptions, Volume, VolumeCreateRequest,
 };
 use proto::assignment::Assignment;
+use proto::command;
 use proto::label;
 use proto::spec::{Mount, MountSource, Relabel, VolumeSpec};
 use std::collections::HashMap;
@@ -212,9 +213,9 @@ pub fn made_otherwise(assignment: &Assignment, wanted: &WantedVolume, found: &Vo
     (!same_driver || found.options != options).then(|| {
         let name = &wanted.name;
         format!(
-            "Docker volume `{name}` was created with another driver or other options, and is left \
-                unchanged; to recreate it, run `docker volume rm {name}` when no container uses it \
-                (this deletes its data)"
+            "Docker volume `{name}` was created with another driver or other options, and is left unchanged; to \
+             recreate it, run `{}` when no container uses it (this deletes its data)",
+            command!("docker volume rm {}", name)
         )
     })
 }

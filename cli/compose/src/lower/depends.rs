@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use proto_model::command;
 use proto_model::id::ServiceName;
 use proto_model::spec::{Dependency, DependencyCondition};
 
@@ -72,7 +73,10 @@ fn left_out(cx: &mut Context<'_>, at: Mark, name: &str, dependency: Dependency, 
         cx.problem(
             at,
             message,
-            &format!("use `--profile {profile}`; if the dependency is optional, add `required: false` to it instead"),
+            &format!(
+                "use `{}`; if the dependency is optional, add `required: false` to it instead",
+                command!("--profile {}", profile)
+            ),
         );
     } else {
         cx.remark(

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use proto::command;
 use proto::v1::{self, BackupSnapshot};
 
 use super::list::{short_id, table};
@@ -143,8 +144,9 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
     {
         let (now, then, other) = (with_unit(chosen.bytes), with_unit(before.bytes), short_id(before));
         warnings.push(format!(
-            "snapshot {id} ({now}) is much smaller than the previous snapshot ({then}); to restore the \
-             previous snapshot, use `--snapshot {other}`"
+            "snapshot {id} ({now}) is much smaller than the previous snapshot ({then}); to restore the previous \
+             snapshot, use `{}`",
+            command!("--snapshot {}", other)
         ));
     }
     warnings

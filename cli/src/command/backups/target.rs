@@ -1,5 +1,6 @@
 //! `ctl backup target add` and `remove`.
 
+use proto::command;
 use proto::v1;
 use proto_schedule::Schedule;
 
@@ -8,7 +9,6 @@ use crate::args::TargetAddArgs;
 use crate::client::copies::CopyCall;
 use crate::command::copy_progress::follow;
 use crate::exit::{Exit, Failure};
-use crate::output::shell_word;
 use crate::session::Session;
 
 pub(super) async fn add(session: &mut Session, args: &TargetAddArgs) -> Result<Exit, Failure> {
@@ -29,8 +29,8 @@ pub(super) async fn add(session: &mut Session, args: &TargetAddArgs) -> Result<E
     follow(session, &client, CopyCall::PutTarget(request)).await.map_err(|failure| match new_file {
         Some(file) => failure.hint(format!(
             "keep the new password, because the repository may already use it. If you run the command again, \
-             replace --new-password-file with --password-file {}",
-            shell_word(&file.to_string_lossy())
+             replace --new-password-file with {}",
+            command!("--password-file {}", file.display())
         )),
         None => failure,
     })?;

@@ -38,7 +38,7 @@ pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failur
         Failure::refused(format!("cannot listen on 127.0.0.1:{port}: {error}")).hint("omit --port to use any free port")
     })?;
     let (address, proxy) =
-        (listener.local_addr()?, Arc::new(Proxy::new(RestConnection::new(client.clone()), &session.ctl())));
+        (listener.local_addr()?, Arc::new(Proxy::new(RestConnection::new(client.clone()), &session.ctl().to_string())));
     let new_link = || proxy.sessions().new_code(now_ms()).map(|code| format!("http://{address}/#code={code}"));
     let (mut signals, mut lines, mut connections) = (EndSignals::catch()?, lines_of_input(), JoinSet::new());
     session.terminal.line(&new_link()?)?;

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use anstyle::Style;
+use proto::command;
 use proto::id::TaskId;
 use proto::log_lines::Line;
 use proto::v1;
@@ -147,9 +148,11 @@ fn conclude(session: &mut Session, missing: Vec<LogGap>) -> Result<Exit, Failure
     notes.iter().for_each(|note| note.say(&mut session.terminal));
     let Some((first, more)) = failures.split_first() else { return Ok(Exit::Done) };
     let ctl = session.ctl();
-    Err(Failure::refused(first.text.clone())
-        .lines(more.iter().map(|problem| problem.text.clone()))
-        .hint(format!("{ctl} why {}", first.source)))
+    Err(Failure::refused(first.text.clone()).lines(more.iter().map(|problem| problem.text.clone())).hint(command!(
+        "{} why {}",
+        ctl,
+        first.source
+    )))
 }
 
 /// Resolves each name as a service or slot, or else as a project. Without names, selects the current project.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::command;
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
@@ -29,7 +30,7 @@ pub(super) fn name_runs(targets: &mut [v1::LogTarget], snapshot: &v1::Snapshot, 
         let (name, awaited) = (full(&key(target)), || runs::of(job).filter(|run| follows && run.is_active()));
         let newest = awaited().rfind(Run::had_container).or_else(|| awaited().next());
         let newest = newest.or_else(|| runs::of(job).rfind(Run::had_container));
-        let none = || Failure::refused(format!("job {name} has no run with output")).hint(format!("ctl why {name}"));
+        let none = || Failure::refused(format!("job {name} has no run with output")).hint(command!("ctl why {}", name));
         target.service = newest.ok_or_else(none)?.record.name.clone();
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! Finds the copy of a volume that a command line means.
 
+use proto::command;
 use proto::inventory::is_path;
 use proto::states::{NodeState, VolumeState};
 use proto::v1;
@@ -138,9 +139,9 @@ pub(super) fn say_still_awaited(session: &mut Session, snapshot: &v1::Snapshot, 
         let service = other.services.iter().find(|service| done.services.contains(service))?;
         let (title, host) = (title(other), host(snapshot, other));
         Some(format!(
-            "{service} also uses volume {title} on {host}, and will wait for it unless it is on shared \
-             storage. Restore that volume too. Only if its data cannot be recovered, give it up with `ctl \
-             volume abandon {title} --node {host}`"
+            "{service} also uses volume {title} on {host}, and will wait for it unless it is on shared storage. \
+             Restore that volume too. Only if its data cannot be recovered, give it up with `{}`",
+            command!("ctl volume abandon {} --node {}", title, host)
         ))
     }));
 }

@@ -1,5 +1,6 @@
 //! `ctl volume promote`: continues on the standby copy of a volume that is lost or missing.
 
+use proto::command;
 use proto::v1;
 
 use super::choice::{ChosenVolume, choose};
@@ -17,7 +18,10 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
     let ChosenVolume { client, volume, title } = &chosen;
     let before = client.snapshot("", 0).await?;
     let Some((place, at)) = volume.standby.as_ref().and_then(|copy| Some((&copy.place, copy.taken_at_unix_ms?))) else {
-        let hint = format!("`{} backup list {}` shows whether the volume has a backup", session.ctl(), volume.project);
+        let hint = format!(
+            "`{}` shows whether the volume has a backup",
+            command!("{} backup list {}", session.ctl(), volume.project)
+        );
         return Err(Failure::refused(format!("{title} has no standby copy")).hint(hint));
     };
     let age = age_since(before.at_unix_ms, at);

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compose::Loaded;
+use proto::command;
 use proto::spec::{Directory, DirectoryMode, MountSource};
 
 use super::found::{self, RelativePath};
 use crate::exit::Failure;
-use crate::output::shell_word;
 use crate::ship::Shipment;
 use crate::ship::cluster::Deployment;
 
@@ -21,11 +21,11 @@ pub fn volume(cluster: &Deployment, key: &str) -> Option<Directory> {
 
 /// A volume that was left for a host path or an upload has old data, and `fill` would go on with that.
 pub fn refuse_to_fill(key: &str, volume: &Directory) -> Failure {
-    let (volume, key) = (volume.volume(key), shell_word(key));
+    let (volume, flag) = (volume.volume(key), command!("--directory {}=empty", key));
     Failure::refused(format!(
         "cannot copy {key} into the volume {volume}, which already contains data; nothing was applied"
     ))
-    .hint(format!("to keep the volume's data, use --directory {key}=empty (here, `empty` means: copy nothing)"))
+    .hint(format!("to keep the volume's data, use {flag} (here, `empty` means: copy nothing)"))
     .hint("to fill the volume again, first back it up and remove it; see `ctl volume --help`")
 }
 
@@ -42,8 +42,8 @@ pub fn host_path<'a>(
         return Ok(None);
     };
     let (leaves, is_deleted) = (|name: &str| shipment.args.leaves(name), cluster.release.is_none());
-    let flag = |mode: &str| format!("--directory {}={mode}", shell_word(key));
-    let leave = |name: &str| format!("--leave-data {}", shell_word(name));
+    let flag = |mode: &str| command!("--directory {}={}", key, mode);
+    let leave = |name: &str| command!("--leave-data {}", name);
     let Some(volume) = volume(cluster, key).map(|directory| directory.volume(key)) else {
         // Without a release, only the end of its name speaks for a host path in another directory.
         return match answer {
@@ -72,7 +72,7 @@ pub fn host_path<'a>(
     if is_settled {
         return Ok(Some(old));
     }
-    let on_host = if is_deleted { format!("{} {}", flag("host"), leave(&volume)) } else { flag("host") };
+    let on_host = if is_deleted { command!("{} {}", flag("host"), leave(&volume)) } else { flag("host") };
     Err(Failure::refused(format!("{key} has data both in {old} and in the volume {volume}; nothing was applied"))
         .hint(format!("to keep using the host path, use {on_host}"))
         .hint(format!(

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compose::Loaded;
+use proto::command;
+use proto::hint::CommandLine;
 use proto::id::ServiceName;
 use proto::spec::{Directory, DirectoryMode, Mount, MountSource, ProjectSpec};
 
@@ -16,7 +18,6 @@ use super::deployed::{self, ending};
 use super::found::{self, Kind};
 use super::mapping::Mapping;
 use crate::exit::Failure;
-use crate::output::shell_word;
 use crate::ship::Shipment;
 use crate::ship::cluster::{Deployment, place};
 
@@ -47,7 +48,7 @@ pub fn refuse(
         }
         let named = |name: &String| if name.starts_with('/') { name.clone() } else { format!("the volume {name}") };
         let places = Vec::from_iter(left.keys().map(named)).join(" and ");
-        let flags = Vec::from_iter(left.keys().map(|name| format!("--leave-data {}", shell_word(name)))).join(" ");
+        let flags = CommandLine::from_iter(left.keys().map(|name| command!("--leave-data {}", name)));
         let failure = Failure::refused(format!(
             "{} would no longer use the data in {places}; nothing was applied",
             mapping.path.key
@@ -133,7 +134,7 @@ impl Change<'_> {
             (true, true) if self.mapping.mode() == Some(DirectoryMode::Host) => {
                 "move the project's directory back, so that the relative path points there again".to_owned()
             }
-            (true, true) => format!("use --directory {}=host", shell_word(key)),
+            (true, true) => format!("use {}", command!("--directory {}=host", key)),
             (true, false) => keep_the_volume(key),
             _ if !self.loaded.spec.services.contains_key(service) => {
                 format!("mount {path} at {}, as {service} did", old.target)
@@ -179,7 +180,7 @@ impl Change<'_> {
 }
 
 fn keep_the_volume(key: &str) -> String {
-    format!("use --directory {}=empty; an existing volume is never emptied", shell_word(key))
+    format!("use {}; an existing volume is never emptied", command!("--directory {}=empty", key))
 }
 
 fn mounts(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Mount)> {

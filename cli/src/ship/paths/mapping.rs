@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use compose::Loaded;
+use proto::command;
+use proto::hint::CommandLine;
 use proto::spec::DirectoryMode;
 
 use super::decide::{Decision, Situation, decide};
 use super::deployed;
 use super::found::{self, Kind, RelativePath};
 use crate::exit::Failure;
-use crate::output::shell_word;
 use crate::session::Session;
 use crate::ship::{Purpose, Shipment};
 
@@ -136,7 +137,7 @@ fn ask(session: &mut Session, path: &RelativePath) -> Option<DirectoryMode> {
 }
 
 fn unanswered(keys: &[String]) -> Failure {
-    let flags = Vec::from_iter(keys.iter().map(|key| format!("--directory {}=MODE", shell_word(key)))).join(" ");
+    let flags = CommandLine::from_iter(keys.iter().map(|key| command!("--directory {}=MODE", key)));
     let message =
         format!("you must choose how to deploy the content of {}, which containers can write to", keys.join(", "));
     Failure::refused(message).lines(CHOICES.map(str::to_owned)).hint(format!(

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto::artifact::Manifest;
+use proto::command;
 use proto::limits::BLOB_MAX_BYTES;
 use proto::spec::{Directory, DirectoryMode, ProjectSpec, Upload};
 use proto::v1;
@@ -169,7 +170,7 @@ impl Paths {
         let key = &mapping.path.key;
         if matches!(mapping.path.kind, Kind::File | Kind::DataFile) && mapping.decision != Decision::Ask {
             return Err(Failure::usage(format!("{key} is a file, so it cannot become an empty volume"))
-                .hint(format!("use --directory {key}=fill")));
+                .hint(format!("use {}", command!("--directory {}=fill", key))));
         }
         self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(mapping, |_| true)));
         // Whoever has said `empty` knows that this machine's copy is another.
@@ -179,7 +180,8 @@ impl Paths {
                 "undecided",
                 format!(
                     "has content and is writable; choose a mode when `ctl apply` prompts you, or pass \
-                     --directory {key}=send, fill or empty"
+                     {}, fill or empty",
+                    command!("--directory {}=send", key)
                 ),
             ),
             _ => ("empty", format!("becomes the volume {}, which starts empty", Directory::volume_key(key, false))),
@@ -213,8 +215,9 @@ impl Paths {
         let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
             (_, true) => format!(
-                "is uploaded ({}) and mounted read-only; --directory {key}=send makes it writable",
-                contents(&tree)
+                "is uploaded ({}) and mounted read-only; {} makes it writable",
+                contents(&tree),
+                command!("--directory {}=send", key)
             ),
             (_, false) => format!("is uploaded with the release: {}", contents(&tree)),
         };
@@ -275,8 +278,9 @@ impl Paths {
         if has_content && !known.fingerprint.is_empty() && is_other() {
             session.terminal.notes([format!(
                 "{key} has changed on this machine since it became a volume, and the changes are not uploaded. To \
-                 copy them into the volume once, use `ctl cp`. If {key} holds only configuration, add --directory \
-                 {key}=send to use this machine's copy instead of the volume in every release"
+                 copy them into the volume once, use `ctl cp`. If {key} holds only configuration, add {} to use this \
+                 machine's copy instead of the volume in every release",
+                command!("--directory {}=send", key)
             )]);
         }
     }

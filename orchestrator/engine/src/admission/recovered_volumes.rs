@@ -1,5 +1,6 @@
 //! After a restore State may not know which node has a volume's data. Says so before a service starts on the wrong ones.
 
+use proto_model::command;
 use proto_model::spec::{ProjectSpec, ServiceMode};
 
 use super::problem;
@@ -27,7 +28,10 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
             let nodes = Vec::from_iter(copies.iter().map(|copy| state.node_name(copy.key.node))).join(" and ");
             let message =
                 format!("there are copies on {nodes}, and the restored cluster does not know which is current");
-            let hint = format!("remove the outdated copies with `ctl volume remove {}/{name} --node NODE`", spec.name);
+            let hint = format!(
+                "remove the outdated copies with `{}`",
+                command!("ctl volume remove {}/{} --node NODE", spec.name, name)
+            );
             problems.push(problem(&format!("volumes.{name}"), &message, &hint));
         }
     }

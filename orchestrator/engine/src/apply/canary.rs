@@ -1,5 +1,6 @@
 //! Moves a canary update on: by the leader's verdicts, and by `ctl rollout promote` and `abort`.
 
+use proto_model::command;
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::revision::Revision;
 use std::sync::Arc;
@@ -49,7 +50,10 @@ pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outco
         return rollout::refused(key, "no canary or blue-green update is in progress");
     };
     if !service.rollout.as_ref().is_some_and(Rollout::is_running) {
-        return rollout::refused(key, format!("the update is paused; run `ctl rollout resume {key}` first"));
+        return rollout::refused(
+            key,
+            format!("the update is paused; run `{}` first", command!("ctl rollout resume {}", key)),
+        );
     } else if canary.phase == CanaryPhase::Starting && !full {
         return rollout::refused(
             key,
@@ -65,7 +69,7 @@ pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outco
 pub(super) fn abort(state: &mut State, service: &Service) -> Outcome {
     let key = &service.key;
     let Some(canary) = service.open_canary().cloned() else {
-        let problem = format!("no canary step is in progress; see `ctl rollout status {key}`");
+        let problem = format!("no canary step is in progress; see `{}`", command!("ctl rollout status {}", key));
         return rollout::refused(key, problem);
     };
     let before = state.project(&key.project).map_or(0, |project| project.release);

@@ -1,5 +1,6 @@
 //! Adds, replaces and removes exports, and records how far the leader has sent the events.
 
+use proto_model::command;
 use proto_model::export::{EXPORTS_MAX, Export, ExportStatus, Signal};
 use std::sync::Arc;
 
@@ -31,7 +32,9 @@ fn put(state: &mut State, name: &str, settings: &Export, origin: &str, replace: 
         // A forgotten option would send all projects' logs to one project's receiver.
         Some(earlier) if earlier.settings.project != settings.project => {
             let scope = earlier.settings.project.as_ref();
-            let option = scope.map_or("without --project".to_owned(), |project| format!("with --project {project}"));
+            let option = scope.map_or("without --project".to_owned(), |project| {
+                format!("with {}", command!("--project {}", project))
+            });
             return Err(format!("export `{name}` was added {option}; replace it {option} too, or use another name"));
         }
         None if state.exports.len() >= EXPORTS_MAX => {

@@ -1,6 +1,7 @@
 //! Commands and planned changes about hosts that come and go: drains, rebalancing, the brake, fences.
 
 use proto_model::assignment::Desired;
+use proto_model::command;
 use proto_model::id::{NodeId, ServerId, TaskId};
 use proto_model::limits::LEASE_MS;
 use proto_model::revision::Time;
@@ -53,7 +54,10 @@ pub(super) fn confirm_lost(state: &mut State, id: NodeId) -> Outcome {
     let name = state.node_name(id);
     let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
     if node.is_up() {
-        let why = format!("node {name} is not lost; to move its tasks to other nodes, run `ctl node drain {name}`");
+        let why = format!(
+            "node {name} is not lost; to move its tasks to other nodes, run `{}`",
+            command!("ctl node drain {}", name)
+        );
         return Outcome::Rejected(Rejection::WrongState(why));
     }
     let changed = std::mem::replace(&mut node.brake, Brake::Overridden) != Brake::Overridden;

@@ -1,5 +1,6 @@
 //! Commands for the CA, join tokens and identities. Tokens are validated here, so that a race cannot overuse one.
 
+use proto_model::command;
 use proto_model::digest::same;
 use proto_model::identity::{OperatorName, Subject};
 use proto_model::revision::Wall;
@@ -153,13 +154,15 @@ fn taken(subject: Subject) -> Rejection {
     let remedy = match &subject {
         Subject::Operator(name) => {
             format!(
-                "if you are {name}, have an admin revoke the old key (`ctl operator revoke {name}`). Otherwise, ask \
-                 for a token with another --name"
+                "if you are {name}, have an admin revoke the old key (`{}`). Otherwise, ask for a token with another \
+                 --name",
+                command!("ctl operator revoke {}", name)
             )
         }
         Subject::Agent(node) => format!(
-            "if this node has lost its key, allow a new key with `ctl node revoke {node}`. If its data directory was \
-             copied from another node, remove that whole directory on this node to join as a new node"
+            "if this node has lost its key, allow a new key with `{}`. If its data directory was copied from another \
+             node, remove that whole directory on this node to join as a new node",
+            command!("ctl node revoke {}", node)
         ),
         Subject::Server(_) => "start the server with an empty data directory, so that it gets a new id".to_owned(),
     };

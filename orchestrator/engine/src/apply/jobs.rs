@@ -3,6 +3,7 @@
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::chain::shorten;
+use proto_model::command;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::label;
 use proto_model::revision::Wall;
@@ -183,8 +184,10 @@ pub(super) fn run(state: &mut State, key: &ServiceKey, name: &ServiceName, optio
     let concurrency = spec.schedules.first().map(|schedule| schedule.concurrency).unwrap_or_default();
     let order = RunOrder { concurrency, options: Some(Box::new(options.clone())), ..RunOrder::default() };
     if let Some(other) = blocking_run(state, &job, &order) {
-        let hint =
-            format!("wait for that run to finish, or cancel it with `ctl delete service {}`", sibling(key, &other));
+        let hint = format!(
+            "wait for that run to finish, or cancel it with `{}`",
+            command!("ctl delete service {}", sibling(key, &other))
+        );
         return refused(key, &format!("the job's run {other} has not finished"), hint);
     }
     request(state, &job, Some(name.clone()), order);

@@ -1,5 +1,6 @@
 //! Operator commands that apply, scale and delete projects and services.
 
+use proto_model::command;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::REPLICAS_MAX;
 use proto_model::spec::ProjectSpec;
@@ -153,7 +154,7 @@ pub(super) fn scale(state: &mut State, key: &ServiceKey, replicas: u32) -> Outco
         return refusal::refused(
             key,
             "a job has no replicas, so it cannot be scaled",
-            format!("use `ctl run {key}` to run the job"),
+            format!("use `{}` to run the job", command!("ctl run {}", key)),
         );
     }
     if replicas > REPLICAS_MAX {

@@ -1,5 +1,6 @@
 //! Rejects commands that make no sense for a stopped or one-off service.
 
+use proto_model::command;
 use proto_model::id::ServiceKey;
 
 use crate::model::{Lifecycle, Service};
@@ -9,9 +10,11 @@ use crate::outcome::{FieldProblem, Outcome, Rejection};
 pub(super) fn unless_started(service: &Service) -> Option<Outcome> {
     match service.lifecycle {
         Lifecycle::Started => None,
-        Lifecycle::Stopped => {
-            Some(refused(&service.key, "the service is stopped", format!("run `ctl start {}` first", service.key)))
-        }
+        Lifecycle::Stopped => Some(refused(
+            &service.key,
+            "the service is stopped",
+            format!("run `{}` first", command!("ctl start {}", service.key)),
+        )),
         Lifecycle::OneOff { .. } => Some(one_off(&service.key)),
     }
 }
@@ -25,6 +28,6 @@ pub(super) fn one_off(key: &ServiceKey) -> Outcome {
     refused(
         key,
         "this is a one-off container created by `ctl run`, so it cannot be managed as a service",
-        format!("if you no longer need it, run `ctl delete service {key}` to stop and remove it"),
+        format!("if you no longer need it, run `{}` to stop and remove it", command!("ctl delete service {}", key)),
     )
 }

@@ -1,5 +1,6 @@
 //! Changes the replica counts of autoscaled services. None of these changes makes a release.
 
+use proto_model::command;
 use proto_model::id::ServiceKey;
 use proto_model::spec::{ScaleSpec, ServiceSpec};
 use std::sync::Arc;
@@ -22,8 +23,8 @@ pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleS
     let key = &service.key;
     if scale.limit(to) != to {
         let hint = format!(
-            "for a count outside that range, change `x-wherry.scale` and apply. To stop the service, run `ctl stop \
-             {key}`"
+            "for a count outside that range, change `x-wherry.scale` and apply. To stop the service, run `{}`",
+            command!("ctl stop {}", key)
         );
         return refusal::refused(
             key,
@@ -31,7 +32,11 @@ pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleS
             hint,
         );
     } else if to == 0 && service.is_updating() {
-        let hint = format!("see `ctl rollout status {key}`; `ctl stop {key}` stops all replicas");
+        let hint = format!(
+            "see `{}`; `{}` stops all replicas",
+            command!("ctl rollout status {}", key),
+            command!("ctl stop {}", key)
+        );
         return refusal::refused(key, "the service cannot be scaled to zero during an update", hint);
     }
     let changed = service.replicas() != to;

@@ -1,5 +1,6 @@
 //! What `ctl plan` and `ctl apply` say about the copies of a manifest's volumes.
 
+use proto_model::command;
 use proto_model::id::ServiceName;
 use proto_model::spec::{ProjectSpec, ServiceSpec};
 use std::collections::BTreeSet;
@@ -40,9 +41,9 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
             notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
             if starts_empty(state, spec, key, &name) && backup::target(state, &spec.name, &policy.target).is_ok() {
                 notices.push(format!(
-                    "volume `{key}` starts empty; if you want its earlier data from the backup target `{}`, run \
-                     `ctl backup restore {}/{key}`",
-                    policy.target, spec.name
+                    "volume `{key}` starts empty; if you want its earlier data from the backup target `{}`, run `{}`",
+                    policy.target,
+                    command!("ctl backup restore {}/{}", spec.name, key)
                 ));
             }
         }

@@ -1,5 +1,6 @@
 //! Whether a standby copy can take the place of a lost volume, and whether that needs an operator.
 
+use proto_model::command;
 use proto_model::revision::Time;
 use std::sync::Arc;
 
@@ -31,7 +32,8 @@ pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
     group.check_stoppable(state)?;
     if !group.volumes().iter().any(|volume| state.is_volume_lost(volume)) {
         return Err(format!(
-            "volume {title} is not lost; use `ctl volume move {title} --to {host}` to move it without losing data"
+            "volume {title} is not lost; use `{}` to move it without losing data",
+            command!("ctl volume move {} --to {}", title, host)
         ));
     } else if !state.is_node_up(mirror.node) {
         return Err(format!("the standby copy of {title} is on {host}, which cannot be reached"));

@@ -1,5 +1,6 @@
 //! Which volumes a restore replaces, and on which node.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName};
 
 use super::backup::{check_node, restore_subject};
@@ -94,14 +95,15 @@ pub(crate) fn needs_node(state: &State, node: NodeId) -> Option<String> {
         state.volumes().find(|volume| volume.key.node == node && volume.is_live() && has_backups(state, volume))?;
     let (title, host) = (volume.key.title(), state.node_name(node));
     let keep = match state.is_volume_lost(volume) {
-        true => format!("backup restore {}", restore_subject(state, volume)),
-        false => format!("volume move {title}"),
+        true => command!("backup restore {}", restore_subject(state, volume)),
+        false => command!("volume move {}", title),
     };
-    let give_up = if state.is_node_up(node) { "remove --force" } else { "abandon" };
+    let give_up = if state.is_node_up(node) { command!("remove --force") } else { command!("abandon") };
     Some(format!(
-        "volume {title} would start empty if {host} were removed, because backups are not restored automatically. \
-         To keep its data, first run `ctl {keep} --to NODE`. To discard its data, run `ctl volume {give_up} \
-         {title} --node {host}`"
+        "volume {title} would start empty if {host} were removed, because backups are not restored automatically. To \
+         keep its data, first run `{}`. To discard its data, run `{}`",
+        command!("ctl {} --to NODE", keep),
+        command!("ctl volume {} {} --node {}", give_up, title, host)
     ))
 }
 
@@ -113,8 +115,12 @@ pub fn way_back(state: &State, replaced: &Group, to: NodeId) -> Option<String> {
     let (host, services) = (state.node_name(replaced.node()), || {
         replaced.services(state).filter(|s| s.is_active() && s.spec.job.is_none() && !s.is_one_off())
     });
-    let each = |verb: &str| Vec::from_iter(services().map(|service| format!("ctl {verb} {}", service.key)));
-    let uses = replaced.volumes().iter().map(|volume| format!("ctl volume use {} --node {host}", volume.key.title()));
+    let each =
+        |verb: &str| Vec::from_iter(services().map(|service| command!("ctl {} {}", verb, service.key).to_string()));
+    let uses = replaced
+        .volumes()
+        .iter()
+        .map(|volume| command!("ctl volume use {} --node {}", volume.key.title(), host).to_string());
     let commands = [each("stop"), uses.collect(), each("start")].concat().join(" && ");
     Some(format!(
         "the data from before the restore stays on {host}, as an abandoned copy; to switch back to that data, \

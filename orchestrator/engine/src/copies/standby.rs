@@ -1,5 +1,6 @@
 //! When a standby copy is renewed, and on which node it is kept.
 
+use proto_model::command;
 use proto_model::id::NodeId;
 use proto_model::revision::{Time, Wall};
 
@@ -73,17 +74,19 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
         volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
     let (title, host) = (volume.key.title(), state.node_name(mirror.node));
     let when = if state.is_node_up(mirror.node) { "" } else { " once that node is back" };
-    let command =
-        if state.is_volume_lost(volume) { format!("promote {title}") } else { format!("move {title} --to {host}") };
+    let rescue = match state.is_volume_lost(volume) {
+        true => command!("ctl volume promote {}", title),
+        false => command!("ctl volume move {} --to {}", title, host),
+    };
     let are_both_lost = !state.is_node_up(mirror.node) && !state.is_node_up(volume.key.node);
     let restore = if are_both_lost && volume.backups.last_good.is_some() {
-        format!(", or `ctl backup restore {}` now", super::backup::restore_subject(state, volume))
+        format!(", or `{}` now", command!("ctl backup restore {}", super::backup::restore_subject(state, volume)))
     } else {
         String::new()
     };
     Some(format!(
-        "has a standby copy on {host}; run `ctl volume {command}`{when}{restore}, or apply the file without \
-         `standby` to discard that copy too"
+        "has a standby copy on {host}; run `{rescue}`{when}{restore}, or apply the file without `standby` to discard \
+         that copy too"
     ))
 }
 

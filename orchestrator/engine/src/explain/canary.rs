@@ -1,5 +1,6 @@
 //! Explains the steps of a canary update.
 
+use proto_model::command;
 use proto_model::duration::age;
 use proto_model::id::ServiceKey;
 
@@ -19,7 +20,8 @@ pub fn summary(canary: &Canary) -> String {
 }
 
 pub(super) fn next(key: &ServiceKey, canary: &Canary) -> String {
-    let commands = format!("`ctl rollout promote {key}` or `ctl rollout abort {key}`");
+    let commands =
+        format!("`{}` or `{}`", command!("ctl rollout promote {}", key), command!("ctl rollout abort {}", key));
     match canary.phase {
         CanaryPhase::Starting => "the canary step begins once the new tasks are ready".to_owned(),
         CanaryPhase::AwaitsPromotion => format!("to accept or reject the new version, run {commands}"),

@@ -1,5 +1,6 @@
 //! The state of a volume's standby copy and backups, for `ctl volume list`, `ctl why`, alerts and metrics.
 
+use proto_model::command;
 use proto_model::revision::Wall;
 use proto_schedule::utc;
 
@@ -104,8 +105,8 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let newer = if state.recovery().is_some() { ", or a newer backup" } else { "" };
     let restore = taken(&volume.backups).map(|when| {
         format!(
-            "`ctl backup restore {}` lets the service continue from the backup that was taken {when}{newer}",
-            backup::restore_subject(state, volume)
+            "`{}` lets the service continue from the backup that was taken {when}{newer}",
+            command!("ctl backup restore {}", backup::restore_subject(state, volume))
         )
     });
     let Some(when) = taken(&volume.standby) else { return restore };
@@ -128,8 +129,8 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         }
         (Err(why), _) => {
             format!(
-                "run `ctl volume promote {title}` to switch to {copy}. The switch does not happen automatically, \
-                 because {why}"
+                "run `{}` to switch to {copy}. The switch does not happen automatically, because {why}",
+                command!("ctl volume promote {}", title)
             )
         }
     };

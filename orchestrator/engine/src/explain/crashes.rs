@@ -1,5 +1,6 @@
 //! Recognises a replica that fails again and again, also while it is ready between two failures.
 
+use proto_model::command;
 use proto_model::revision::Time;
 
 use crate::model::alert::{FAILURES_COUNTED, FAILURES_WITHIN_MS};
@@ -40,7 +41,7 @@ impl CrashLoop<'_> {
 
     pub(super) fn remedy(&self) -> String {
         match (self.is_for_memory, self.task.container.limits.memory_bytes) {
-            (false, _) => format!("see `ctl logs {}`", self.task.service),
+            (false, _) => format!("see `{}`", command!("ctl logs {}", self.task.service)),
             (true, Some(limit)) => {
                 format!("raise the container's memory limit of {}, or make it use less memory", Bytes(limit))
             }

@@ -1,6 +1,7 @@
 //! Words for tasks whose data is in danger, or keeps them from running.
 
 use proto_model::cause::Cause;
+use proto_model::command;
 use proto_model::inventory::describe;
 use std::sync::Arc;
 
@@ -35,8 +36,8 @@ pub(super) fn blocking_orphan<'a>(state: &'a State, task: &Task) -> Option<&'a s
 pub(super) fn next(task: &Task) -> Option<String> {
     if task.is_stopped_from_outside() {
         return Some(format!(
-            "the container stays stopped because of `restart: unless-stopped`; to start it, run `ctl start {}`",
-            task.service
+            "the container stays stopped because of `restart: unless-stopped`; to start it, run `{}`",
+            command!("ctl start {}", task.service)
         ));
     }
     (task.status.cause() == Cause::DataBlocked).then(|| {

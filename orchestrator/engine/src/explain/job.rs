@@ -1,5 +1,6 @@
 //! The answer of `ctl why` for a job or one of its runs, and what is wrong with a job.
 
+use proto_model::command;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
 use proto_model::states::{AlertKind, RunState};
@@ -57,7 +58,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
     };
     let coming = match timetable::next(job, record) {
         Some(time) => format!("the next run is scheduled for {}", utc(time.0)),
-        None => format!("use `ctl run {key}` to run the job"),
+        None => format!("use `{}` to run the job", command!("ctl run {}", key)),
     };
     let notable = trouble(state, job).map(|(_, run)| run).or(record.active().next());
     Some(Explanation {
@@ -88,15 +89,21 @@ fn advice(state: &State, job: &Service, run: &JobRun) -> String {
     match run.state {
         active if active.is_active() && is_away => {
             format!(
-                "the run counts as lost once its node has been unreachable for {}; to abandon it now, run `ctl \
-                 delete service {key}`",
-                span(NODE_AWAITED_MS)
+                "the run counts as lost once its node has been unreachable for {}; to abandon it now, run `{}`",
+                span(NODE_AWAITED_MS),
+                command!("ctl delete service {}", key)
             )
         }
-        RunState::Waiting => format!("the run starts as soon as possible; `ctl delete service {key}` cancels it"),
+        RunState::Waiting => {
+            format!("the run starts as soon as possible; `{}` cancels it", command!("ctl delete service {}", key))
+        }
         RunState::Starting => format!("the run fails unless it starts within {}", span(START_WITHIN_MS)),
         RunState::Running => {
-            format!("`ctl logs {key}` shows the run's output, and `ctl delete service {key}` cancels it")
+            format!(
+                "`{}` shows the run's output, and `{}` cancels it",
+                command!("ctl logs {}", key),
+                command!("ctl delete service {}", key)
+            )
         }
         RunState::Skipped => {
             "if runs hang, set `x-wherry.timeout`. If they are only slow, set `concurrency: queue` to \
@@ -104,7 +111,7 @@ fn advice(state: &State, job: &Service, run: &JobRun) -> String {
                 .to_owned()
         }
         RunState::Lost => "the run is not retried; check what it did before you run the job again".to_owned(),
-        _ if run.started_at.is_some() => format!("`ctl logs {key}` shows the run's output"),
+        _ if run.started_at.is_some() => format!("`{}` shows the run's output", command!("ctl logs {}", key)),
         _ => "the run never started, so it has no output".to_owned(),
     }
 }

@@ -3,6 +3,8 @@
 //! A hint names only data that a service waits for, and only a command that accepts that kind of data. A restore of
 //! any other copy would replace newer data under a service that is running well.
 
+use proto_model::command;
+use proto_model::hint::CommandLine;
 use proto_model::id::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,7 +30,7 @@ pub(super) fn node_hint(state: &State, node: NodeId) -> String {
             first_few(volumes.iter().map(|volume| volume.key.title()), STEPS_SHOWN)
         ),
     };
-    format!("if the node does not come back, {first}. Then run `ctl node remove {host}`")
+    format!("if the node does not come back, {first}. Then run `{}`", command!("ctl node remove {}", host))
 }
 
 /// One warning for each volume whose data services would lose if this lost node were removed now.
@@ -81,14 +83,14 @@ fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
 /// How to recover one volume, with the step's rank. Promotions come first, because a restore is refused while a standby
 /// copy could take over.
 fn step(state: &State, volume: &Volume) -> (u8, String) {
-    let promote = |volume: &Volume| format!("run `ctl volume promote {}`", volume.key.title());
+    let promote = |volume: &Volume| format!("run `{}`", command!("ctl volume promote {}", volume.key.title()));
     let standby_node = volume.standby.mirror().and_then(|mirror| state.node(mirror.node));
     match (promotion::of(state, volume), standby_node) {
         (Ok(found), _) => (0, promote(found.group.first())),
         // The command says what is in its way.
         (Err(_), Some(node)) if node.is_up() => (0, promote(volume)),
         _ if restore::has_backups(state, volume) => {
-            (1, format!("run `ctl backup restore {}`", backup::restore_subject(state, volume)))
+            (1, format!("run `{}`", command!("ctl backup restore {}", backup::restore_subject(state, volume))))
         }
         (Err(_), Some(node)) => (0, format!("{} once {} is back", promote(volume), node.info.hostname)),
         _ if let Some(step) = from_own_backup(state, volume) => (2, step),
@@ -112,7 +114,10 @@ pub(super) fn from_own_backup(state: &State, volume: &Volume) -> Option<String> 
     if volume.is_path() || volume.external || has_driver {
         // `ctl volume use` abandons all other copies, including those of replicas that are running well.
         return (!has_other_copies(state, volume)).then(|| {
-            format!("put your own backup of {title} on another node and run `ctl volume use {title} --node NODE`")
+            format!(
+                "put your own backup of {title} on another node and run `{}`",
+                command!("ctl volume use {} --node NODE", title)
+            )
         });
     }
     let global = group.services(state).find(|service| service.is_global() && !service.is_stopped());
@@ -123,21 +128,21 @@ pub(super) fn from_own_backup(state: &State, volume: &Volume) -> Option<String> 
         false => format!(" while the global service {} is stopped", global.key),
     });
     Some(format!(
-        "restore your own backup with `ctl volume restore {title} FILE{} --to NODE`{}",
-        node_flag(state, volume),
+        "restore your own backup with `{}`{}",
+        command!("ctl volume restore {} FILE {} --to NODE", title, node_flag(state, volume)),
         condition.unwrap_or_default()
     ))
 }
 
 pub(super) fn abandon_command(state: &State, volume: &Volume) -> String {
-    format!("`ctl volume abandon {}{}`", volume.key.title(), node_flag(state, volume))
+    format!("`{}`", command!("ctl volume abandon {} {}", volume.key.title(), node_flag(state, volume)))
 }
 
 /// The flag that selects this copy, if the name alone would not.
-fn node_flag(state: &State, volume: &Volume) -> String {
+fn node_flag(state: &State, volume: &Volume) -> CommandLine {
     match has_other_copies(state, volume) {
-        true => format!(" --node {}", state.node_name(volume.key.node)),
-        false => String::new(),
+        true => command!("--node {}", state.node_name(volume.key.node)),
+        false => CommandLine::default(),
     }
 }
 

@@ -6,6 +6,7 @@ use crate::placement::data::DataRules;
 use proto_model::assignment::Desired;
 use proto_model::cause::NO_SUCH_ADDRESS;
 use proto_model::cause::{Cause, WAITS_FOR_NODE};
+use proto_model::command;
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::node::ForwardStatus;
 use proto_model::spec::DependencyCondition;
@@ -75,7 +76,7 @@ impl<S> Summary<S> {
 
 /// The hint for giving up on a lost node.
 fn removal_hint(host: &str) -> String {
-    format!("if the node does not come back, run `ctl node remove {host}`")
+    format!("if the node does not come back, run `{}`", command!("ctl node remove {}", host))
 }
 
 /// A task's status and reason.
@@ -140,8 +141,9 @@ fn pending_reason(state: &State, task: &Task) -> String {
     if let Some(name) = data::blocking_orphan(state, task) {
         let node = state.node_name(task.node);
         return format!(
-            "container {name} belongs to no task and might write to this task's data; to let the task \
-             replace that container, run `docker stop {name}` on {node}"
+            "container {name} belongs to no task and might write to this task's data; to let the task replace that \
+             container, run `{}` on {node}",
+            command!("docker stop {}", name)
         );
     }
     match state.node(task.node).map(|n| n.conditions.engine_problem.as_str()) {

@@ -2,6 +2,7 @@
 //!
 //! Pure. Uses the scheduler's own filters, as `unplaced` does. Called by `api`.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::limits::LEASE_MS;
 use proto_model::revision::Wall;
@@ -87,7 +88,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         ),
         (Reachability::Up, "") if node.draining => (
             "an operator drained the node with `ctl node drain`".to_owned(),
-            format!("the node gets no tasks until you run `ctl node activate {host}`"),
+            format!("the node gets no tasks until you run `{}`", command!("ctl node activate {}", host)),
         ),
         (Reachability::Up, "") => (
             format!("the node's agent is connected and its Docker Engine is responding; {}", load(state, node)),

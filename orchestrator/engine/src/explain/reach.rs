@@ -1,5 +1,6 @@
 //! The answer of `ctl why A B`: whether one service reaches another, and what to do if not.
 
+use proto_model::command;
 use proto_model::endpoint::OPEN_NETWORK;
 use proto_model::id::{NodeId, ServiceKey};
 use proto_model::overlay::OverlayNode;
@@ -94,7 +95,10 @@ fn runs(state: &State, caller: &Service, callee: &Service) -> Result<(), Obstacl
     };
     let (here, there) = (nodes(caller), nodes(callee));
     if there.is_empty() {
-        return Err((format!("no container of {} is running", callee.key), format!("see `ctl why {}`", callee.key)));
+        return Err((
+            format!("no container of {} is running", callee.key),
+            format!("see `{}`", command!("ctl why {}", callee.key)),
+        ));
     }
     let overlay = overlay_nodes(state);
     let reaches_none = |from: &OverlayNode| {

@@ -2,6 +2,7 @@
 //!
 //! Pure. Uses the time of the last command, since timeouts take effect only through commands.
 
+use proto_model::command;
 use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
@@ -100,14 +101,17 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
         }
         RolloutState::Paused { .. } => {
             format!(
-                "nothing happens automatically. To continue the update, run `ctl rollout resume {name}`. To return \
-                 to the previous version, run `ctl rollout undo {name}`"
+                "nothing happens automatically. To continue the update, run `{}`. To return to the previous version, \
+                 run `{}`",
+                command!("ctl rollout resume {}", name),
+                command!("ctl rollout undo {}", name)
             )
         }
         RolloutState::Failed { .. } => {
             format!(
                 "the agents keep retrying; correct the app or its Compose file and apply again. To return to the \
-                 previous version meanwhile, run `ctl rollout undo {name}`"
+                 previous version meanwhile, run `{}`",
+                command!("ctl rollout undo {}", name)
             )
         }
         RolloutState::Running => match rollout.unplaced.keys().next() {

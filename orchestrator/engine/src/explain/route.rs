@@ -1,5 +1,6 @@
 //! The state of a route, for `ctl get routes` and `ctl why HOST`.
 
+use proto_model::command;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, wildcard_of};
@@ -119,7 +120,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         return verdict("refused", why, &next);
     }
     let unready = |key: &ServiceKey| {
-        let next = format!("requests get 503; see `ctl why {key}`");
+        let next = format!("requests get 503; see `{}`", command!("ctl why {}", key));
         (ready_tasks(state, key) == 0 && !is_asleep(state, key))
             .then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
     };

@@ -1,5 +1,6 @@
 //! Explains autoscaling and sleep from State. The leader adds the present load: see `load::Observer::describe`.
 
+use proto_model::command;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
@@ -32,7 +33,8 @@ pub(super) fn why_asleep(service: &Service, wall: Wall) -> Explanation {
         now: format!("{key} is sleeping"),
         cause: describe_change(service, wall).unwrap_or_else(|| "the service is scaled to zero".to_owned()),
         next: format!(
-            "the service wakes on a request to its route, published port or name, or when you run `ctl start {key}`"
+            "the service wakes on a request to its route, published port or name, or when you run `{}`",
+            command!("ctl start {}", key)
         ),
         detail: Vec::new(),
     }

@@ -1,5 +1,6 @@
 //! The status of a service that an operator has stopped.
 
+use proto_model::command;
 use proto_model::states::{ServiceState, TaskState};
 
 use super::{Explanation, Summary};
@@ -19,6 +20,6 @@ pub(super) fn summarize(state: &State, service: &Service) -> Summary<ServiceStat
 
 pub(super) fn why(state: &State, service: &Service) -> Explanation {
     let (summary, key) = (summarize(state, service), &service.key);
-    let next = format!("the service stays stopped until you run `ctl start {key}` or `ctl apply`");
+    let next = format!("the service stays stopped until you run `{}` or `ctl apply`", command!("ctl start {}", key));
     Explanation { now: format!("{key} is {}", summary.state), cause: summary.reason, next, detail: Vec::new() }
 }

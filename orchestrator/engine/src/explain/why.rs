@@ -3,6 +3,7 @@
 //! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
 use proto_model::cause::Cause;
+use proto_model::command;
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::limits::RESTART_BACKOFF_MAX_MS;
 use proto_model::revision::Wall;
@@ -60,7 +61,10 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
     let name = format!("{}.{}", service.key.service, found.task.slot);
     let cause = child_kills.cloned().unwrap_or_else(|| match has_earlier_run(state, found.task) {
         true => describe_earlier_run(state, found.task, wall),
-        false => format!("this task replaces a task that kept failing; see `ctl logs --previous {}`", service.key),
+        false => format!(
+            "this task replaces a task that kept failing; see `{}`",
+            command!("ctl logs --previous {}", service.key)
+        ),
     });
     Explanation {
         now: told.now,
@@ -359,7 +363,10 @@ fn of_misplaced(state: &State, of: &Task) -> Option<String> {
     let required_node = state.volume_node(service, of.slot);
     Some(match placement::place_slot(state, &FreeCapacity::of(state), service, required_node) {
         Ok(_) => {
-            format!("the task stays on its node until its next update, or until you run `ctl restart {}`", of.service)
+            format!(
+                "the task stays on its node until its next update, or until you run `{}`",
+                command!("ctl restart {}", of.service)
+            )
         }
         Err(_) if placement::affinity::broken(state, service, of.node).is_some() => {
             "the task moves once another node satisfies `x-wherry.placement`, unless it has local data".to_owned()
@@ -378,9 +385,10 @@ fn of_unhealthy(service: &Service, of: &Task) -> String {
         }
         _ if of.was_ready => "the agent restarts the container".to_owned(),
         Some(what) => format!(
-            "the container has never been healthy and writes to {what}, so it is left running in case its first \
-             start is slow. Check its progress with `ctl logs {0}`. If it is stuck, stop it with `ctl stop {0}`",
-            service.key
+            "the container has never been healthy and writes to {what}, so it is left running in case its first start \
+             is slow. Check its progress with `{}`. If it is stuck, stop it with `{}`",
+            command!("ctl logs {}", service.key),
+            command!("ctl stop {}", service.key)
         ),
         None => {
             format!(
@@ -419,7 +427,10 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         return Explanation {
             now: format!("{name} is not supposed to run"),
             cause: format!("the service's replica count is {}", service.replicas()),
-            next: format!("nothing; to create this replica, run `ctl scale {}={}`", service.key, slot.0),
+            next: format!(
+                "nothing; to create this replica, run `{}`",
+                command!("ctl scale {}={}", service.key, slot.0)
+            ),
             detail: Vec::new(),
         };
     }

@@ -1,5 +1,6 @@
 //! The next step of one run: it waits, starts, runs and ends, and then its container is removed.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::revision::Time;
 use proto_model::spec::{Concurrency, Dependency, DependencyCondition};
@@ -197,7 +198,10 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
     let name = &key.service;
     let Some(target) = state.service(&key).filter(|target| target.is_active()) else {
         return how.required.then(|| {
-            Obstacle::Passing(format!("the run waits for `{name}`, which is stopped; start it with `ctl start {key}`"))
+            Obstacle::Passing(format!(
+                "the run waits for `{name}`, which is stopped; start it with `{}`",
+                command!("ctl start {}", key)
+            ))
         });
     };
     let Some(record) = state.job(&key) else {

@@ -1,6 +1,7 @@
 //! The gateway's part of State. Keys are secrets among the blobs, and are sealed and rotated with them.
 
 use imbl::OrdMap;
+use proto_model::command;
 use proto_model::id::{BlobDigest, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::route::{AcmeChallenge, Expansion, GatewaySettings, IMPORT_MIDDLEWARES, Middleware, Route, unmarked};
@@ -145,7 +146,13 @@ impl GatewayState {
     /// What an admin can run if `resolve` refuses the route.
     pub fn remedy(&self, route: &Route) -> String {
         let known = &self.settings.entrypoints;
-        known.scheme(&route.entrypoints).map_or_else(|name| known.remedy(name), |_| IMPORT_MIDDLEWARES.to_owned())
+        let Err(name) = known.scheme(&route.entrypoints) else { return IMPORT_MIDDLEWARES.to_owned() };
+        let [https, http] = known.settings_with(name);
+        format!(
+            "`{}` (for plain HTTP, `{}`). That setting serves the entrypoint on all addresses of the nodes",
+            command!("ctl gateway settings https-entrypoints={}", https),
+            command!("http-entrypoints={}", http)
+        )
     }
 
     /// The service that a forward-auth URL of a resolved route means, if it comes from a named middleware.

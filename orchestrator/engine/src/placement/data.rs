@@ -1,5 +1,6 @@
 //! The scheduler's filter for data: a task runs where its volumes and host paths are, and never on an empty twin.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs;
 use proto_model::node::FEATURE_VOLUMES;
@@ -340,8 +341,8 @@ impl fmt::Display for DataRefusal {
             DataRefusal::StillWritten(what, other) => write!(f, "an old task of {other} still writes to {what}"),
             DataRefusal::Absent(name) => write!(
                 f,
-                "external volume `{name}` does not exist; create it with `docker volume create {name}` on \
-                     one node, or remove `external: true`"
+                "external volume `{name}` does not exist; create it with `{}` on one node, or remove `external: true`",
+                command!("docker volume create {}", name)
             ),
             DataRefusal::Partner(other, Some(nodes)) => {
                 write!(f, "the service shares data with `{other}`, which is on {nodes}")

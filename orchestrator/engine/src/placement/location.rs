@@ -2,6 +2,7 @@
 //!
 //! A record decides. Without one, the nodes that have the name decide, and if that leaves a doubt, an operator must.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::inventory::is_path;
 use proto_model::spec::ServiceSpec;
@@ -196,7 +197,10 @@ pub fn ambiguity(state: &State, project: &ProjectName, need: &Need, nodes: &Node
         ),
     };
     let title = title(project, &need.name);
-    let choose = format!("choose a copy from `ctl volume list`, then run `ctl volume use {title} --node NODE`");
+    let choose = format!(
+        "choose a copy from `ctl volume list`, then run `{}`",
+        command!("ctl volume use {} --node NODE", title)
+    );
     let or = match nodes.len() {
         1 => ". Only if you want to start without data, specify another node and add --empty".to_owned(),
         _ => format!(

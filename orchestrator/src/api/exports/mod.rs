@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::chain::shorten;
+use proto::command;
 use proto::convert::numbers;
 use proto::export::Signal;
 use proto::limits::ECHO_MAX_BYTES;
@@ -90,7 +91,9 @@ impl Api {
             new.settings.signals.iter().filter(|signal| failed.iter().all(|(path, _)| *path != path_of(signal)));
         let advice = match Vec::from_iter(taken.map(|signal| signal.name())).join(",") {
             none if none.is_empty() => "To add the export anyway, use --no-check".to_owned(),
-            taken => format!("To send only the signals that the receiver accepts, use --signals {taken}"),
+            taken => {
+                format!("To send only the signals that the receiver accepts, use {}", command!("--signals {}", taken))
+            }
         };
         let (signal, origin) = (signal.name(), &new.origin);
         Err(Status::failed_precondition(format!(

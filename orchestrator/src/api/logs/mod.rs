@@ -3,6 +3,7 @@
 mod merge;
 mod reader;
 
+use proto::command;
 use proto::convert::required;
 use proto::id::{ServiceKey, Slot, TaskId};
 use proto::log_lines::LogPosition;
@@ -65,7 +66,8 @@ impl Api {
         let tasks: Vec<Arc<Task>> = state.tasks_of(key).filter(|t| slot.is_none_or(|s| s == t.slot)).cloned().collect();
         match tasks.len() {
             0 => Err(Status::failed_precondition(format!(
-                "`{key}` has no task yet; run `ctl why {key}` to see what the service is waiting for"
+                "`{key}` has no task yet; run `{}` to see what the service is waiting for",
+                command!("ctl why {}", key)
             ))),
             n if n > TASKS_MAX => {
                 Err(Status::invalid_argument(format!("`{key}` has {n} tasks; specify one replica, such as {key}.1")))

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::command;
 use proto::node::FEATURE_DISCOVERY;
 use proto::spec::{DiscoveryProblem, ProjectSpec, discovery_problems};
 
@@ -42,8 +43,9 @@ pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
     };
     let key = &state.services_of(&spec.name).find(runs_on)?.key;
     Some(format!(
-        "enabling discovery does not restart containers; if a service registers itself only at startup, restart \
-         that service, for example with `ctl restart {key}`"
+        "enabling discovery does not restart containers; if a service registers itself only at startup, restart that \
+         service, for example with `{}`",
+        command!("ctl restart {}", key)
     ))
 }
 

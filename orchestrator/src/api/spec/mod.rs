@@ -13,6 +13,7 @@ use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
 use crate::engine::explain::gateway_ports;
 use crate::engine::model::Asker;
+use proto::command;
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
@@ -108,8 +109,8 @@ pub(super) fn unreadable(error: ConvertError) -> impl Iterator<Item = v1::FieldP
 
 fn ungranted(spec: &ProjectSpec, state: &State) -> Vec<v1::FieldProblem> {
     let present = state.project(&spec.name).map(|project| &**project.spec());
-    let problem = |(service, permission, what)| {
-        let hint = format!("an admin can run `ctl permission grant {permission} -p {}`", spec.name);
+    let problem = |(service, permission, what): (_, proto::needs::Permission, _)| {
+        let hint = format!("an admin can run `{}`", command!("ctl permission grant {} -p {}", permission, spec.name));
         errors::problem(
             &format!("project.services.{service}"),
             &format!("{what} needs a permission that the project has not been granted"),

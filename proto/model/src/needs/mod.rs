@@ -9,6 +9,7 @@ mod permission;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::command;
 use crate::spec::{ContainerSpec, Hooks, Isolation, Mount, MountSource, Namespace, VolumeSpec};
 pub use deployer::{asks_of_deployer, is_log_address, missing_grants, without_password};
 pub use permission::{Grants, NodePolicy, Permission, words};
@@ -346,19 +347,24 @@ impl fmt::Display for Lack {
             Lack::Permission(asked) => {
                 let (what, words) = said(asked);
                 write!(f, "the service requires {what}, which the node does not allow; ")?;
-                write!(f, "start the node's agent, or `ctl dev`, with --allow {words}")
+                write!(f, "start the node's agent, or `ctl dev`, with {}", command!("--allow {}", words))
             }
             Lack::Grant(asked) => {
                 let (what, words) = said(asked);
                 write!(
                     f,
                     "the service requires {what}. The project has no permission for that; an admin can apply the \
-                     project with --allow {words}"
+                     project with {}",
+                    command!("--allow {}", words)
                 )
             }
             Lack::Denied(asked) => {
                 let (what, words) = said(asked);
-                write!(f, "the service requires {what}. The node's agent forbids that with --deny {words}")
+                write!(
+                    f,
+                    "the service requires {what}. The node's agent forbids that with {}",
+                    command!("--deny {}", words)
+                )
             }
             Lack::Ability(Ability::ContainerKeys | Ability::LaterContainerKeys | Ability::Artifacts) => {
                 write!(

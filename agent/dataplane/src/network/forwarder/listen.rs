@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
 use proto::cause::NO_SUCH_ADDRESS;
+use proto::command;
 use proto::id::ServiceKey;
 use proto::spec::{PortRange, PortSpec, Protocol};
 use socket2::{Domain, Socket, Type};
@@ -117,8 +118,9 @@ pub(super) fn problem(port: &PortSpec, error: &io::Error) -> String {
     }
     match error.kind() {
         ErrorKind::AddrInUse => format!(
-            "{named} is already in use by another program on this host: stop it (`ss -lnptu 'sport = :{number}'` \
-             shows the program) or publish another port; retrying every second"
+            "{named} is already in use by another program on this host: stop it (`{}` shows the program) or publish \
+             another port; retrying every second",
+            command!("ss -lnptu 'sport = :{}'", number)
         ),
         ErrorKind::PermissionDenied => {
             format!("{named} is privileged: to publish a port below 1024, run the agent as root")

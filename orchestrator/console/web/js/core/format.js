@@ -42,7 +42,7 @@ export const shorten = (text, length) => (text.length > length ? `${text.slice(0
 export const messageOf = (error) => (error instanceof Error ? error.message : String(error));
 
 /**
- * A command line that is safe to paste into a shell.
+ * A container's command, as one would type it.
  * @param {string[]} words
  */
 export function shellLine(words) {
@@ -53,8 +53,26 @@ export function shellLine(words) {
 /** How to call ctl for this cluster. `ctl console` adds the `--context` that it was started with. */
 export const invocation = { ctl: "ctl" };
 
-/** @param {string[]} words */
-export const ctl = (...words) => `${invocation.ctl} ${shellLine(words)}`;
+/**
+ * Text as one word for sh, bash, zsh and fish, by the rules of `quote` in proto/model/src/hint.rs.
+ * @param {string} text
+ */
+function quote(text) {
+  if (/^(?![=%])[\p{Alphabetic}\p{N}_./:@=,+%-]+$/u.test(text)) return text;
+  if (!/[^\p{Alphabetic}\p{N} -~]|[`']|\\\\|\\$| {2}/u.test(text)) return `'${text}'`;
+  const body = text.replace(/\n+$/, "");
+  const escaped = Array.from(new TextEncoder().encode(body.replaceAll("\0", "\ufffd")), (byte) => {
+    const character = String.fromCharCode(byte);
+    return /[\w./:]/.test(character) ? character : `\\${byte.toString(8).padStart(3, "0")}`;
+  });
+  return `"$(printf '${escaped.join("")}')"${"$'\\n'".repeat(text.length - body.length)}`;
+}
+
+/**
+ * A ctl command that is safe to paste into a shell.
+ * @param {string[]} words
+ */
+export const ctl = (...words) => `${invocation.ctl} ${words.map(quote).join(" ")}`;
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
 const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;

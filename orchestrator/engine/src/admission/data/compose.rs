@@ -2,6 +2,7 @@
 //!
 //! Compose's containers show which data the project really uses. Whoever runs next must get exactly that data.
 
+use proto_model::command;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::inventory::{ComposeContainer, Inventory, describe, is_generated_name, is_path, leaving_by_hand};
 use proto_model::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, is_configuration};
@@ -119,9 +120,9 @@ fn other_copy(
         node_names(state, nodes)
     );
     let hint = format!(
-        "to keep using Compose's copy, run `ctl volume use {} --node {host}`; to use the cluster's copy, \
-             remove Compose's containers on {host} with `docker compose down`",
-        title(&spec.name, &one.need.name)
+        "to keep using Compose's copy, run `{}`; to use the cluster's copy, remove Compose's containers on {host} \
+         with `docker compose down`",
+        command!("ctl volume use {} --node {}", title(&spec.name, &one.need.name), host)
     );
     (one.need.tie == Tie::Node && is_composes && !nodes.contains(&node)).then(|| problem(&one.field(), &message, &hint))
 }
@@ -171,7 +172,7 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
     for container in containers.filter(|container| container.retired) {
         let spec = state.project(project).map(|project| project.spec());
         if let Some(other) = spec.and_then(|spec| other_mounts(spec, container, &host).into_iter().next()) {
-            let hint = leaving_by_hand("ctl", project.as_str());
+            let hint = leaving_by_hand(&command!("ctl"), project.as_str());
             return Err(format!("{}: {}; {hint}", container.service, other.message));
         }
         for name in container.mounts.values() {
@@ -181,10 +182,13 @@ pub fn check_hand_back(state: &State, project: &ProjectName, node: NodeId) -> Re
                 let (title, there) = (copy.key.title(), state.node_name(copy.key.node));
                 let how = match copy.is_path() || copy.external {
                     true => format!(
-                        "stop the services that use the data, copy its files from {there} to {host}, and run `ctl \
-                         volume use {title} --node {host}`"
+                        "stop the services that use the data, copy its files from {there} to {host}, and run `{}`",
+                        command!("ctl volume use {} --node {}", title, host)
                     ),
-                    false => format!("first move the volume back with `ctl volume move {title} --to {host}`"),
+                    false => format!(
+                        "first move the volume back with `{}`",
+                        command!("ctl volume move {} --to {}", title, host)
+                    ),
                 };
                 return Err(format!("{title} is on {there} now, but Docker Compose needs it on {host}; {how}"));
             }

@@ -8,6 +8,7 @@ mod needs;
 mod notices;
 pub mod ownership;
 
+use proto_model::command;
 use proto_model::inventory::ANY_WRITER;
 use proto_model::limits::{DATA_NAME_OVERHEAD_BYTES, DATA_NAMES_MAX_BYTES};
 use proto_model::spec::{ProjectSpec, ServiceMode};
@@ -48,8 +49,9 @@ pub(crate) fn blocked_restart(state: &State, task: &crate::model::Task) -> Optio
             (state.foreign_writer(task.node, &need.name)?, title(&task.service.project, &need.name));
         Some(format!(
             "{} would not start again, because the container `{container}` can write to {need}; stop that container \
-             first. If both are meant to write there, run `ctl volume allow-writer {title} {container}`",
-            task.service
+             first. If both are meant to write there, run `{}`",
+            task.service,
+            command!("ctl volume allow-writer {} {}", title, container)
         ))
     })
 }
@@ -103,10 +105,10 @@ fn check(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>], one: &Wanted<'_>
                 state.node_name(node)
             );
             let hint = format!(
-                "stop that container; or, if it is meant to run alongside `{}`, run `ctl volume allow-writer {} \
-                 {container}` ('{ANY_WRITER}' allows any container)",
+                "stop that container; or, if it is meant to run alongside `{}`, run `{}` ('{ANY_WRITER}' allows any \
+                 container)",
                 one.service,
-                title(&spec.name, &need.name)
+                command!("ctl volume allow-writer {} {}", title(&spec.name, &need.name), container)
             );
             Some(problem(&one.field(), &message, &hint))
         }

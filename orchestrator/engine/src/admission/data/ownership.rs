@@ -1,5 +1,6 @@
 //! A volume has one owner. Another project may mount it only if an admin has shared it, whatever key it uses for it.
 
+use proto_model::command;
 use proto_model::id::ProjectName;
 use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,10 +23,8 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, all: &[Wanted<'_>]) -> Ve
         let known = state.recorded_owner(name).or_else(|| named.get(name).copied()).cloned();
         let owner = known.or_else(|| state.labelled_owner(name))?;
         let hint = format!(
-            "give this volume a `name:` of its own; or, if both projects are meant to use it, an admin can run `ctl \
-             volume share {} {}`",
-            title(&owner, name),
-            spec.name
+            "give this volume a `name:` of its own; or, if both projects are meant to use it, an admin can run `{}`",
+            command!("ctl volume share {} {}", title(&owner, name), spec.name)
         );
         let message = format!("the Docker volume `{name}` belongs to project {owner}");
         (owner != spec.name).then(|| problem(&one.field(), &message, &hint))
@@ -43,10 +42,8 @@ pub fn of_other_compose_projects(state: &State, spec: &ProjectSpec) -> Vec<Field
         let owner = creators.find(|owner| !owner.is_empty() && **owner != spec.name.as_str())?;
         let message = format!("Docker Compose created the volume `{name}` for project {owner}");
         let hint = format!(
-            "this project needs permission to use another project's data; to grant it, an admin can run `ctl volume \
-             share {} {}`",
-            title(&spec.name, name),
-            spec.name
+            "this project needs permission to use another project's data; to grant it, an admin can run `{}`",
+            command!("ctl volume share {} {}", title(&spec.name, name), spec.name)
         );
         Some(problem(&one.field(), &message, &hint))
     };

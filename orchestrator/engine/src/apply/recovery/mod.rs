@@ -13,6 +13,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use imbl::OrdMap;
+use proto_model::command;
 use proto_model::id::{NodeId, ServerId, TaskId};
 use proto_model::identity::Subject;
 use proto_model::revision::{Epoch, Revision};
@@ -208,7 +209,8 @@ fn check_report(state: &State, recovery: &Recovery, found: &FoundNode) -> Result
         let name = &other.info.hostname;
         return Err(format!(
             "the node's subnet {subnet} belongs to {name} in the restored cluster; if {name} no longer exists, run \
-             `ctl node remove {name}`"
+             `{}`",
+            command!("ctl node remove {}", name)
         ));
     }
     let (hosts, mut seen) = (task_hosts(&found.network), BTreeSet::new());

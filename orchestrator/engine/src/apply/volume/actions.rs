@@ -1,5 +1,6 @@
 //! What operators do to one copy of a volume: abandon, remove, lock, move, or choose it.
 
+use proto_model::command;
 use proto_model::id::NodeId;
 use proto_model::inventory::{Found, describe, is_path};
 use std::sync::Arc;
@@ -194,7 +195,10 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
             return Err("does not exist; `ctl volume list` shows the copies, and --empty starts without data".into());
         }
         None if empty && volume.external => {
-            return Err(format!("is external, so Wherry does not create it; run `docker volume create {name}` there"));
+            return Err(format!(
+                "is external, so Wherry does not create it; run `{}` there",
+                command!("docker volume create {}", name)
+            ));
         }
         Some(found) if empty && !found.is_empty => return Err("has data; omit --empty to use that data".into()),
         _ => {}
@@ -206,7 +210,10 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
         let user = state.tasks_using(copy).next().filter(|_| copy.key != *key && state.is_node_up(copy.key.node));
         if let Some(task) = user {
             let (service, node) = (&task.service, state.node_name(copy.key.node));
-            return Err(format!("cannot be chosen while {service} uses the copy on {node}; run `ctl stop {service}`"));
+            return Err(format!(
+                "cannot be chosen while {service} uses the copy on {node}; run `{}`",
+                command!("ctl stop {}", service)
+            ));
         }
     }
     Ok(())

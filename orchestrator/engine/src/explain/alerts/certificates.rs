@@ -1,5 +1,6 @@
 //! The condition of the gateway's certificates from ACME. They usually fail for one reason, so a project has one alert.
 
+use proto_model::command;
 use proto_model::id::ProjectName;
 use proto_model::revision::Wall;
 use proto_model::states::AlertKind::Certificate;
@@ -50,7 +51,7 @@ pub(super) fn find(state: &State, now: Wall, found: &mut Conditions) {
             summary,
             cause: format!("the certificate order failed: {}", failure.message),
             next: "the certificate is requested again later; to retry now, run `ctl gateway retry`".to_owned(),
-            command: format!("ctl get routes -p {project}"),
+            command: command!("ctl get routes -p {}", project).into(),
         };
         let condition = Condition::new((Certificate, severity, DELAY_MS), name, Some(project), words);
         let first = found.entry(format!("certificates/{project}"));

@@ -1,5 +1,6 @@
 //! The conditions of hosts. A host's node, engine and server share one key, so that its loss is one alert.
 
+use proto_model::command;
 use proto_model::states::AlertKind::{Certificate, DiskFilling, DiskFull, EngineDown, NodeDown, ServerDown};
 use proto_model::states::Severity::{Critical, Warning};
 
@@ -91,8 +92,8 @@ fn silent_server(state: &State, server: &Server) -> Condition {
         summary: format!("the server on {host} is down"),
         cause: "the server does not respond to the leader".to_owned(),
         next: format!(
-            "run `sudo systemctl restart wherry-server` on that host; if the host is permanently gone, run `ctl \
-             server remove {host}`"
+            "run `sudo systemctl restart wherry-server` on that host; if the host is permanently gone, run `{}`",
+            command!("ctl server remove {}", host)
         ),
         command: "ctl get servers".to_owned(),
     };
@@ -101,5 +102,5 @@ fn silent_server(state: &State, server: &Server) -> Condition {
 }
 
 fn command(host: &str) -> String {
-    format!("ctl why node {host}")
+    command!("ctl why node {}", host).into()
 }

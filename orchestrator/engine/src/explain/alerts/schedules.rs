@@ -1,5 +1,6 @@
 //! The conditions of jobs, standby copies and backups.
 
+use proto_model::command;
 use proto_model::states::AlertKind::{BackupFailed, JobFailed, JobOverdue, StandbyStale};
 use proto_model::states::Severity::{Critical, Warning};
 
@@ -23,7 +24,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             summary: format!("the job {key} {what}"),
             cause: told.cause,
             next: told.next,
-            command: format!("ctl why {key}"),
+            command: command!("ctl why {}", key).into(),
         };
         found.insert(
             format!("job/{key}"),
@@ -74,9 +75,12 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
         CopyKind::Backup => (
             (BackupFailed, Warning, AT_ONCE),
             format!("volume {title} was not backed up"),
-            format!("{age}. The backup is tried again automatically; to try now, run `ctl backup run {title}`"),
+            format!(
+                "{age}. The backup is tried again automatically; to try now, run `{}`",
+                command!("ctl backup run {}", title)
+            ),
         ),
     };
-    let words = Words { summary, cause, next, command: format!("ctl volume list -p {project}") };
+    let words = Words { summary, cause, next, command: command!("ctl volume list -p {}", project).into() };
     Some(Condition::new(grade, title, Some(project), words))
 }

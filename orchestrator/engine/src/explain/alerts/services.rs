@@ -1,5 +1,6 @@
 //! The conditions of services and releases. One that a host or another service causes becomes a line of that one's.
 
+use proto_model::command;
 use proto_model::id::ServiceKey;
 use proto_model::states::AlertKind::{
     self, CrashLoop, NoReadyTask, OutOfMemory, PortClosed, PortTaken, ReplicasMissing, RolledBack, RolloutStuck,
@@ -58,8 +59,9 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
         .or_else(|| port(state, service))
         .or_else(|| scale_limit(service))?;
     let told = explain::why(state, key, None, moment.wall)?;
-    let command = format!("ctl why {key}");
-    let next = if told.next == explain::NOTHING_TO_DO { format!("see `ctl logs {key}`") } else { told.next };
+    let command = command!("ctl why {}", key).into();
+    let next =
+        if told.next == explain::NOTHING_TO_DO { format!("see `{}`", command!("ctl logs {}", key)) } else { told.next };
     let words = Words { summary: format!("{key} {what}"), cause: told.cause, next, command };
     Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
 }
@@ -174,7 +176,7 @@ fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
         summary: format!("release {of} of {name} failed and was rolled back to release {to}"),
         cause: cause.clone(),
         next: "the failed release is not retried; correct the app or its Compose file, and apply again".to_owned(),
-        command: format!("ctl rollout history {name}/{}", cause.split('.').next().unwrap_or_default()),
+        command: command!("ctl rollout history {}/{}", name, cause.split('.').next().unwrap_or_default()).into(),
     };
     Some(Condition::new((RolledBack, Warning, AT_ONCE), name.to_string(), Some(name), words))
 }
