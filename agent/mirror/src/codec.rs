@@ -8,7 +8,7 @@ use crate::error::{ensure, invalid};
 use crate::pass::Stamp;
 
 /// Opens every file. The last byte is the version of the on-disk format.
-const FILE_HEADER: &[u8; 8] = b"WHMIRRD\x01";
+pub const FILE_HEADER: &[u8; 8] = b"WHMIRRD\x01";
 
 pub type Hash = [u8; 16];
 

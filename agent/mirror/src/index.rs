@@ -1,19 +1,25 @@
 //! The description of a copy, which is the same on both ends: paths, inodes and block hashes.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::io::{Error, Result};
 use std::os::unix::ffi::OsStrExt;
 use std::path::Path;
-use std::sync::Arc;
 
 use rustix::fs::FileType;
 use twox_hash::XxHash3_128;
 
-use crate::codec::{Decoder, Encode, Hash, Record};
+use crate::arena::{Arena, At};
+use crate::codec::{Decoder, Encode, FILE_HEADER, Hash, Record};
 use crate::error::{Context, ensure, invalid};
+pub use crate::paths::Id;
+use crate::paths::Paths;
 
 pub const MAX_PATHS: usize = 2_000_000;
+/// For the paths of a copy, and again for its entries. With `MAX_PATHS`, it bounds the memory of a pass.
+pub const MAX_LIST_BYTES: usize = if cfg!(test) { 4 << 20 } else { 256 << 20 };
+/// The bytes of replaced entries that are never worth freeing.
+const GARBAGE_BYTES: usize = if cfg!(test) { 0 } else { 1 << 20 };
 /// A walk holds one descriptor for each level.
 pub const MAX_DEPTH: usize = 128;
 pub const MAX_PATH_BYTES: usize = 4096;
@@ -27,8 +33,6 @@ const SECRET_BYTES: usize = 192;
 
 pub static ZEROS: [u8; MIN_BLOCK_BYTES as usize] = [0; _];
 
-/// The number of an entry. It survives renames, and hard links share it.
-pub type Id = u64;
 /// Seconds and nanoseconds since 1970.
 pub type Time = (i64, u32);
 /// Offset and hash.
@@ -98,6 +102,17 @@ impl Entry {
         old.blocks.iter().map(|block| block.0).filter(|&at| at < self.attributes.size && self.hash_at(at).is_none())
     }
 
+    /// Roughly the length of its encoding.
+    pub fn bytes(&self) -> usize {
+        let xattrs: usize = self.xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
+        32 + self.target.len() + xattrs + 20 * self.blocks.len()
+    }
+
+    fn decode_with_blocks(d: &mut Decoder<'_>) -> Result<Self> {
+        let entry = Self::decode(d)?;
+        Ok(Self { blocks: d.list(|d| Ok((d.number()?, d.array()?)))?, ..entry })
+    }
+
     /// Encodes everything but the blocks.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let Attributes { mode, uid, gid, mtime, size, rdev } = self.attributes;
@@ -124,81 +139,180 @@ impl Entry {
     }
 }
 
-#[derive(Clone)]
+/// The entries by id, kept in their encoding.
+#[derive(Clone, Default)]
+pub struct Entries {
+    arena: Arena,
+    places: BTreeMap<Id, At>,
+    /// Without those that were replaced or removed.
+    bytes: usize,
+}
+
+impl Entries {
+    pub fn len(&self) -> usize {
+        self.places.len()
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub fn contains(&self, id: Id) -> bool {
+        self.places.contains_key(&id)
+    }
+
+    pub fn ids(&self) -> impl DoubleEndedIterator<Item = Id> {
+        self.places.keys().copied()
+    }
+
+    /// Equal entries have equal encodings.
+    pub fn encoded(&self, id: Id) -> Option<&[u8]> {
+        self.places.get(&id).map(|at| self.arena.get(*at))
+    }
+
+    pub fn get(&self, id: Id) -> Option<Entry> {
+        Entry::decode_with_blocks(&mut Decoder(self.encoded(id)?)).ok()
+    }
+
+    pub fn without_blocks(&self, id: Id) -> Option<Entry> {
+        Entry::decode(&mut Decoder(self.encoded(id)?)).ok()
+    }
+
+    pub fn insert(&mut self, id: Id, entry: &Entry) -> Result<()> {
+        let mut out = Vec::with_capacity(2 * entry.bytes());
+        entry.encode(&mut out);
+        // Otherwise the entry would seem to be absent later.
+        Entry::decode(&mut Decoder(&out))?;
+        out.number(entry.blocks.len() as u64);
+        for (offset, hash) in &entry.blocks {
+            out.number(*offset).extend_from_slice(hash);
+        }
+        self.push(id, &out)?;
+        if self.arena.bytes() - self.bytes > GARBAGE_BYTES + self.bytes / 2 {
+            let old = std::mem::take(&mut self.arena);
+            for at in self.places.values_mut() {
+                *at = self.arena.push(old.get(*at))?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn remove(&mut self, id: Id) {
+        self.bytes -= self.places.remove(&id).map_or(0, |at| self.arena.get(at).len());
+    }
+
+    fn push(&mut self, id: Id, encoded: &[u8]) -> Result<()> {
+        let replaced = self.places.insert(id, self.arena.push(encoded)?);
+        self.bytes = self.bytes + encoded.len() - replaced.map_or(0, |at| self.arena.get(at).len());
+        Ok(())
+    }
+}
+
 pub struct Index {
     pub secret: Secret,
-    /// A path starts with the name of its source. A directory sorts before its content.
-    pub paths: BTreeMap<Arc<[u8]>, Id>,
-    pub entries: BTreeMap<Id, Arc<Entry>>,
+    /// A path starts with the name of its source.
+    pub paths: Paths,
+    pub entries: Entries,
 }
 
 impl Index {
     pub fn empty() -> Result<Self> {
         let mut secret = [0; SECRET_BYTES];
         getrandom::fill(&mut secret).map_err(|e| Error::other(format!("cannot get random bytes: {e}")))?;
-        Ok(Self { secret: Secret(secret), paths: BTreeMap::new(), entries: BTreeMap::new() })
+        Ok(Self { secret: Secret(secret), paths: Paths::default(), entries: Entries::default() })
     }
 
-    pub fn entry(&self, id: Id) -> Result<&Entry> {
-        self.entries.get(&id).map(|entry| &**entry).ok_or_else(|| invalid("a path has no entry in the file index"))
+    pub fn entry(&self, id: Id) -> Result<Entry> {
+        self.entries.get(id).ok_or_else(no_entry)
     }
 
-    pub fn at(&self, path: &[u8]) -> Option<&Entry> {
-        self.entries.get(self.paths.get(path)?).map(|entry| &**entry)
+    pub fn without_blocks(&self, id: Id) -> Result<Entry> {
+        self.entries.without_blocks(id).ok_or_else(no_entry)
+    }
+
+    /// Without its blocks.
+    pub fn at(&self, path: &[u8]) -> Option<Entry> {
+        self.entries.without_blocks(self.paths.get(path)?)
     }
 
     pub fn has_dir(&self, path: &[u8]) -> bool {
         self.at(path).is_some_and(|entry| entry.kind().is_dir())
     }
 
+    /// Removes the entries that have no path, and returns their ids.
+    pub fn forget_unlinked(&mut self) -> Vec<Id> {
+        let linked = self.paths.sorted_ids();
+        let unlinked = Vec::from_iter(self.entries.ids().filter(|id| linked.binary_search(id).is_err()));
+        unlinked.iter().for_each(|id| self.entries.remove(*id));
+        unlinked
+    }
+
     pub fn encode(&self) -> Record {
         Record::new(|out| {
+            // Growing would hold the bytes twice for a moment.
+            out.reserve(1024 + self.paths.bytes() + self.entries.bytes + 12 * (self.paths.len() + self.entries.len()));
             out.extend(self.secret.0);
             out.number(self.paths.len() as u64);
-            for (path, id) in &self.paths {
-                out.string(path).number(*id);
+            for (path, id) in self.paths.iter() {
+                out.string(path).number(id);
             }
             out.number(self.entries.len() as u64);
-            for (id, entry) in &self.entries {
-                entry.encode(out.number(*id));
-                out.number(entry.blocks.len() as u64);
-                for (offset, hash) in &entry.blocks {
-                    out.number(*offset).extend(hash);
-                }
+            for (id, at) in &self.entries.places {
+                out.number(*id).extend_from_slice(self.entries.arena.get(*at));
             }
         })
+    }
+
+    /// From the start of an encoded index, which is not verified.
+    pub fn count_paths(start: &[u8]) -> Result<usize> {
+        Decoder(start.get(FILE_HEADER.len() + SECRET_BYTES..).unwrap_or_default()).number()
     }
 
     /// Returns the index and its digest.
     pub fn decode(bytes: &[u8]) -> Result<(Self, Hash)> {
         let (mut d, digest) = Record::open(bytes)?;
-        let secret = Secret(d.array()?);
-        let paths = d.list(|d| Ok((d.string()?.into(), d.number()?)))?.into_iter().collect();
-        let entries = d.list(|d| {
+        let (secret, count) = (Secret(d.array()?), d.number::<usize>()?);
+        let (mut paths, mut entries) = (Paths::with_capacity(count.min(MAX_PATHS)), Entries::default());
+        let mut previous: &[u8] = &[];
+        for _ in 0..count {
+            let path = d.string()?;
+            ensure(std::mem::replace(&mut previous, path) < path, "the paths in the file index are out of order")?;
+            paths.push(path, d.number()?)?;
+        }
+        for _ in 0..d.number::<usize>()? {
             // Half of the range stays free for new ids.
-            let (id, mut entry) = (d.number::<i64>()? as Id, Entry::decode(d)?);
-            entry.blocks = d.list(|d| Ok((d.number()?, d.array()?)))?;
-            Ok((id, Arc::new(entry)))
-        })?;
-        Ok((Self { secret, paths, entries: entries.into_iter().collect() }, digest))
+            let (id, start) = (d.number::<i64>()? as Id, d.0);
+            Entry::decode_with_blocks(&mut d)?;
+            entries.push(id, &start[..start.len() - d.0.len()])?;
+        }
+        Ok((Self { secret, paths, entries }, digest))
     }
 
     /// Checks that the paths form a tree that can be created.
     pub fn validate(&self) -> Result<()> {
-        let mut links = HashMap::<Id, usize>::with_capacity(self.entries.len());
-        for (path, id) in &self.paths {
-            let is_dir = self.entry(*id)?.kind().is_dir();
+        let mut known_dir: &[u8] = &[];
+        for (path, id) in self.paths.iter() {
             let parent = split(path).0;
-            ensure(if parent.is_empty() { is_dir } else { self.has_dir(parent) }, "a path has no parent directory")?;
-            let count = links.entry(*id).or_default();
-            *count += 1;
-            if *count > MAX_LINKS {
-                let text = format!("the file has more than {MAX_LINKS} hard links; remove some of the links");
-                return Err(Error::other(text)).cannot("copy", as_path(path));
-            }
+            let has_parent = match parent {
+                [] => self.without_blocks(id)?.kind().is_dir(),
+                _ => parent == known_dir || self.has_dir(parent),
+            };
+            ensure(has_parent, "a path has no parent directory")?;
+            known_dir = parent;
         }
-        ensure(links.len() == self.entries.len(), "an entry in the file index has no path")
+        let mut ids = self.paths.sorted_ids();
+        if let Some(links) = ids.chunk_by(|a, b| a == b).find(|links| links.len() > MAX_LINKS) {
+            let path = self.paths.iter().find(|(_, id)| *id == links[0]).unwrap_or_default().0;
+            let text = format!("the file has more than {MAX_LINKS} hard links; remove some of the links");
+            return Err(Error::other(text)).cannot("copy", as_path(path));
+        }
+        ids.dedup();
+        ensure(ids.into_iter().eq(self.entries.ids()), "the paths and the entries of the file index do not match")
     }
+}
+
+fn no_entry() -> Error {
+    invalid("a path has no entry in the file index")
 }
 
 pub fn as_path(bytes: &[u8]) -> &Path {

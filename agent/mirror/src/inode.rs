@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{self as sys, AtFlags, FallocateFlags, FileType, Mode, OFlags, StatxFlags, Timespec};
 use rustix::io::Errno;
 
+use crate::codec::{Decoder, Encode};
 use crate::error::{Context, ensure, if_present};
 use crate::index::{Attributes, Entry, Time, Xattrs, as_path, segments, split};
 
@@ -62,6 +63,22 @@ impl Stat {
             links: s.stx_nlink,
             allocated_bytes: s.stx_blocks.saturating_mul(512),
         })
+    }
+
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let (Identity { device, number, birth }, a) = (self.identity, self.attributes);
+        out.number(device).number(number).number(birth).number(a.mode.into()).number(a.uid.into()).number(a.gid.into());
+        out.number(a.mtime.0 as u64).number(a.mtime.1.into()).number(a.size).number(a.rdev);
+        out.number(self.ctime.0 as u64).number(self.ctime.1.into());
+        out.number(self.allocated_bytes).number(self.links.into());
+    }
+
+    pub fn decode(d: &mut Decoder<'_>) -> Result<Self> {
+        let time = |d: &mut Decoder<'_>| -> Result<Time> { Ok((d.number::<u64>()? as i64, d.number()?)) };
+        let identity = Identity { device: d.number()?, number: d.number()?, birth: d.number()? };
+        let (mode, uid, gid, mtime) = (d.number()?, d.number()?, d.number()?, time(d)?);
+        let attributes = Attributes { mode, uid, gid, mtime, size: d.number()?, rdev: d.number()? };
+        Ok(Self { identity, attributes, ctime: time(d)?, allocated_bytes: d.number()?, links: d.number()? })
     }
 
     pub fn is_unchanged(&self, earlier: &Self) -> bool {

@@ -41,16 +41,20 @@
 //! - The receiver syncs its whole file system, so other writers there slow a pass down.
 //! - An interrupted pass is dropped, even the first. A silent link is waited for until the caller closes it.
 //! - A mirror holds at most 2 000 000 paths, each at most 128 levels deep and 4 096 bytes long, and 60 000 hard links
-//!   to one file.
+//!   to one file. Its paths may take 256 MiB, and so may its attributes and block hashes, unless it had more before.
+//! - Each end holds its index in memory, packed, for the length of a pass. [`Size`] tells beforehand if that is much.
 
+mod arena;
 mod codec;
 mod error;
 mod index;
 mod inode;
 mod link;
 mod pass;
+mod paths;
 mod receiver;
 mod sender;
+mod size;
 mod space;
 #[cfg(test)]
 mod tests;
@@ -59,4 +63,5 @@ mod walk;
 pub use pass::{Mode, Report, Source, Stamp, Writers};
 pub use receiver::{data_dir, receive, settle};
 pub use sender::send;
+pub use size::Size;
 pub use space::spare_bytes;

@@ -1,7 +1,6 @@
 //! Lists a tree that may change meanwhile.
 
 use std::io::{Error, Result};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use rustix::fs::{OFlags, RawDir};
@@ -12,27 +11,26 @@ use crate::inode::{Inode, Stat};
 
 const LISTING_BUFFER_BYTES: usize = 32 << 10;
 
-pub struct Found {
-    pub path: Arc<[u8]>,
-    pub stat: Stat,
-}
+/// Takes the path of each inode that is found.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], Stat) -> Result<()>;
 
-/// Appends everything below `dir`, whose own path is `prefix`, except sockets. Directories precede their content.
-pub fn walk(dir: &Inode, prefix: &[u8], found: &mut Vec<Found>, cancel: &AtomicBool) -> Result<()> {
+/// Visits everything below `dir`, whose own path is `prefix`, except sockets. Directories precede their content.
+pub fn walk(dir: &Inode, prefix: &[u8], visit: Visit<'_>, cancel: &AtomicBool) -> Result<()> {
     let mut path = if prefix.is_empty() { Vec::new() } else { [prefix, b"/"].concat() };
     let (start, depth) = (path.len(), segments(&path).count());
-    for name in names(dir, cancel).cannot("list", as_path(prefix))? {
+    let (bytes, names) = names(dir, cancel).cannot("list", as_path(prefix))?;
+    for name in names {
+        let name = name_in(&bytes, name);
         poll(cancel)?;
         path.truncate(start);
-        path.extend(&name);
-        let Some((stat, child)) = if_present(look(dir, &name)).cannot("inspect", as_path(&path))? else { continue };
+        path.extend_from_slice(name);
+        let Some((stat, child)) = if_present(look(dir, name)).cannot("inspect", as_path(&path))? else { continue };
         if stat.attributes.kind().is_socket() {
             continue;
         }
-        check_count(found.len()).and_then(|()| check_path(&path, depth)).cannot("copy", as_path(&path))?;
-        found.push(Found { path: path[..].into(), stat });
+        check_path(&path, depth).and_then(|()| visit(&path, stat)).cannot("copy", as_path(&path))?;
         if let Some(child) = child {
-            walk(&child, &path, found, cancel)?;
+            walk(&child, &path, visit, cancel)?;
         }
     }
     Ok(())
@@ -50,26 +48,34 @@ fn look(dir: &Inode, name: &[u8]) -> Result<(Stat, Option<Inode>)> {
     Ok((stat, stat.attributes.kind().is_dir().then_some(child)))
 }
 
-fn names(dir: &Inode, cancel: &AtomicBool) -> Result<Vec<Vec<u8>>> {
-    let mut names = Vec::new();
+/// The start and the end of a name among the bytes of all.
+type Name = (u32, u32);
+
+fn name_in(bytes: &[u8], (start, end): Name) -> &[u8] {
+    &bytes[start as usize..end as usize]
+}
+
+fn names(dir: &Inode, cancel: &AtomicBool) -> Result<(Vec<u8>, Vec<Name>)> {
+    let (mut bytes, mut names) = (Vec::new(), Vec::new());
     let mut buffer = Vec::with_capacity(LISTING_BUFFER_BYTES);
     let mut listing = RawDir::new(dir.open(OFlags::RDONLY)?, buffer.spare_capacity_mut());
     // A directory that was removed meanwhile is "not found".
     while let Some(entry) = if_present(listing.next().transpose())?.flatten() {
         poll(cancel)?;
-        let name = entry.file_name().to_bytes().to_vec();
+        let name = entry.file_name().to_bytes();
         if name != b"." && name != b".." {
             check_count(names.len())?;
-            names.push(name);
+            names.push((bytes.len() as u32, (bytes.len() + name.len()) as u32));
+            bytes.extend_from_slice(name);
         }
     }
     // A name that is replaced during the listing can appear twice.
-    names.sort_unstable();
-    names.dedup();
-    Ok(names)
+    names.sort_unstable_by_key(|name| name_in(&bytes, *name));
+    names.dedup_by_key(|name| name_in(&bytes, *name));
+    Ok((bytes, names))
 }
 
-fn check_count(count: usize) -> Result<()> {
+pub fn check_count(count: usize) -> Result<()> {
     if count < MAX_PATHS {
         return Ok(());
     }

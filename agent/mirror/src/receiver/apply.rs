@@ -24,20 +24,24 @@ pub fn apply(store: &Store, plan: &Plan<'_>, old: &Version, new: &Index) -> Resu
     let mut ballast = Ballast::open(store, plan).cannot("open", store.root.join(BALLAST))?;
     let journal = Journal::load(store).cannot("read the journal in", &store.root)?;
     store.remove(PROBES)?;
-    for (&id, patch) in plan.patches.iter().filter(|(_, patch)| patch.old != patch.new) {
-        update(store, &journal, id, patch, &new.secret, &mut ballast).cannot("update", as_path(patch.old_path))?;
+    for patch in plan.patches() {
+        let (id, patch) = patch?;
+        if patch.old != patch.new {
+            update(store, &journal, id, &patch, &new.secret, &mut ballast).cannot("update", as_path(patch.old_path))?;
+        }
     }
     ballast.release(u64::MAX)?;
-    for path in &plan.removed {
+    for path in plan.removed() {
         crash_point();
         data.remove(path).cannot("remove", as_path(path))?;
     }
-    for &(path, id) in &plan.created {
-        let inode = if plan.fresh.contains_key(&id) { staged(id) } else { pinned(id) };
-        let inode = (!new.entry(id)?.kind().is_dir()).then_some(inode);
+    for (path, id) in plan.created() {
+        let inode = if plan.is_fresh(id) { staged(id) } else { pinned(id) };
+        let inode = (!new.without_blocks(id)?.kind().is_dir()).then_some(inode);
         create(store, &data, path, inode).cannot("create", as_path(path))?;
     }
-    for (path, entry) in &plan.dirs {
+    for (path, id) in plan.dirs() {
+        let entry = &new.without_blocks(id)?;
         crash_point();
         data.below(path).and_then(|dir| dir.set_metadata(entry)).cannot("update", as_path(path))?;
     }
@@ -57,11 +61,11 @@ fn update(
     secret: &Secret,
     ballast: &mut Ballast,
 ) -> Result<()> {
-    let (inode, new) = (store.dir.below(pinned(id))?, patch.new);
+    let (inode, new) = (store.dir.below(pinned(id))?, &patch.new);
     if new.kind().is_file() {
         let file = inode.open(OFlags::WRONLY)?;
         file.set_len(new.attributes.size)?;
-        new.holes_since(patch.old).try_for_each(|offset| punch(&file, offset, new.len_at(offset)))?;
+        new.holes_since(&patch.old).try_for_each(|offset| punch(&file, offset, new.len_at(offset)))?;
         let mut bytes = Vec::new();
         for &(offset, hash) in patch.blocks() {
             crash_point();
@@ -100,7 +104,7 @@ impl Ballast {
     fn open(store: &Store, plan: &Plan<'_>) -> Result<Self> {
         let file = store.dir.below(BALLAST)?.open(OFlags::WRONLY)?;
         let (held, overwrites_in_place) = (file.metadata()?.len(), overwrites_in_place(store)?);
-        let mut ballast = Self { file, held, needed: plan.growth(overwrites_in_place), overwrites_in_place };
+        let mut ballast = Self { file, held, needed: plan.growth(overwrites_in_place)?, overwrites_in_place };
         ballast.release(RELEASE_BYTES).map(|()| ballast)
     }
 

@@ -7,8 +7,9 @@ use std::sync::atomic::AtomicBool;
 
 use crate::error::Context;
 use crate::index::{Attributes, Id, Index, Time, as_path, split};
-use crate::inode::Inode;
-use crate::walk::{Found, walk};
+use crate::inode::{Inode, Stat};
+use crate::paths::Paths;
+use crate::walk::{check_count, walk};
 
 #[derive(Default)]
 pub struct Audit {
@@ -22,36 +23,34 @@ pub struct Audit {
 
 impl Audit {
     pub fn take(data: &Inode, index: &Index) -> Result<Self> {
-        let (mut audit, count) = (Self::default(), index.paths.len());
-        let mut found = Vec::with_capacity(count);
-        walk(data, b"", &mut found, &AtomicBool::new(false))?;
-        found.sort_by(|a, b| a.path.cmp(&b.path));
-        let mut found = found.into_iter().peekable();
-        let (mut inodes, mut ids) = (HashMap::new(), HashMap::new());
-        let has_hard_links = index.paths.len() > index.entries.len();
-        for (path, &id) in &index.paths {
-            while let Some(extra) = found.next_if(|found| found.path < *path) {
-                audit.extra.push(extra.path);
-            }
-            let wanted = &index.entry(id)?.attributes;
-            let present = found.next_if(|found| found.path == *path);
-            let Some(Found { stat, .. }) = present.filter(|found| has_content_of(&found.stat.attributes, wanted))
-            else {
-                audit.lost.insert(id);
-                continue;
+        let (mut audit, mut is_intact) = (Self::default(), vec![false; index.paths.len()]);
+        let shared = match index.paths.len() > index.entries.len() {
+            true => index.paths.sorted_ids().windows(2).filter(|ids| ids[0] == ids[1]).map(|ids| ids[0]).collect(),
+            false => HashSet::new(),
+        };
+        let (mut inodes, mut ids, mut next) = (HashMap::new(), HashMap::new(), 0);
+        let mut visit = |path: &[u8], stat: Stat| -> Result<()> {
+            // The walk has nearly the order of the index.
+            let guess = Some(next).filter(|at| *at < index.paths.len() && index.paths.nth(*at).0 == path);
+            let Some(position) = guess.or_else(|| index.paths.position(path)) else {
+                return check_count(audit.extra.len()).map(|()| audit.extra.push(path.into()));
             };
+            next = position + 1;
+            let (id, number) = (index.paths.nth(position).1, stat.identity.number);
+            let wanted = &index.without_blocks(id)?.attributes;
             // A patch must reach all paths of its entry, and no others.
-            let number = stat.identity.number;
-            if !wanted.kind().is_dir()
-                && (has_hard_links || stat.links > 1)
-                && (*inodes.entry(id).or_insert(number) != number || *ids.entry(number).or_insert(id) != id)
-            {
-                audit.lost.insert(id);
-            } else if !has_metadata_of(&stat.attributes, wanted) {
-                audit.drifted.insert(path.clone());
+            is_intact[position] = has_content_of(&stat.attributes, wanted)
+                && (wanted.kind().is_dir()
+                    || stat.links <= 1 && !shared.contains(&id)
+                    || *inodes.entry(id).or_insert(number) == number && *ids.entry(number).or_insert(id) == id);
+            if is_intact[position] && !has_metadata_of(&stat.attributes, wanted) {
+                audit.drifted.insert(path.into());
             }
-        }
-        audit.extra.extend(found.map(|found| found.path));
+            Ok(())
+        };
+        walk(data, b"", &mut visit, &AtomicBool::new(false))?;
+        audit.lost =
+            index.paths.iter().zip(is_intact).filter(|(_, is_intact)| !is_intact).map(|((_, id), _)| id).collect();
         Ok(audit)
     }
 
@@ -66,21 +65,23 @@ impl Audit {
             self.drifted.insert(split(path).0.into());
         }
         for (path, entry) in self.drifted.iter().filter_map(|path| Some((path, index.at(path)?))) {
-            data.below(path).and_then(|inode| inode.set_metadata(entry)).cannot("repair", as_path(path))?;
+            data.below(path).and_then(|inode| inode.set_metadata(&entry)).cannot("repair", as_path(path))?;
         }
         Ok(())
     }
 
     /// Takes what is lost out of the index, so that the sender sends it again.
-    pub fn trim(&self, index: &mut Index) {
-        for (path, id) in std::mem::take(&mut index.paths) {
-            let parent = split(&path).0;
-            if !self.lost.contains(&id) && (parent.is_empty() || index.paths.contains_key(parent)) {
-                index.paths.insert(path, id);
+    pub fn trim(&self, index: &mut Index) -> Result<()> {
+        let mut kept = Paths::with_capacity(index.paths.len());
+        for (path, id) in index.paths.iter() {
+            let parent = split(path).0;
+            if !self.lost.contains(&id) && (parent.is_empty() || kept.position(parent).is_some()) {
+                kept.push(path, id)?;
             }
         }
-        let linked: HashSet<Id> = index.paths.values().copied().collect();
-        index.entries.retain(|id, _| linked.contains(id));
+        index.paths = kept;
+        index.forget_unlinked();
+        Ok(())
     }
 }
 

@@ -79,7 +79,7 @@ fn recover(store: &Store) -> Result<Option<Version>> {
     if audit.is_whole() && head.stamp.is_some() {
         audit.tidy(&data, &head.index)?;
     } else {
-        audit.trim(&mut head.index);
+        audit.trim(&mut head.index)?;
         head.stamp = None;
     }
     Ok(Some(head))
@@ -132,15 +132,16 @@ fn commit(store: &Store, old: &Version, stage: Stage<'_>, mut request: Decoder<'
     ensure(record.digest == digest, "the received data does not match the data that was sent")?;
     let mut names: Vec<_> = stamp.names.iter().map(String::as_bytes).collect();
     names.sort_unstable();
-    let sources = index.paths.keys().map(|path| &**path).filter(|path| !path.contains(&b'/'));
+    let sources = index.paths.iter().map(|(path, _)| path).filter(|path| !path.contains(&b'/'));
     ensure(sources.eq(names), "the volume names in the copy's metadata do not match the copied volumes")?;
     let new = Version { index, digest, stamp: Some(stamp.clone()) };
     if digest == old.digest && old.stamp.is_some() {
         return store.save_mark(HEAD, &new).map(|()| stamp);
     }
     new.index.validate()?;
-    let plan = Plan::new(&old.index, &new.index)?;
     store.save_index(&record)?;
+    drop(record);
+    let plan = Plan::new(&old.index, &new.index)?;
     journal.save(store)?;
     prepare(store, &plan, &new.index)?;
     store.sync_everything()?;

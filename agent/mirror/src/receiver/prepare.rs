@@ -16,19 +16,20 @@ use crate::space::{Budget, PAGE_BYTES};
 pub fn prepare(store: &Store, plan: &Plan<'_>, new: &Index) -> Result<()> {
     let (data, mut budget) = (store.data()?, Budget::new(&store.root));
     create_private_dir(&store.root.join(PROBES))?;
-    for (&id, path) in &plan.fresh {
+    for (path, id) in plan.fresh() {
         budget.spend(PAGE_BYTES)?;
-        create(store, &staged(id), new.entry(id)?).cannot("stage", as_path(path))?;
+        create(store, &staged(id), &new.without_blocks(id)?).cannot("stage", as_path(path))?;
     }
-    for (&id, patch) in &plan.patches {
+    for patch in plan.patches() {
+        let (id, patch) = patch?;
         budget.spend(PAGE_BYTES)?;
-        pin(store, &data, id, patch).cannot("stage", as_path(patch.old_path))?;
+        pin(store, &data, id, &patch).cannot("stage", as_path(patch.old_path))?;
     }
-    for (i, (path, entry)) in plan.dirs.iter().enumerate() {
+    for (i, (path, id)) in plan.dirs().enumerate() {
         budget.spend(2 * PAGE_BYTES)?;
-        create(store, &format!("{PROBES}/dir-{i}"), entry).cannot("stage", as_path(path))?;
+        create(store, &format!("{PROBES}/dir-{i}"), &new.without_blocks(id)?).cannot("stage", as_path(path))?;
     }
-    let bytes = plan.growth(overwrites_in_place(store)?);
+    let bytes = plan.growth(overwrites_in_place(store)?)?;
     budget.spend(bytes)?;
     match sys::fallocate(private_file(&store.root.join(BALLAST), OFlags::empty())?, FallocateFlags::empty(), 0, bytes) {
         // Such a file system cannot promise space, so the check above has to do.
@@ -60,5 +61,5 @@ fn pin(store: &Store, data: &Inode, id: Id, patch: &Patch<'_>) -> Result<()> {
     if !has_content_of(&Stat::at(&store.dir, pinned(id).as_bytes())?.attributes, &patch.old.attributes) {
         return Err(Error::other("another process changed the copy of the volume; copying again will repair it"));
     }
-    if patch.old == patch.new { Ok(()) } else { create(store, &format!("{PROBES}/{id}"), patch.new) }
+    if patch.old == patch.new { Ok(()) } else { create(store, &format!("{PROBES}/{id}"), &patch.new) }
 }

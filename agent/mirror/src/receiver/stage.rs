@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::fs::File;
 use std::io::Result;
 use std::os::unix::fs::FileExt;
-use std::sync::Arc;
 
 use rustix::fs::OFlags;
 
@@ -12,9 +11,10 @@ use super::journal::Journal;
 use super::store::{STAGE, Store, staged};
 use crate::codec::{Decoder, Hash};
 use crate::error::{Context, ensure};
-use crate::index::{Entry, Id, Index, MAX_BLOCK_BYTES, MAX_FILE_BYTES, MAX_PATHS, is_path};
+use crate::index::{Entries, Entry, Id, Index, MAX_BLOCK_BYTES, MAX_FILE_BYTES, MAX_PATHS, is_path};
 use crate::inode::{create_private_dir, private_file, punch};
 use crate::link::Change;
+use crate::paths::Edits;
 use crate::space::Budget;
 
 /// A round adds its entries before it forgets those of the last.
@@ -30,7 +30,8 @@ struct Arrival {
 pub struct Stage<'a> {
     store: &'a Store,
     base: &'a Index,
-    index: Index,
+    paths: Edits,
+    entries: Entries,
     journal: Journal,
     /// Blocks whose entry has not come yet.
     arrivals: HashMap<Id, Vec<Arrival>>,
@@ -44,7 +45,8 @@ impl<'a> Stage<'a> {
         Ok(Self {
             store,
             base,
-            index: base.clone(),
+            paths: Edits::of(base.paths.clone()),
+            entries: base.entries.clone(),
             journal: Journal::create(store)?,
             arrivals: HashMap::new(),
             last_file: None,
@@ -61,17 +63,19 @@ impl<'a> Stage<'a> {
                 Change::Forget(id) => self.forget(id)?,
                 Change::Link(id, path) => {
                     ensure(is_path(path), "a path is malformed")?;
-                    self.index.paths.insert(path.into(), id);
+                    self.paths.link(path, id)?;
                 }
-                Change::Unlink(id, path) => ensure(self.index.paths.remove(path) == Some(id), "a path is unknown")?,
+                Change::Unlink(id, path) => self.paths.unlink(path, id)?,
             }
         }
-        let entries = self.index.entries.len().max(self.arrivals.len());
-        ensure(self.index.paths.len() <= MAX_PATHS && entries <= MAX_ENTRIES, "there are too many files")
+        let entries = self.entries.len().max(self.arrivals.len());
+        ensure(self.paths.merged_len() <= MAX_PATHS && entries <= MAX_ENTRIES, "there are too many files")
     }
 
     pub fn finish(self) -> Result<(Index, Journal)> {
-        ensure(self.arrivals.is_empty(), "a data block belongs to no known file").map(|()| (self.index, self.journal))
+        ensure(self.arrivals.is_empty(), "a data block belongs to no known file")?;
+        let index = Index { secret: self.base.secret.clone(), paths: self.paths.finish()?, entries: self.entries };
+        ensure(index.paths.len() <= MAX_PATHS, "there are too many files").map(|()| (index, self.journal))
     }
 
     fn write(&mut self, id: Id, change: impl FnOnce(&File) -> Result<()>) -> Result<()> {
@@ -86,12 +90,12 @@ impl<'a> Stage<'a> {
         let len = bytes.len() as u64;
         ensure(len <= MAX_BLOCK_BYTES && offset <= MAX_FILE_BYTES - len, "a block is out of range")?;
         self.budget.spend(len)?;
-        if self.base.entries.contains_key(&id) {
+        if self.base.entries.contains(id) {
             self.journal.write(id, offset, bytes).cannot("write the journal in", &self.store.root)?;
         } else {
             self.write(id, |file| file.write_all_at(bytes, offset))?;
         }
-        let arrival = Arrival { offset, len, hash: self.index.secret.hash(bytes)? };
+        let arrival = Arrival { offset, len, hash: self.base.secret.hash(bytes)? };
         self.arrivals.entry(id).or_insert_with(|| Vec::with_capacity(1)).push(arrival);
         Ok(())
     }
@@ -100,10 +104,10 @@ impl<'a> Stage<'a> {
         let mut arrivals = self.arrivals.remove(&id).unwrap_or_default();
         arrivals.sort_unstable_by_key(|arrival| arrival.offset);
         ensure(arrivals.is_sorted_by(|a, b| a.offset < b.offset), "a data block was received twice")?;
-        if let Some(old) = self.index.entries.get(&id) {
-            inherit(&mut entry, old, &arrivals)?;
+        if let Some(old) = self.entries.get(id) {
+            inherit(&mut entry, &old, &arrivals)?;
         } else {
-            ensure(!self.base.entries.contains_key(&id), "a file that was removed from the index was received again")?;
+            ensure(!self.base.entries.contains(id), "a file that was removed from the index was received again")?;
         }
         for Arrival { offset, len, hash } in arrivals {
             let expected = entry.len_at(offset);
@@ -119,13 +123,11 @@ impl<'a> Stage<'a> {
             self.write(id, |file| file.set_len(entry.attributes.size))?;
         }
         entry.blocks.sort_by_key(|block| block.0);
-        entry.blocks.shrink_to_fit();
-        self.index.entries.insert(id, Arc::new(entry));
-        Ok(())
+        self.entries.insert(id, &entry)
     }
 
     fn forget(&mut self, id: Id) -> Result<()> {
-        self.index.entries.remove(&id);
+        self.entries.remove(id);
         self.arrivals.remove(&id);
         self.last_file = None;
         self.store.remove(&staged(id))

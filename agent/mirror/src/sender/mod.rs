@@ -16,7 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use self::pause::{Outcome, paused};
-use self::round::{Phase, Round};
+use self::round::Round;
 use self::spool::Spool;
 use self::state::State;
 use self::survey::Root;
@@ -53,8 +53,10 @@ pub fn send(
         Mode::Rough => sender.catch_up().map(|()| (started, Duration::ZERO))?,
     };
     let names = sources.iter().map(|source| source.name.clone()).collect();
+    let entries = &sender.state.index.entries;
+    let sizes = entries.ids().filter_map(|id| entries.without_blocks(id)).map(|entry| entry.attributes.size);
+    let bytes = sizes.fold(0, u64::saturating_add);
     sender.commit(&Stamp { generation, is_consistent, names })?;
-    let bytes = sender.state.index.entries.values().map(|entry| entry.attributes.size).fold(0, u64::saturating_add);
     Ok(Report { bytes, sent_bytes: link.sent_bytes(), pause, taken_at })
 }
 
@@ -76,8 +78,7 @@ impl Sender<'_> {
                 bytes.fetch_add(batch.len(), Ordering::Relaxed);
                 self.link.send(CHANGES, batch)
             };
-            let round = Round::capture(self.roots, &self.state, Phase::Running, &sink, self.cancel)?;
-            round.publish(&mut self.state, &sink)?;
+            Round::run(self.roots, &mut self.state, &sink, self.cancel)?;
             let bytes = bytes.into_inner();
             if bytes < LITTLE_BYTES || bytes > previous / 2 {
                 break;
@@ -100,7 +101,7 @@ impl Sender<'_> {
             self.link.check_peer()?;
             let spool = Mutex::new(Spool::new(self.dir));
             let sink = |batch: &[u8]| spool.lock().unwrap_or_else(PoisonError::into_inner).push(batch);
-            let capture = |stop: &AtomicBool| Round::capture(self.roots, &self.state, Phase::Paused, &sink, stop);
+            let capture = |stop: &AtomicBool| Round::capture(self.roots, &self.state, &sink, stop);
             let (outcome, length) = paused(writers, max_pause, self.cancel, capture)?;
             longest = longest.max(length);
             reason = match outcome {
@@ -140,7 +141,7 @@ impl Sender<'_> {
         Error::new(ErrorKind::TimedOut, text)
     }
 
-    fn commit(&self, stamp: &Stamp) -> Result<()> {
+    fn commit(self, stamp: &Stamp) -> Result<()> {
         self.roots.iter().try_for_each(Root::check_in_place)?;
         let index = self.state.index.encode();
         let mut body = index.digest.to_vec();
@@ -149,7 +150,7 @@ impl Sender<'_> {
         self.link.send(COMMIT, &body)?;
         self.link.expect(DONE)?;
         // The copy is made. Without the state, the next pass only has more to read.
-        _ = self.state.save(self.dir, &index);
+        _ = self.state.save(self.dir, index);
         Ok(())
     }
 }

@@ -1,40 +1,72 @@
 //! What the sender remembers. It is only a cache with checksums, so it is neither synced nor replaced atomically.
 
-use std::collections::HashMap;
 use std::fs;
-use std::io::{Result, Write};
+use std::io::{Error, Result, Write};
 use std::path::Path;
 
 use rustix::fs::OFlags;
 
 use super::trust::boot_id;
-use crate::codec::{Decoder, Encode, Hash, Record};
+use crate::codec::{Decoder, Encode, Hash, Record, checksum};
 use crate::error::ensure;
-use crate::index::{Id, Index, Time};
+use crate::index::{Id, Index, MAX_LIST_BYTES, Time};
 use crate::inode::{Identity, create_private_dir, private_file};
 use crate::link::{DIGEST, FETCH, INDEX, Link};
 use crate::space::Budget;
 
 const INDEX_FILE: &str = "index";
 const SEEN_FILE: &str = "seen";
+/// Opens `SEEN_FILE`, where earlier versions have a digest. Each takes the other's file for an outdated one.
+const SEEN_FORMAT: &[u8] = b"2";
 const MAX_INDEX_BYTES: usize = 2 << 30;
 
-/// An inode, with a hash of its source's name: the copies of two sources share no inode.
-pub type Origin = (u64, Identity);
+/// An inode's number, and a hash of the rest of its identity and of its source: two sources share no inode in a copy.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Origin(u64, u64);
+
+impl Origin {
+    pub fn of(source_hash: u64, Identity { device, number, birth }: Identity) -> Self {
+        let parts = [source_hash.to_le_bytes(), device.to_le_bytes(), birth.to_le_bytes()];
+        Self(number, u128::from_le_bytes(checksum(parts.as_flattened())) as u64)
+    }
+}
 
 #[derive(Clone, Copy, PartialEq)]
 pub struct Seen {
+    pub origin: Origin,
     pub id: Id,
-    /// While the inode has this ctime, it equals its entry.
-    pub trusted_ctime: Option<Time>,
+    /// While the inode has this ctime, it equals its entry. In nanoseconds since 1970; 0 if no ctime is trusted.
+    trusted_ctime: u64,
+}
+
+impl Seen {
+    pub fn new(origin: Origin, id: Id, trusted_ctime: Option<Time>) -> Self {
+        Self { origin, id, trusted_ctime: trusted_ctime.and_then(nanoseconds).unwrap_or(0) }
+    }
+
+    pub fn trusts(&self, ctime: Time) -> bool {
+        self.trusted_ctime != 0 && nanoseconds(ctime) == Some(self.trusted_ctime)
+    }
+}
+
+fn nanoseconds((seconds, nanos): Time) -> Option<u64> {
+    u64::try_from(seconds).ok()?.checked_mul(1_000_000_000)?.checked_add(nanos.into())
+}
+
+/// The position of an inode in a list that is sorted by origin.
+pub fn find(seen: &[Seen], origin: Origin) -> Option<usize> {
+    seen.binary_search_by(|seen| seen.origin.cmp(&origin)).ok()
 }
 
 pub struct State {
     /// The receiver's index, with everything that was sent since.
     pub index: Index,
-    pub seen: HashMap<Origin, Seen>,
+    /// Sorted by origin.
+    pub seen: Vec<Seen>,
     pub next_id: Id,
     pub is_seen_saved: bool,
+    /// For the paths, and again for the entries.
+    pub max_list_bytes: usize,
     saved_digest: Option<Hash>,
 }
 
@@ -49,48 +81,55 @@ impl State {
             Some((index, digest)) if digest == wanted => index,
             Some((stale, _)) => {
                 let index = fetch(link)?;
-                let is_same = |id| stale.secret == index.secret && stale.entries.get(&id) == index.entries.get(&id);
-                seen.retain(|_, seen| is_same(seen.id));
+                let is_same =
+                    |id| stale.secret == index.secret && stale.entries.encoded(id) == index.entries.encoded(id);
+                seen.retain(|seen| is_same(seen.id));
                 index
             }
             None => fetch(link)?,
         };
-        let next_id = index.entries.last_key_value().map_or(0, |(id, _)| id + 1);
-        Ok(Self { index, seen, next_id, is_seen_saved: true, saved_digest })
+        let next_id = index.entries.ids().next_back().map_or(0, |id| id + 1);
+        // A copy that an earlier version has let grow past the limit is still renewed.
+        let max_list_bytes = MAX_LIST_BYTES.max(index.paths.bytes()).max(index.entries.bytes());
+        Ok(Self { index, seen, next_id, is_seen_saved: true, max_list_bytes, saved_digest })
     }
 
-    pub fn save(&self, dir: &Path, index: &Record) -> Result<()> {
+    pub fn check_list(&self, bytes: usize) -> Result<()> {
+        if bytes <= self.max_list_bytes {
+            return Ok(());
+        }
+        Err(Error::other(format!(
+            "the paths or the attributes of the files in one volume copy may take at most {} MiB; remove some files, \
+             or use shared storage",
+            MAX_LIST_BYTES >> 20
+        )))
+    }
+
+    pub fn save(self, dir: &Path, index: Record) -> Result<()> {
+        drop(self.index);
         if self.saved_digest != Some(index.digest) {
-            write(dir, INDEX_FILE, index)?;
+            write(dir, INDEX_FILE, &index)?;
         } else if self.is_seen_saved {
             return Ok(());
         }
+        drop(index.bytes);
         let boot = boot_id()?;
         let seen = Record::new(|out| {
-            out.string(&index.digest).string(&boot).number(self.seen.len() as u64);
-            for ((source, identity), seen) in &self.seen {
-                out.number(*source).number(identity.device).number(identity.number).number(identity.birth);
-                out.number(seen.id).number(seen.trusted_ctime.is_some().into());
-                if let Some((seconds, nanos)) = seen.trusted_ctime {
-                    out.number(seconds as u64).number(nanos.into());
-                }
+            out.string(SEEN_FORMAT).string(&index.digest).string(&boot).number(self.seen.len() as u64);
+            for Seen { origin, id, trusted_ctime } in self.seen {
+                out.number(origin.0).number(origin.1).number(id).number(trusted_ctime);
             }
         });
         write(dir, SEEN_FILE, &seen)
     }
 }
 
-fn load_seen(dir: &Path, digest: Hash) -> Result<HashMap<Origin, Seen>> {
+fn load_seen(dir: &Path, digest: Hash) -> Result<Vec<Seen>> {
     let bytes = fs::read(dir.join(SEEN_FILE))?;
     let (mut d, _) = Record::open(&bytes)?;
-    ensure(d.string()? == digest && d.string()? == boot_id()?, "the saved file timestamps are out of date")?;
-    let seen = d.list(|d| {
-        let origin = (d.number()?, Identity { device: d.number()?, number: d.number()?, birth: d.number()? });
-        let id = d.number()?;
-        let trusted_ctime = if d.number::<u8>()? == 1 { Some((d.number::<u64>()? as i64, d.number()?)) } else { None };
-        Ok((origin, Seen { id, trusted_ctime }))
-    })?;
-    Ok(seen.into_iter().collect())
+    let is_current = d.string()? == SEEN_FORMAT && d.string()? == digest && d.string()? == boot_id()?;
+    ensure(is_current, "the saved file timestamps are out of date")?;
+    d.list(|d| Ok(Seen { origin: Origin(d.number()?, d.number()?), id: d.number()?, trusted_ctime: d.number()? }))
 }
 
 fn fetch(link: &Link<'_>) -> Result<Index> {

@@ -2,23 +2,29 @@
 //!
 //! The choice of an id only affects how much is sent: an inode that is not trusted is compared block by block.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::io::{Error, ErrorKind, Result};
 use std::sync::atomic::AtomicBool;
 use std::time::SystemTime;
 
-use super::state::{Origin, Seen, State};
-use crate::codec::checksum;
+use super::blocks::CHUNK_BYTES;
+use super::state::{Origin, Seen, State, find};
+use crate::arena::{Arena, At};
+use crate::codec::{Decoder, checksum};
 use crate::error::{Context, poll};
 use crate::index::{Entry, Id, MAX_BLOCK_BYTES, MIN_BLOCK_BYTES, is_segment};
 use crate::inode::{Inode, Stat};
 use crate::pass::Source;
-use crate::walk::{Found, walk};
+use crate::paths::Paths;
+use crate::walk::{check_count, walk};
 
 /// New files get the block size that divides all sources into about this many blocks: 16 KiB up to 8 GiB.
 const TARGET_BLOCKS: u64 = 1 << 19;
 /// A file that grows past this many blocks is sent again in larger ones.
 const MAX_FILE_BLOCKS: u64 = 4 * TARGET_BLOCKS;
+
+/// Stands for an id until `match_by_path` has chosen it.
+const NO_ID: Id = Id::MAX;
 
 /// An open source.
 pub struct Root<'a> {
@@ -51,87 +57,164 @@ impl<'a> Root<'a> {
     }
 }
 
+/// An inode that must be read.
+#[derive(Clone, Copy)]
+pub struct Pending {
+    /// In `Survey::paths`.
+    position: u32,
+    root: u32,
+    stat: At,
+    /// Several threads share its chunks.
+    pub is_large: bool,
+}
+
+/// What the walk has found of a pending inode.
+pub struct Found<'a> {
+    pub root: &'a Root<'a>,
+    pub path: &'a [u8],
+    pub id: Id,
+    pub origin: Origin,
+    pub stat: Stat,
+}
+
+/// Of an unchanged inode it keeps only the path.
 pub struct Survey<'a> {
     pub started: SystemTime,
-    pub found: Vec<Found>,
-    /// The source of each of `found`.
-    pub roots: Vec<&'a Root<'a>>,
-    pub seen: HashMap<Origin, Seen>,
-    /// The entry of each of `found`.
-    pub ids: Vec<Id>,
-    /// Positions in `found`, one for each inode that must be read.
-    pub to_read: Vec<(usize, Id)>,
+    roots: &'a [Root<'a>],
+    /// In the order of the walk.
+    paths: Paths,
+    stats: Arena,
+    /// For each of `State::seen`, whether the inode is still there and keeps its entry.
+    is_kept: Vec<bool>,
+    /// The other inodes, sorted by origin.
+    added: Vec<Seen>,
+    pub to_read: Vec<Pending>,
     /// For new entries.
     pub block_bytes: u64,
-    pub next_id: Id,
+    next_id: Id,
 }
 
 impl<'a> Survey<'a> {
-    pub fn take(sources: &'a [Root<'a>], state: &State, cancel: &AtomicBool) -> Result<Self> {
-        let started = SystemTime::now();
-        let (mut found, mut roots) = (Vec::with_capacity(state.index.paths.len()), Vec::new());
-        for root in sources {
-            let name = root.source.name.as_bytes();
-            found.push(Found { path: name.into(), stat: root.dir.stat().cannot("inspect", &root.source.dir)? });
-            walk(&root.dir, name, &mut found, cancel)?;
-            roots.resize(found.len(), root);
-        }
-        let bytes = found.iter().map(|found| found.stat.allocated_bytes).fold(0, u64::saturating_add);
-        let block_bytes = (bytes / TARGET_BLOCKS).next_power_of_two().clamp(MIN_BLOCK_BYTES, MAX_BLOCK_BYTES);
-        let (seen, ids) = (HashMap::with_capacity(found.len()), vec![0; found.len()]);
-        let mut survey =
-            Self { started, found, roots, seen, ids, to_read: Vec::new(), block_bytes, next_id: state.next_id };
-        let unknown = survey.match_by_inode(state);
-        poll(cancel)?;
-        if !unknown.is_empty() {
-            survey.match_by_path(state, unknown);
-        }
-        Ok(survey)
-    }
-
-    pub fn origin(&self, i: usize) -> Origin {
-        (self.roots[i].name_hash, self.found[i].stat.identity)
-    }
-
-    /// Follows renames. Returns the positions of the unknown inodes.
-    fn match_by_inode(&mut self, state: &State) -> Vec<usize> {
-        let mut unknown = Vec::new();
-        for (i, Found { stat, .. }) in self.found.iter().enumerate() {
-            let origin = self.origin(i);
-            let known = state.seen.get(&origin).and_then(|seen| Some((seen, state.index.entries.get(&seen.id)?)));
-            let Some((seen, entry)) = known.filter(|(_, entry)| fits(entry, stat)) else {
-                unknown.push(i);
-                continue;
+    pub fn take(roots: &'a [Root<'a>], state: &State, cancel: &AtomicBool) -> Result<Self> {
+        let mut survey = Self {
+            started: SystemTime::now(),
+            roots,
+            paths: Paths::with_capacity(state.index.paths.len()),
+            stats: Arena::default(),
+            is_kept: vec![false; state.seen.len()],
+            added: Vec::new(),
+            to_read: Vec::new(),
+            block_bytes: 0,
+            next_id: state.next_id,
+        };
+        let mut bytes = 0_u64;
+        for (number, root) in roots.iter().enumerate() {
+            let mut visit = |path: &[u8], stat: Stat| {
+                bytes = bytes.saturating_add(stat.allocated_bytes);
+                survey.match_by_inode(state, number, path, &stat)
             };
-            self.ids[i] = seen.id;
-            let is_unchanged = seen.trusted_ctime == Some(stat.ctime) && entry.attributes == stat.attributes;
-            if self.seen.insert(origin, *seen).is_none() && !is_unchanged {
-                self.to_read.push((i, seen.id));
+            let name = root.source.name.as_bytes();
+            visit(name, root.dir.stat().cannot("inspect", &root.source.dir)?)?;
+            walk(&root.dir, name, &mut visit, cancel)?;
+        }
+        survey.block_bytes = (bytes / TARGET_BLOCKS).next_power_of_two().clamp(MIN_BLOCK_BYTES, MAX_BLOCK_BYTES);
+        poll(cancel)?;
+        survey.match_by_path(state).map(|()| survey)
+    }
+
+    pub fn found(&self, pending: Pending) -> Result<Found<'_>> {
+        let (root, (path, id)) = (&self.roots[pending.root as usize], self.paths.nth(pending.position as usize));
+        let stat = Stat::decode(&mut Decoder(self.stats.get(pending.stat)))?;
+        Ok(Found { root, path, id, origin: Origin::of(root.name_hash, stat.identity), stat })
+    }
+
+    pub fn path(&self, pending: Pending) -> &[u8] {
+        self.paths.nth(pending.position as usize).0
+    }
+
+    pub fn into_paths(self) -> Paths {
+        self.paths
+    }
+
+    /// Makes the state know the inodes that were found, and no others.
+    pub fn hand_over_inodes(&mut self, state: &mut State) {
+        let mut is_kept = std::mem::take(&mut self.is_kept).into_iter();
+        state.seen.retain(|_| is_kept.next() == Some(true));
+        let mut added = std::mem::take(&mut self.added);
+        state.is_seen_saved &= added.is_empty();
+        if state.seen.is_empty() {
+            state.seen = added;
+        } else if !added.is_empty() {
+            state.seen.reserve_exact(added.len());
+            state.seen.append(&mut added);
+            state.seen.sort_unstable_by_key(|seen| seen.origin);
+        }
+        state.next_id = self.next_id;
+    }
+
+    /// Follows renames. An unknown inode gets `NO_ID`.
+    fn match_by_inode(&mut self, state: &State, root: usize, path: &[u8], stat: &Stat) -> Result<()> {
+        check_count(self.paths.len())?;
+        state.check_list(self.paths.bytes() + path.len())?;
+        let known = find(&state.seen, Origin::of(self.roots[root].name_hash, stat.identity))
+            .and_then(|at| Some((at, state.index.entries.without_blocks(state.seen[at].id)?)))
+            .filter(|(_, entry)| fits(entry, stat));
+        let position = self.paths.push(path, known.as_ref().map_or(NO_ID, |(at, _)| state.seen[*at].id))?;
+        if let Some((at, entry)) = known {
+            let is_unchanged = state.seen[at].trusts(stat.ctime) && entry.attributes == stat.attributes;
+            if std::mem::replace(&mut self.is_kept[at], true) || is_unchanged {
+                return Ok(());
             }
         }
-        unknown
+        let mut encoded = Vec::with_capacity(128);
+        stat.encode(&mut encoded);
+        let (is_large, stat) = (stat.attributes.size > CHUNK_BYTES, self.stats.push(&encoded)?);
+        self.to_read.push(Pending { position: position as u32, root: root as u32, stat, is_large });
+        Ok(())
     }
 
     /// Finds the entry of a file that was replaced by a similar one, and all entries after the state was lost.
-    fn match_by_path(&mut self, state: &State, unknown: Vec<usize>) {
-        let mut taken: HashSet<Id> = self.seen.values().map(|seen| seen.id).collect();
-        for i in unknown {
-            let (origin, Found { path, stat }) = (self.origin(i), &self.found[i]);
-            if let Some(seen) = self.seen.get(&origin) {
-                self.ids[i] = seen.id;
-                continue;
-            }
-            let id = match state.index.paths.get(path) {
-                Some(&id) if state.index.entry(id).is_ok_and(|entry| fits(entry, stat)) && taken.insert(id) => id,
-                _ => {
-                    self.next_id += 1;
-                    self.next_id - 1
-                }
-            };
-            self.seen.insert(origin, Seen { id, trusted_ctime: None });
-            self.ids[i] = id;
-            self.to_read.push((i, id));
+    fn match_by_path(&mut self, state: &State) -> Result<()> {
+        let is_unknown = |pending: &&Pending| self.paths.nth(pending.position as usize).1 == NO_ID;
+        let mut added = Vec::with_capacity(self.to_read.iter().filter(is_unknown).count());
+        for pending in self.to_read.iter().filter(is_unknown) {
+            added.push(Seen::new(self.found(*pending)?.origin, NO_ID, None));
         }
+        if added.is_empty() {
+            return Ok(());
+        }
+        added.sort_unstable_by_key(|seen| seen.origin);
+        added.dedup();
+        let kept = state.seen.iter().zip(&self.is_kept).filter(|(_, is_kept)| **is_kept);
+        let mut kept = Vec::from_iter(kept.map(|(seen, _)| seen.id));
+        kept.sort_unstable();
+        let (mut taken, mut count) = (HashSet::new(), 0);
+        for next in 0..self.to_read.len() {
+            let pending = self.to_read[next];
+            let Found { path, id, origin, stat, .. } = self.found(pending)?;
+            if let Some(at) = find(&added, origin).filter(|_| id == NO_ID) {
+                // Another path may lead to the same inode.
+                let other = find(&state.seen, origin).filter(|at| self.is_kept[*at]).map(|at| state.seen[at].id);
+                if let Some(id) = other.or(Some(added[at].id).filter(|id| *id != NO_ID)) {
+                    self.paths.set_id(pending.position as usize, id);
+                    continue;
+                }
+                let is_free = |id: &Id| {
+                    state.index.entries.without_blocks(*id).is_some_and(|entry| fits(&entry, &stat))
+                        && kept.binary_search(id).is_err()
+                        && taken.insert(*id)
+                };
+                added[at].id = state.index.paths.get(path).filter(is_free).unwrap_or(self.next_id);
+                self.next_id = self.next_id.max(added[at].id + 1);
+                self.paths.set_id(pending.position as usize, added[at].id);
+            }
+            self.to_read[count] = pending;
+            count += 1;
+        }
+        self.to_read.truncate(count);
+        added.retain(|seen| seen.id != NO_ID);
+        self.added = added;
+        Ok(())
     }
 }
 

@@ -5,11 +5,11 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::net::UnixStream;
 use std::{fs, thread};
 
-use super::rig::Rig;
-use crate::codec::checksum;
-use crate::index::{Attributes, Entry, Index, MAX_DEPTH, MIN_BLOCK_BYTES};
+use super::rig::{Disk, Rig};
+use crate::codec::{Encode, Record, checksum};
+use crate::index::{Attributes, Entry, Index, MAX_DEPTH, MAX_LIST_BYTES, MIN_BLOCK_BYTES};
 use crate::link::{CHANGES, Change, DIGEST, DONE, Link};
-use crate::{receive, settle};
+use crate::{Size, receive, settle};
 
 fn entry(mode: u32, size: u64) -> Entry {
     Entry {
@@ -50,8 +50,8 @@ fn a_path_below_a_symlink_is_refused() {
     let mut index = Index::empty().unwrap();
     for (id, path, mode) in [(0, "a", 0o40700), (1, "a/link", 0o120777), (2, "a/link/x", 0o100600)] {
         index.validate().unwrap();
-        index.paths.insert(path.as_bytes().into(), id);
-        index.entries.insert(id, entry(mode, 0).into());
+        index.paths.push(path.as_bytes(), id).unwrap();
+        index.entries.insert(id, &entry(mode, 0)).unwrap();
     }
     index.validate().unwrap_err();
 }
@@ -86,4 +86,35 @@ fn deep_trees_missing_sources_and_bad_names_are_refused() {
         assert_eq!(rig.try_pass().unwrap_err().kind(), ErrorKind::InvalidInput);
     }
     rig.assert_holds(&before);
+}
+
+#[test]
+fn paths_that_would_take_too_much_memory_are_refused() {
+    let rig = Rig::on(Disk::tmpfs("64m"), Disk::tmpfs("64m"));
+    let deep = rig.path("a").join(format!("{}/", "d".repeat(250)).repeat(15));
+    fs::create_dir_all(&deep).unwrap();
+    rig.pass();
+    let before = rig.tree();
+    (0..=MAX_LIST_BYTES / (15 * 251)).for_each(|i| fs::write(deep.join(i.to_string()), "").unwrap());
+    assert_eq!(Size::of_sources(&rig.sources, &rig.path("state")), Size::Large);
+    assert_eq!(Size::of_sources(&rig.sources[1..], &rig.path("state")), Size::Small);
+    let error = rig.try_pass().unwrap_err();
+    assert!(error.to_string().contains("may take at most 4 MiB"), "{error}");
+    rig.assert_holds(&before);
+}
+
+#[test]
+fn an_index_has_the_bytes_that_earlier_versions_wrote() {
+    let record = Record::new(|out| {
+        out.extend([7; 192]);
+        out.number(2).string(b"a").number(0).string(b"a/f").number(300).number(2);
+        entry(0o40700, 0).encode(out.number(0));
+        entry(0o100600, 5).encode(out.number(0).number(300));
+        out.number(1).number(0).extend([9; 16]);
+    });
+    let (mut index, _) = Index::decode(&record.bytes).unwrap();
+    let file = index.entry(300).unwrap();
+    assert_eq!(file.blocks, [(0, [9; 16])]);
+    (0..10).for_each(|_| index.entries.insert(300, &file).unwrap());
+    assert_eq!(index.encode().bytes, record.bytes);
 }
