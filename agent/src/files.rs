@@ -1,6 +1,6 @@
 //! Writes the tasks' configs, secrets and resolv.conf to files that are bind-mounted into their containers.
 //!
-//! Secrets never touch a disk: they go to a tmpfs that this module mounts. If that fails, tasks with secrets are
+//! Secrets never touch a disk: they go to the tmpfs of `secret_memory`. Without it, tasks with secrets are
 //! refused. Called before a container is created, and again before each start, because a reboot empties the tmpfs.
 
 use async_trait::async_trait;
@@ -19,7 +19,9 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-const TMPFS_MAGIC: u64 = 0x0102_1994;
+use crate::secret_memory::{self, SecretMemory};
+
+const RESOLV_CONF: &str = "resolv.conf";
 
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
@@ -39,6 +41,8 @@ pub enum FilesError {
     },
     #[error("secret `{name}` cannot be written: mounting a tmpfs failed at {dir} ({cause}); run the agent as root")]
     NoTmpfs { name: String, dir: PathBuf, cause: String },
+    #[error("secret `{name}` cannot be mounted: {why}")]
+    NoRoom { name: String, why: String },
     #[error("cannot write {path}: {cause}")]
     Disk { path: PathBuf, cause: io::Error },
 }
@@ -77,6 +81,7 @@ pub struct Files {
     plain: PathBuf,
     secret: PathBuf,
     no_tmpfs: Option<String>,
+    memory: SecretMemory,
     source: Arc<dyn BlobSource>,
 }
 
@@ -86,29 +91,30 @@ impl Files {
         let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
         make_dir(&plain)?;
         make_dir(&secret)?;
-        let no_tmpfs = mount_tmpfs(&secret).err().map(|e| e.to_string());
+        let no_tmpfs = secret_memory::mount(&secret).err().map(|e| e.to_string());
         if let Some(cause) = &no_tmpfs {
             tracing::warn!(cause, "cannot mount a tmpfs, so containers that use secrets cannot start on this node");
         }
-        Ok(Files { plain, secret, no_tmpfs, source })
+        Ok(Files { memory: SecretMemory::open(&secret), plain, secret, no_tmpfs, source })
     }
 
     /// For tests: mounts no tmpfs, so that none is left behind.
     #[cfg(test)]
     pub(crate) fn without_tmpfs(data_dir: &Path, why: Option<String>, source: Arc<dyn BlobSource>) -> Files {
-        Files { plain: data_dir.join("files"), secret: data_dir.join("secrets"), no_tmpfs: why, source }
+        let secret = data_dir.join("secrets");
+        Files { plain: data_dir.join("files"), memory: SecretMemory::open(&secret), secret, no_tmpfs: why, source }
     }
 
     /// Writes what is missing of a task's files.
     pub async fn ensure(&self, assignment: &Assignment, resolv_conf: &str) -> Result<TaskFiles, FilesError> {
         let mut placed = TaskFiles::default();
         for (index, file) in assignment.container.files.iter().enumerate() {
-            let path = self.place(assignment.task, index, file).await?;
+            let path = self.place(assignment, index, file).await?;
             placed.files.insert(file.target.clone(), path);
         }
         let dir = self.plain.join(assignment.task.to_string());
         make_dir(&dir)?;
-        placed.resolv_conf = dir.join("resolv.conf");
+        placed.resolv_conf = dir.join(RESOLV_CONF);
         if fs::read(&placed.resolv_conf).ok().as_deref() != Some(resolv_conf.as_bytes()) {
             write(&placed.resolv_conf, resolv_conf.as_bytes(), 0o444, None)?;
         }
@@ -119,7 +125,8 @@ impl Files {
         &self.source
     }
 
-    async fn place(&self, task: TaskId, index: usize, file: &FileMount) -> Result<PathBuf, FilesError> {
+    async fn place(&self, assignment: &Assignment, index: usize, file: &FileMount) -> Result<PathBuf, FilesError> {
+        let task = assignment.task;
         let (root, kind) = match file.kind {
             BlobKind::Config => (&self.plain, "config"),
             BlobKind::Secret => (&self.secret, "secret"),
@@ -143,12 +150,19 @@ impl Files {
         if content.len() > BLOB_MAX_BYTES || !is_content_of(file, &content) {
             return Err(FilesError::Damaged { kind, name: name() });
         }
+        if file.kind == BlobKind::Secret {
+            // That file is written last, and to disk.
+            let is_new = !self.plain.join(task.to_string()).join(RESOLV_CONF).exists();
+            let reserved = self.memory.reserve(&assignment.service.project, task, index, content.len(), is_new);
+            reserved.map_err(|why| FilesError::NoRoom { name: name(), why })?;
+        }
         write(&path, &content, file.mode, Some((file.uid, file.gid)))?;
         Ok(path)
     }
 
     /// Removes the files of tasks that are not in `alive`.
     pub fn retain(&self, alive: &BTreeSet<TaskId>) {
+        self.memory.retain(alive);
         for root in [&self.plain, &self.secret] {
             let Ok(entries) = fs::read_dir(root) else { continue };
             for entry in entries.flatten() {
@@ -166,12 +180,7 @@ impl Files {
 /// Unmounts the tmpfs and removes all task files under `data_dir`.
 pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
     let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
-    let device = |path: &Path| fs::metadata(path).map(|found| found.dev()).ok();
-    // Nothing was mounted if the data directory itself is on a tmpfs.
-    if is_tmpfs(&secret) && device(&secret) != device(data_dir) {
-        rustix::mount::unmount(&secret, rustix::mount::UnmountFlags::DETACH)
-            .map_err(|e| FilesError::Disk { path: secret.clone(), cause: e.into() })?;
-    }
+    secret_memory::unmount(&secret).map_err(|cause| FilesError::Disk { path: secret.clone(), cause })?;
     for dir in [plain, secret] {
         match fs::remove_dir_all(&dir) {
             Err(cause) if cause.kind() != io::ErrorKind::NotFound => return Err(FilesError::Disk { path: dir, cause }),
@@ -179,20 +188,6 @@ pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
         }
     }
     Ok(())
-}
-
-fn is_tmpfs(path: &Path) -> bool {
-    rustix::fs::statfs(path).is_ok_and(|found| found.f_type as u64 == TMPFS_MAGIC)
-}
-
-/// Does nothing if `path` is already on a tmpfs, such as /run or /dev/shm.
-fn mount_tmpfs(path: &Path) -> io::Result<()> {
-    if is_tmpfs(path) {
-        return Ok(());
-    }
-    use rustix::mount::MountFlags;
-    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
-    rustix::mount::mount("wherry-secrets", path, "tmpfs", flags, Some(c"mode=0700")).map_err(io::Error::from)
 }
 
 fn make_dir(path: &Path) -> Result<(), FilesError> {
@@ -289,6 +284,30 @@ mod tests {
         assert!(path.exists());
         files.retain(&BTreeSet::new());
         assert!(!path.exists());
+    }
+
+    #[tokio::test]
+    async fn secrets_fill_a_share_and_then_the_node_but_what_ran_before_starts_again() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(secret_memory::SIZE_FILE), (4 * 4096).to_string()).unwrap();
+        let start = async |files: &Files, project: &str, task| {
+            let mut assignment = with_file(BlobKind::Secret, b"key");
+            (assignment.service.project, assignment.task) = (project.parse().unwrap(), TaskId(task));
+            files.ensure(&assignment, "").await.err().map(|error| error.to_string()).unwrap_or_default()
+        };
+        let first = files(dir.path(), None, b"key");
+        assert_eq!([start(&first, "a", 1).await, start(&first, "a", 2).await], ["", ""]);
+        let restarted = files(dir.path(), None, b"key");
+        assert!(start(&restarted, "a", 3).await.contains("project a has used up its 8 KiB"));
+        assert_eq!([start(&restarted, "b", 4).await, start(&restarted, "b", 5).await], ["", ""]);
+        assert!(start(&restarted, "c", 6).await.contains("16 KiB of memory for secrets are full"));
+        restarted.retain(&[1, 2, 4].map(TaskId).into());
+        assert_eq!(start(&restarted, "c", 6).await, "");
+        fs::remove_dir_all(dir.path().join("secrets")).unwrap();
+        let rebooted = files(dir.path(), None, b"key");
+        for task in [7, 8, 1, 2] {
+            assert_eq!(start(&rebooted, "a", task).await, "");
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Runs the sender and the receiver of `agent_mirror`, on one node or on two.
 
-use agent_mirror::{Mode, Report};
+use agent_mirror::{Mode, Report, Size};
 use proto::v1::{self, CaptureMode, CaptureStep, MirrorResult};
 use std::io;
 use std::net::Shutdown;
@@ -11,15 +11,23 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::hooks;
+use super::seats::{End, Seat, Seats};
 use super::step::{CopyError, LeaderStream, Result, StepContext, blocking, problem, unless_cancelled};
 use super::storage::Mirror;
 use super::transport::Transport;
 use super::writers::{ContainerWriters, Sources};
 
-pub async fn capture(context: &StepContext, mirror: &Mirror, step: &CaptureStep) -> Result<MirrorResult> {
+pub async fn capture(
+    context: &StepContext,
+    seats: &Seats,
+    mirror: &Mirror,
+    step: &CaptureStep,
+) -> Result<MirrorResult> {
     let sources = Sources::find(context, &step.volumes).await?;
     mirror.prepare_to_receive().await?;
     let copy = async {
+        let (size, _sending) = seat_for_sender(context, seats, mirror, step, &sources).await?;
+        let _receiving = seats.take(End::Receiver, size, waiting_project(step), &context.cancel).await?;
         let (near, far) = UnixStream::pair()?;
         let (sent, received) =
             tokio::join!(run_sender(context, mirror, step, &sources, near), run_receiver(context, mirror, far));
@@ -31,6 +39,7 @@ pub async fn capture(context: &StepContext, mirror: &Mirror, step: &CaptureStep)
 
 pub async fn send(
     context: &StepContext,
+    seats: &Seats,
     mirror: &Mirror,
     step: v1::SendStep,
     leader: LeaderStream,
@@ -38,7 +47,8 @@ pub async fn send(
     let (to, step) = (step.to.unwrap_or_default(), step.capture.unwrap_or_default());
     let (sources, mut relayed) = (Sources::find(context, &step.volumes).await?, false);
     let copy = async {
-        let transport = unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, leader))).await??;
+        let (size, _seat) = seat_for_sender(context, seats, mirror, &step, &sources).await?;
+        let transport = unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, size, leader))).await??;
         relayed = transport.is_relayed();
         transport.carry(&context.cancel, |link| run_sender(context, mirror, &step, &sources, link)).await
     };
@@ -46,12 +56,43 @@ pub async fn send(
     Ok(MirrorResult { relayed, ..result })
 }
 
-pub async fn receive(context: &StepContext, mirror: &Mirror, leader: LeaderStream) -> Result<MirrorResult> {
+pub async fn receive(
+    context: &StepContext,
+    seats: &Seats,
+    mirror: &Mirror,
+    project: &str,
+    leader: LeaderStream,
+) -> Result<MirrorResult> {
     mirror.prepare_to_receive().await?;
-    let transport = unless_cancelled(&context.cancel, Box::pin(Transport::accept(context.gateway, leader))).await??;
-    let relayed = transport.is_relayed();
+    let accepted = unless_cancelled(&context.cancel, Box::pin(Transport::accept(context.gateway, leader)));
+    let (transport, announced) = accepted.await??;
+    let (relayed, root) = (transport.is_relayed(), mirror.root());
+    let size = blocking(move || Ok(Size::of_saved(&root))).await?.max(announced).unwrap_or(Size::Large);
+    // Until the receiver has answered, the sender sends only its greeting, so the connection does not stall.
+    let _seat = seats.take(End::Receiver, size, project, &context.cancel).await?;
     transport.carry(&context.cancel, |link| run_receiver(context, mirror, link)).await?;
     Ok(MirrorResult { relayed, ..MirrorResult::default() })
+}
+
+/// It is taken after the hooks, so that no project waits for another's hook.
+async fn seat_for_sender(
+    context: &StepContext,
+    seats: &Seats,
+    mirror: &Mirror,
+    step: &CaptureStep,
+    sources: &Sources,
+) -> Result<(Size, Seat)> {
+    let (project, sources, state) = (waiting_project(step), sources.clone(), mirror.state());
+    let size = match project {
+        "" => Size::Small,
+        _ => blocking(move || Ok(Size::of_sources(&sources.list(), &state))).await?,
+    };
+    Ok((size, seats.take(End::Sender, size, project, &context.cancel).await?))
+}
+
+/// Empty if the service is stopped for the copy, which then must not wait.
+fn waiting_project(step: &CaptureStep) -> &str {
+    if step.mode() == CaptureMode::Idle { "" } else { &step.project }
 }
 
 async fn between_hooks(

@@ -4,6 +4,7 @@
 //! The sender writes the token, the receiver acknowledges it, and the sender confirms that. The receiver takes the
 //! connection only after the confirmation, so it never takes one that the sender has given up for the relay.
 
+use agent_mirror::Size;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select_all};
 use proto::v1::MirrorListener;
@@ -29,6 +30,9 @@ const ACCEPT_AGAIN_AFTER: Duration = Duration::from_millis(100);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(5);
 const DEAD_AFTER: Duration = Duration::from_secs(20);
 const YES: &[u8] = &[1];
+/// The sender confirms with the size of its pass. Earlier versions send `YES`, and accept any byte.
+const SMALL: u8 = 2;
+const LARGE: u8 = 3;
 
 pub type Connection = Box<TlsStream<TcpStream>>;
 
@@ -55,11 +59,18 @@ impl Listener {
     }
 
     /// Waits for the sender, for ever.
-    pub async fn accept(&self) -> Connection {
+    pub async fn accept(&self) -> (Connection, Option<Size>) {
         loop {
             let mut connection = self.next_authenticated().await;
-            if write(&mut connection, YES).await.is_ok() && connection.read_u8().await.is_ok() {
-                return connection;
+            if write(&mut connection, YES).await.is_ok()
+                && let Ok(size) = connection.read_u8().await
+            {
+                let size = match size {
+                    SMALL => Some(Size::Small),
+                    LARGE => Some(Size::Large),
+                    _ => None,
+                };
+                return (connection, size);
             }
         }
     }
@@ -93,7 +104,7 @@ impl Listener {
     }
 }
 
-pub async fn connect(to: &MirrorListener, within: Duration) -> io::Result<Connection> {
+pub async fn connect(to: &MirrorListener, size: Size, within: Duration) -> io::Result<Connection> {
     let address: SocketAddr = to.address.parse().map_err(io::Error::other)?;
     let mut pinned = RootCertStore::empty();
     pinned.add(to.certificate.clone().into()).map_err(io::Error::other)?;
@@ -107,7 +118,7 @@ pub async fn connect(to: &MirrorListener, within: Duration) -> io::Result<Connec
         connection.read_u8().await.map(|_| connection)
     };
     let mut connection = timeout(within, acknowledged).await??;
-    write(&mut connection, YES).await?;
+    write(&mut connection, &[if size == Size::Large { LARGE } else { SMALL }]).await?;
     Ok(connection)
 }
 

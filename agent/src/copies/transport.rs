@@ -1,5 +1,6 @@
 //! Carries the bytes between a sender and a receiver on two nodes: directly, or else through the leader.
 
+use agent_mirror::Size;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use proto::streams::{CHUNK_BYTES, Input, Output};
@@ -30,8 +31,8 @@ pub enum Transport {
 }
 
 impl Transport {
-    pub async fn connect(to: &MirrorListener, leader: LeaderStream) -> Result<Transport> {
-        match direct::connect(to, CONNECT_WITHIN).await {
+    pub async fn connect(to: &MirrorListener, size: Size, leader: LeaderStream) -> Result<Transport> {
+        match direct::connect(to, size, CONNECT_WITHIN).await {
             Ok(connection) => return Ok(Transport::Direct(connection)),
             Err(error) => {
                 tracing::debug!(%error, to.address, "sending a volume copy to the other node through the leader server")
@@ -41,15 +42,16 @@ impl Transport {
         Ok(Transport::Relayed(leader))
     }
 
-    pub async fn accept(address: Ipv4Addr, mut leader: LeaderStream) -> Result<Transport> {
+    /// Also returns the size of the pass, if the sender has told it.
+    pub async fn accept(address: Ipv4Addr, mut leader: LeaderStream) -> Result<(Transport, Option<Size>)> {
         let listener = Listener::bind(address).await;
         let offer = listener.as_ref().map(|listener| listener.offer.clone()).unwrap_or_default();
         leader.send(Output::MirrorListener(offer)).await?;
         let accepted = async { Some(listener.as_ref().ok()?.accept().await) };
         tokio::select! {
-            Some(connection) = accepted => Ok(Transport::Direct(connection)),
+            Some((connection, size)) = accepted => Ok((Transport::Direct(connection), size)),
             first = leader.inputs.recv() => match first {
-                Some(Input::Data(data)) if data == RELAY => Ok(Transport::Relayed(leader)),
+                Some(Input::Data(data)) if data == RELAY => Ok((Transport::Relayed(leader), None)),
                 _ => Err(CopyError::Cancelled),
             },
         }

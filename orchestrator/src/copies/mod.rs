@@ -166,6 +166,7 @@ pub(crate) fn capture_step(state: &State, group: &Group, mode: v1::CaptureMode) 
         mode: mode.into(),
         max_pause_ms: group.max_pause_ms(state),
         generation: state.revision().0,
+        project: group.project().to_string(),
         ..Default::default()
     }
 }

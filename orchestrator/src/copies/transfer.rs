@@ -32,7 +32,8 @@ impl Copier {
     ) -> Result<(Mirror, v1::MirrorResult), Status> {
         let (from, capture) = (group.node(), capture_step(&self.state(), group, mode));
         let mirror = Mirror { node: to, name: name.to_owned(), generation: Revision(capture.generation) };
-        let mut receiver = self.open(to, name, Step::Receive(v1::ReceiveStep {})).await?;
+        let project = if mode == CaptureMode::Idle { String::new() } else { capture.project.clone() };
+        let mut receiver = self.open(to, name, Step::Receive(v1::ReceiveStep { project })).await?;
         let Output::MirrorListener(listener) = self.next(to, &mut receiver.output).await? else {
             return Err(Status::aborted(
                 "cannot copy the volume: the receiving node did not report its address; check the agent's log \

@@ -1,6 +1,6 @@
 //! Copies over both transports, and who may connect.
 
-use agent_mirror::{Mode, Source};
+use agent_mirror::{Mode, Size, Source};
 use proto::streams::{Input, Output};
 use proto::v1::{MirrorListener, StreamOutput};
 use std::net::Ipv4Addr;
@@ -32,10 +32,12 @@ async fn connected(is_reachable: bool) -> (Transport, Transport) {
     tokio::spawn(forward(from_receiver, to_sender));
     tokio::spawn(forward(from_sender, to_receiver));
     let sender = match is_reachable {
-        true => Transport::Direct(connect(&offer, LONG).await.unwrap()),
-        false => Transport::connect(&MirrorListener::default(), sender).await.unwrap(),
+        true => Transport::Direct(connect(&offer, Size::Large, LONG).await.unwrap()),
+        false => Transport::connect(&MirrorListener::default(), Size::Large, sender).await.unwrap(),
     };
-    (sender, accepted.await.unwrap().unwrap())
+    let (receiver, size) = accepted.await.unwrap().unwrap();
+    assert_eq!(size, is_reachable.then_some(Size::Large));
+    (sender, receiver)
 }
 
 #[tokio::test]
@@ -64,9 +66,11 @@ async fn only_the_right_token_and_certificate_connect_however_many_clients_are_s
     let accepted = tokio::spawn(async move { listener.accept().await });
     let _silent =
         Vec::from_iter((0..2 * UNAUTHENTICATED_MAX).map(|_| std::net::TcpStream::connect(&offer.address).unwrap()));
-    assert!(connect(&MirrorListener { token: other.token, ..offer.clone() }, LONG).await.is_err());
-    assert!(connect(&MirrorListener { certificate: other.certificate, ..offer.clone() }, LONG).await.is_err());
+    assert!(connect(&MirrorListener { token: other.token, ..offer.clone() }, Size::Large, LONG).await.is_err());
+    assert!(
+        connect(&MirrorListener { certificate: other.certificate, ..offer.clone() }, Size::Large, LONG).await.is_err()
+    );
     assert!(!accepted.is_finished());
-    let _connection = connect(&offer, LONG).await.unwrap();
+    let _connection = connect(&offer, Size::Large, LONG).await.unwrap();
     accepted.await.unwrap();
 }

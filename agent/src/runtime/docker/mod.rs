@@ -45,7 +45,7 @@ pub const DEFAULT_ENDPOINT: &str = "unix:///var/run/docker.sock";
 /// bollard's own timeout, set so high that our deadlines always fire first.
 const CLIENT_TIMEOUT_SECONDS: u64 = 7 * 24 * 3600;
 /// Maximum concurrent image pulls.
-const PULLS: usize = 3;
+const PULLS: usize = 4;
 
 /// Timeouts per kind of Docker call, from the request to the end of the response body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,0 +1,68 @@
+//! Bounds the passes that a node works on at once, and with them its memory.
+//!
+//! A pass takes a seat at its sender and then one at its receiver, and waits for nothing else while it has them, so
+//! two nodes never wait for each other. Small passes never wait for large ones.
+
+use agent_mirror::Size;
+use tokio_util::sync::CancellationToken;
+
+use super::step::{Result, unless_cancelled};
+pub use crate::turns::Turn as Seat;
+use crate::turns::Turns;
+
+/// The seats of a node at each end, and how many of them one project may have.
+const SMALL_SEATS: (usize, usize) = (16, 8);
+const LARGE_SEATS: (usize, usize) = (2, 1);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum End {
+    Sender,
+    Receiver,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Seats(Turns<(End, Size)>);
+
+impl Seats {
+    /// A pass without a project does not wait.
+    pub async fn take(&self, end: End, size: Size, project: &str, cancel: &CancellationToken) -> Result<Seat> {
+        if project.is_empty() {
+            return Ok(Seat::default());
+        }
+        let (of_node, of_project) = if size == Size::Large { LARGE_SEATS } else { SMALL_SEATS };
+        unless_cancelled(cancel, self.0.take((end, size), project, of_project, of_node)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copies::CopyError;
+    use futures_util::FutureExt;
+
+    #[tokio::test]
+    async fn a_project_with_many_large_copies_waits_behind_the_others() {
+        let (seats, cancel) = (Seats::default(), CancellationToken::new());
+        let take = |size, project| Box::pin(seats.take(End::Sender, size, project, &cancel));
+        let (first, _other) = (take(Size::Large, "a").await.unwrap(), take(Size::Large, "b").await.unwrap());
+        let (mut second, mut late) = (take(Size::Large, "a"), take(Size::Large, "c"));
+        assert!((&mut second).now_or_never().is_none() && (&mut late).now_or_never().is_none());
+        assert!(take(Size::Small, "a").now_or_never().is_some() && take(Size::Large, "").now_or_never().is_some());
+        assert!(seats.take(End::Receiver, Size::Large, "a", &cancel).now_or_never().is_some());
+        drop(first);
+        assert!((&mut second).now_or_never().is_none());
+        drop(late.await.unwrap());
+        let _second = second.await.unwrap();
+        cancel.cancel();
+        assert!(matches!(take(Size::Large, "a").await, Err(CopyError::Cancelled)));
+    }
+
+    #[tokio::test]
+    async fn small_copies_are_bounded_too() {
+        let (seats, cancel, mut held) = (Seats::default(), CancellationToken::new(), Vec::new());
+        for (project, expected) in [("a", 8), ("b", 16), ("c", 16)] {
+            held.extend((0..9).filter_map(|_| seats.take(End::Receiver, Size::Small, project, &cancel).now_or_never()));
+            assert_eq!(held.len(), expected);
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! Bounds how much of some work a node does at once, so that no project keeps the others waiting.
+//!
+//! Turns are given in the order of arrival. A project gets only a part of them, and the rest of its work waits outside
+//! of that queue.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// A kind of work, and a project. The node's own queue has no project.
+type Queue<K> = (K, Option<String>);
+
+#[derive(Debug, Clone)]
+pub struct Turns<K>(Arc<Mutex<BTreeMap<Queue<K>, Arc<Semaphore>>>>);
+
+/// It is given back when it is dropped.
+#[derive(Debug, Default)]
+pub struct Turn(Vec<OwnedSemaphorePermit>);
+
+impl<K> Default for Turns<K> {
+    fn default() -> Self {
+        Turns(Arc::default())
+    }
+}
+
+impl<K: Ord + Copy> Turns<K> {
+    /// The limits must always be the same for one kind.
+    pub async fn take(&self, kind: K, project: &str, project_max: usize, node_max: usize) -> Turn {
+        let mut turn = Turn::default();
+        for (whose, max) in [(Some(project.to_owned()), project_max), (None, node_max)] {
+            // Nothing closes a queue.
+            turn.0.extend(self.queue((kind, whose), max).acquire_owned().await.ok());
+        }
+        turn
+    }
+
+    fn queue(&self, queue: Queue<K>, max: usize) -> Arc<Semaphore> {
+        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        queues.retain(|_, turns| Arc::strong_count(turns) > 1);
+        Arc::clone(queues.entry(queue).or_insert_with(|| Arc::new(Semaphore::new(max))))
+    }
+}
