@@ -173,7 +173,9 @@ impl Connection {
                 Step::Forward { limit } => {
                     let (shared, query) = (Arc::clone(&self.place.shared), query.to_vec());
                     let own = shared.own_servers(self.place.client);
-                    let relay = async move { shared.upstreams.ask(&query, Transport::Tcp, limit, &own).await };
+                    let client = self.place.client;
+                    let relay =
+                        async move { shared.upstreams.ask_for(client, &query, Transport::Tcp, limit, &own).await };
                     self.relayed.push(Box::pin(relay));
                 }
             }

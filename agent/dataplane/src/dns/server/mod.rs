@@ -132,7 +132,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, shared: Arc<ServerState>, tasks: Task
                 let (socket, shared, query) = (Arc::clone(&socket), Arc::clone(&shared), query.to_vec());
                 let relay = async move {
                     let own = shared.own_servers(client);
-                    let reply = shared.upstreams.ask(&query, Transport::Udp, limit, &own).await;
+                    let reply = shared.upstreams.ask_for(client, &query, Transport::Udp, limit, &own).await;
                     send(&socket, &reply, peer).await;
                 };
                 let stop = stop.clone();

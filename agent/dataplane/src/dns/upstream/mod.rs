@@ -1,11 +1,12 @@
 //! Forwards queries for external names to upstream DNS servers, unchanged except for the query id.
 //!
-//! Never decodes a record and never caches. The listeners call `Upstreams::ask`.
+//! Never decodes a record and never caches. The listeners call `Upstreams::ask_for`.
 
 use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
@@ -21,6 +22,9 @@ use super::wire::{HEADER_BYTES, Transport, UDP_RELAYED_MAX_BYTES, failure, quest
 pub const REPLY_WITHIN: Duration = Duration::from_secs(2);
 /// Queries that may wait for resolvers at a time: bounds memory and sockets.
 pub const OUTSTANDING_MAX: usize = 1_024;
+/// The last so many of them are for clients that have few, so that one whose resolver is silent cannot take them all.
+const RESERVED: usize = OUTSTANDING_MAX / 2;
+const FEW: usize = 8;
 /// Upstreams tried per query; the same limit as glibc's.
 const RESOLVERS_ASKED_MAX: usize = 3;
 
@@ -41,18 +45,58 @@ pub type OwnServers = HashMap<IpAddr, Vec<SocketAddr>>;
 pub struct Upstreams {
     resolvers: Resolvers,
     outstanding: Semaphore,
+    by_client: Mutex<HashMap<IpAddr, usize>>,
     /// Index of the upstream that answered last. It is tried first, so a dead one costs its timeout only once.
     preferred: AtomicUsize,
 }
 
+/// Counts one query of a client until it is dropped.
+struct Counted<'a>(&'a Upstreams, IpAddr);
+
+impl Drop for Counted<'_> {
+    fn drop(&mut self) {
+        let mut by_client = self.0.by_client();
+        if let Some(count @ 2..) = by_client.remove(&self.1) {
+            by_client.insert(self.1, count - 1);
+        }
+    }
+}
+
 impl Upstreams {
     pub fn new(resolvers: Resolvers) -> Upstreams {
-        Upstreams { resolvers, outstanding: Semaphore::new(OUTSTANDING_MAX), preferred: AtomicUsize::new(0) }
+        let outstanding = Semaphore::new(OUTSTANDING_MAX);
+        Upstreams { resolvers, outstanding, by_client: Mutex::default(), preferred: AtomicUsize::new(0) }
     }
 
     #[cfg(test)]
     pub(super) fn with_outstanding(resolvers: Resolvers, max: usize) -> Upstreams {
         Upstreams { outstanding: Semaphore::new(max), ..Upstreams::new(resolvers) }
+    }
+
+    fn by_client(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
+        self.by_client.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn count(&self, client: IpAddr) -> Option<Counted<'_>> {
+        let mut by_client = self.by_client();
+        let count = by_client.entry(client).or_default();
+        (*count < FEW || self.outstanding.available_permits() > RESERVED).then(|| {
+            *count += 1;
+            Counted(self, client)
+        })
+    }
+
+    /// Like `ask`, within the client's share of the queries that may wait.
+    pub async fn ask_for(
+        &self,
+        client: IpAddr,
+        query: &[u8],
+        transport: Transport,
+        limit: usize,
+        own: &[SocketAddr],
+    ) -> Vec<u8> {
+        let Some(_counted) = self.count(client) else { return server_failure(query) };
+        self.ask(query, transport, limit, own).await
     }
 
     /// Forwards `query` and returns the reply (over UDP, at most `limit` bytes), or SERVFAIL if there is none. `own`,
@@ -63,11 +107,7 @@ impl Upstreams {
             Ok(_permit) => self.relay(query, transport).await,
             Err(_) => None,
         };
-        let mut reply = relayed.unwrap_or_else(|| {
-            let mut out = Vec::new();
-            failure(query, ResponseCode::ServFail, &mut out);
-            out
-        });
+        let mut reply = relayed.unwrap_or_else(|| server_failure(query));
         if transport == Transport::Udp && reply.len() > limit {
             truncate(&mut reply);
         }
@@ -107,6 +147,12 @@ async fn relay(
         }
     }
     refusal
+}
+
+fn server_failure(query: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    failure(query, ResponseCode::ServFail, &mut out);
+    out
 }
 
 /// SERVFAIL, NOTIMP or REFUSED.

@@ -149,6 +149,21 @@ async fn nobody_to_ask_is_a_failure_at_once() {
     assert_eq!(ask(&full).await, Err(ResponseCode::ServFail));
 }
 
+#[tokio::test]
+async fn a_client_whose_resolver_is_silent_leaves_room_for_the_others() {
+    use futures_util::FutureExt;
+    let upstreams = Upstreams::with_outstanding(Resolvers::Fixed(vec![resolver(honest(1)).await]), 2 * FEW);
+    let (silent, packet) = ([resolver(|_| Vec::new()).await], query(7));
+    let ask =
+        |client: u8, own| Box::pin(upstreams.ask_for([10, 0, 0, client].into(), &packet, Transport::Udp, 512, own));
+    let mut waiting = Vec::from_iter((0..2 * FEW).map(|_| ask(1, &silent[..])));
+    waiting.retain_mut(|query| query.now_or_never().is_none());
+    assert_eq!(waiting.len(), FEW);
+    assert!(!is_refusal(&ask(2, &[]).await));
+    drop(waiting);
+    assert!(upstreams.by_client().is_empty());
+}
+
 /// A resolver that says "truncated" over UDP and everything over TCP.
 async fn truncating() -> SocketAddr {
     let (listener, socket) = loop {
