@@ -7,6 +7,7 @@ use shipping::load::write_archive;
 use shipping::saved::SavedImage;
 use std::time::Duration;
 
+use super::room::Room;
 use super::store::Store;
 
 /// Leaves out the layers that the engine has from the project's earlier images. If that fails, it loads all of them.
@@ -50,7 +51,13 @@ async fn known_layers(engine: &Engine, store: &Store, image: &ImageManifest) -> 
 }
 
 /// Stores the image that a release has pinned by its id, or that a build has just named. `None` if there is none.
-pub async fn import(engine: &Engine, store: &Store, reference: &str, name: &str) -> Result<Option<Manifest>, String> {
+pub async fn import(
+    engine: &Engine,
+    store: &Store,
+    reference: &str,
+    name: &str,
+    room: &Room,
+) -> Result<Option<Manifest>, String> {
     let text = |error: &dyn std::fmt::Display| format!("cannot keep a copy of image `{name}`: {error}");
     if let Some(manifest) = store.whole(reference) {
         return Ok(Some(manifest));
@@ -68,7 +75,12 @@ pub async fn import(engine: &Engine, store: &Store, reference: &str, name: &str)
         false => Manifest { id: reference.to_owned(), name: name.to_owned(), origin: ArtifactOrigin::Imported, images },
     };
     manifest.check().map_err(|e| text(&e))?;
-    copy_layers(saved, store, &manifest).await.map_err(|e| text(&e))?;
+    if let Err(error) = copy_layers(saved, store, &manifest, room).await {
+        if is_build && error.kind() == std::io::ErrorKind::QuotaExceeded {
+            let _ = engine.untag(reference).await;
+        }
+        return Err(text(&error));
+    }
     if is_build {
         engine.tag(reference, &local_name(&store.project, &manifest.id)).await.map_err(|e| text(&e))?;
         engine.untag(reference).await.map_err(|e| text(&e))?;
@@ -76,12 +88,12 @@ pub async fn import(engine: &Engine, store: &Store, reference: &str, name: &str)
     Ok(Some(manifest))
 }
 
-async fn copy_layers(saved: SavedImage, store: &Store, manifest: &Manifest) -> std::io::Result<()> {
-    for digest in store.lacking(manifest) {
-        let (saved, store, layer) = (saved.clone(), store.clone(), digest.clone());
+async fn copy_layers(saved: SavedImage, store: &Store, manifest: &Manifest, room: &Room) -> std::io::Result<()> {
+    for digest in store.wanted(manifest, room) {
+        let (saved, store, layer, room) = (saved.clone(), store.clone(), digest.clone(), room.clone());
         let (mut reader, mut writer) = std::io::pipe()?;
         let compress = blocking(move || saved.write_layer(&layer, &mut writer));
-        match tokio::join!(compress, blocking(move || store.put_layer(&digest, &mut reader))) {
+        match tokio::join!(compress, blocking(move || store.put_layer(&digest, &mut reader, &room))) {
             (Err(error), _) if error.kind() != std::io::ErrorKind::BrokenPipe => return Err(error),
             (_, stored) => stored?,
         }

@@ -9,16 +9,24 @@ use proto::id::ProjectName;
 use proto::image_name::is_sha256;
 use shipping::layer::{self, SparingWriter};
 use shipping::load::Layers;
-use std::collections::BTreeSet;
+use std::cell::Cell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use super::room::Room;
+
 /// zstd's magic number of a skippable frame, and the length of its content.
 const FRAME: [u8; 8] = [0x50, 0x2a, 0x4d, 0x18, 8, 0, 0, 0];
 const HEADER_BYTES: u64 = 16;
+/// What zstd may add to data that it cannot compress, with a wide margin: one part in this many, and a page.
+const OVERHEAD_PARTS: u64 = 64;
+const PAGE_BYTES: u64 = 4096;
+/// How far the compressed bytes may run ahead of what they contain.
+const READ_AHEAD_BYTES: u64 = 1 << 20;
 const LAYER: &str = "zst";
 const MANIFEST: &str = "json";
 
@@ -59,13 +67,50 @@ impl Store {
         manifest.layers().into_iter().filter(|digest| is_here(digest).is_err()).map(str::to_owned).collect()
     }
 
-    /// Stores a compressed layer, unless it is another one than `digest` says.
-    pub fn put_layer(&self, digest: &str, compressed: &mut dyn Read) -> io::Result<()> {
+    /// Like `lacking`, and counts the other layers in `room`.
+    pub fn wanted(&self, manifest: &Manifest, room: &Room) -> Vec<String> {
+        room.count_present(manifest.layers().into_iter().filter_map(|digest| self.size(digest).ok()).sum());
+        self.lacking(manifest)
+    }
+
+    /// Stores a compressed layer, unless it is another one than `digest` says, or there is no room for it.
+    pub fn put_layer(&self, digest: &str, compressed: &mut dyn Read, room: &Room) -> io::Result<()> {
+        let (mut meter, plain, stored) = (room.meter(), Cell::new(0), Cell::new(0));
+        // Only the uncompressed bytes count, so the others must not be many more.
+        let check_padding = |slack: u64| match stored.get() <= plain.get() + plain.get() / OVERHEAD_PARTS + slack {
+            true => Ok(()),
+            false => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                format!("layer {} is much larger than its content; compress it without padding", layer::short(digest)),
+            )),
+        };
         self.write(&self.path(digest, LAYER)?, |mut file| {
             file.write_all(&[FRAME, [0; 8]].concat())?;
-            let size = layer::verify(compressed, digest, &mut SparingWriter::new(file))?;
+            let mut sparing = SparingWriter::new(file);
+            let mut keep = Sink(|bytes: &[u8]| {
+                stored.set(stored.get() + bytes.len() as u64);
+                check_padding(READ_AHEAD_BYTES).and_then(|()| sparing.write_all(bytes))
+            });
+            let mut count = Sink(|bytes: &[u8]| {
+                plain.set(plain.get() + bytes.len() as u64);
+                meter.spend(bytes.len() as u64)
+            });
+            let size = layer::verify_metered(compressed, digest, &mut keep, &mut count)?;
+            check_padding(PAGE_BYTES)?;
             file.write_all_at(&size.to_le_bytes(), FRAME.len() as u64)
-        })
+        })?;
+        meter.keep();
+        Ok(())
+    }
+
+    /// The uncompressed size of each layer.
+    pub fn sizes(&self, manifest: &Manifest) -> io::Result<BTreeMap<String, u64>> {
+        manifest.layers().into_iter().map(|digest| Ok((digest.to_owned(), self.size(digest)?))).collect()
+    }
+
+    /// The uncompressed size of all layers, whether a manifest lists them or not. Each takes at least a page.
+    pub fn bytes(&self) -> u64 {
+        self.files(LAYER).filter_map(|(digest, ..)| self.size(&digest?).ok()).map(|size| size.max(PAGE_BYTES)).sum()
     }
 
     pub fn put_manifest(&self, manifest: &Manifest) -> io::Result<()> {
@@ -148,6 +193,18 @@ impl Store {
     }
 }
 
+struct Sink<F>(F);
+
+impl<F: FnMut(&[u8]) -> io::Result<()>> Write for Sink<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        (self.0)(bytes).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
 impl Layers for Store {
     fn size(&self, digest: &str) -> io::Result<u64> {
         let mut bytes = [0; 8];
@@ -162,11 +219,13 @@ impl Layers for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::artifacts::room::Rooms;
+    use proto::v1::ArtifactRoom;
 
     fn put(store: &Store, text: &str) -> Manifest {
         let (digest, mut compressed) = (format!("sha256:{}", proto::digest::sha256_hex(text.as_bytes())), Vec::new());
         layer::compress(&mut text.as_bytes(), &mut compressed).unwrap();
-        store.put_layer(&digest, &mut &compressed[..]).unwrap();
+        store.put_layer(&digest, &mut &compressed[..], &Room::unlimited()).unwrap();
         Manifest::of_directory("./html", &digest)
     }
 
@@ -191,12 +250,41 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::of(dir.path(), &"shop".parse().unwrap());
         let (manifest, other) = (put(&store, "layer"), format!("sha256:{}", "0".repeat(64)));
-        assert!(store.put_layer(&other, &mut store.compressed(&manifest.id).unwrap()).is_err());
+        assert!(store.put_layer(&other, &mut store.compressed(&manifest.id).unwrap(), &Room::unlimited()).is_err());
         assert_eq!(fs::read_dir(store.dir().unwrap()).unwrap().count(), 1);
         store.verify(&manifest.id).unwrap();
         let file = File::options().write(true).open(store.path(&manifest.id, LAYER).unwrap()).unwrap();
         file.write_all_at(b"L", HEADER_BYTES + 9).unwrap();
         assert!(store.verify(&manifest.id).is_err());
         assert_eq!(store.lacking(&manifest), [manifest.id]);
+    }
+
+    fn send(store: &Store, room: &Room, byte: u8, len: usize, padding: u32) -> io::Result<()> {
+        let (plain, mut compressed) = (vec![byte; len], Vec::new());
+        shipping::layer::compress(&mut &plain[..], &mut compressed).unwrap();
+        // A frame that zstd skips.
+        compressed.extend([0x50, 0x2a, 0x4d, 0x18].into_iter().chain(padding.to_le_bytes()));
+        compressed.resize(compressed.len() + padding as usize, 0);
+        store.put_layer(&format!("sha256:{}", proto::digest::sha256_hex(&plain)), &mut &compressed[..], room)
+    }
+
+    #[test]
+    fn layers_are_counted_uncompressed_and_with_those_of_unfinished_uploads() {
+        let (dir, rooms) = (tempfile::tempdir().unwrap(), Rooms::default());
+        let [shop, blog] = ["shop", "blog"].map(|name| Store::of(dir.path(), &name.parse().unwrap()));
+        let limits = ArtifactRoom { artifact_bytes: 100_000, refusal: "no room".into(), project_bytes: 200_000 };
+        let open = |store: &Store| rooms.open(&store.project, Some(limits.clone()), || store.bytes());
+        let (first, second) = (open(&shop), open(&shop));
+        assert_eq!(send(&shop, &first, 1, 100_001, 0).unwrap_err().to_string(), "no room");
+        send(&shop, &first, 1, 100_000, 0).unwrap();
+        send(&shop, &second, 2, 90_000, 0).unwrap();
+        let is_refused = || send(&shop, &open(&shop), 3, 20_000, 0).unwrap_err().to_string().contains("unfinished");
+        assert!(is_refused());
+        drop((first, second));
+        assert!(is_refused() && shop.bytes() == 190_000);
+        send(&blog, &open(&blog), 3, 20_000, 0).unwrap();
+        assert_eq!(send(&blog, &open(&blog), 4, 10, 10_000).unwrap_err().kind(), io::ErrorKind::InvalidData);
+        shop.remove_unlisted(Duration::ZERO).unwrap();
+        send(&shop, &open(&shop), 3, 20_000, 0).unwrap();
     }
 }

@@ -253,6 +253,7 @@ impl Node {
         let streams = Streams {
             sampler: sampler.clone(),
             copies,
+            rooms: Default::default(),
             data_dir: config.data_dir.clone(),
             wireguard_port: config.advertised.wireguard_port,
             runtime: Arc::clone(&self.runtime),

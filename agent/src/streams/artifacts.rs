@@ -1,6 +1,7 @@
 //! Serves the streams by which layers arrive and leave, images are pulled ahead of a release, and ctl builds here.
 
 use futures_util::TryStreamExt;
+use proto::artifact::Manifest;
 use proto::convert::checked_manifest;
 use proto::needs::{NodePolicy, Permission};
 use proto::streams::{CHUNK_BYTES, Input, Output};
@@ -12,6 +13,7 @@ use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, Streams, problem};
 use crate::artifacts::images;
+use crate::artifacts::room::Room;
 use crate::artifacts::store::Store;
 use crate::images::garbage_collection::OwnImages;
 
@@ -24,6 +26,11 @@ impl Streams {
         self.runtime.engine().ok_or_else(|| problem("this node's images are simulated"))
     }
 
+    async fn room(&self, store: &Store, limits: Option<v1::ArtifactRoom>) -> Result<Room, StreamError> {
+        let (rooms, store) = (self.rooms.clone(), store.clone());
+        Ok(blocking(move || Ok(rooms.open(&store.project, limits, || store.bytes()))).await?)
+    }
+
     /// Says which layers it lacks, and confirms each with `eof` once it is on disk.
     pub(super) async fn put_artifact(
         &self,
@@ -33,15 +40,16 @@ impl Streams {
     ) -> Result<(), StreamError> {
         let store = self.store(&put.project)?;
         let manifest = checked_manifest(put.manifest).map_err(|error| problem(error.to_string()))?;
-        let layers = store.lacking(&manifest);
+        let (reports_sizes, room) = (put.room.is_some(), self.room(&store, put.room).await?);
+        let layers = store.wanted(&manifest, &room);
         if !layers.is_empty() {
             let bytes = layers.iter().filter_map(|layer| put.sizes.get(layer)).fold(0, |sum, n| n.saturating_add(sum));
             shipping::layer::require_room(&std::fs::File::open(store.dir()?)?, bytes)?;
         }
         outputs.send(Output::Ready(v1::StreamReady { layers: layers.clone(), ..Default::default() })).await?;
         for digest in layers {
-            let ((sender, mut reader), store) = (chunks::reader(), store.clone());
-            let stored = async { Ok(blocking(move || store.put_layer(&digest, &mut reader)).await?) };
+            let ((sender, mut reader), store, room) = (chunks::reader(), store.clone(), room.clone());
+            let stored = async { Ok(blocking(move || store.put_layer(&digest, &mut reader, &room)).await?) };
             let received = async {
                 let sender = sender;
                 while let Input::Data(data) = inputs.next().await? {
@@ -53,7 +61,8 @@ impl Streams {
             tokio::try_join!(stored, received)?;
             outputs.send(Output::Eof(true)).await?;
         }
-        Ok(blocking(move || store.put_manifest(&manifest)).await?)
+        let (store, manifest) = blocking(move || store.put_manifest(&manifest).map(|()| (store, manifest))).await?;
+        if reports_sizes { send_sizes(store, manifest, outputs).await } else { Ok(()) }
     }
 
     pub(super) async fn read_layer(&self, read: v1::ReadLayerAction, outputs: &Outputs) -> Result<(), StreamError> {
@@ -71,10 +80,11 @@ impl Streams {
 
     pub(super) async fn import(&self, import: v1::ImportAction, outputs: &Outputs) -> Result<(), StreamError> {
         let (engine, store) = (self.engine()?, self.store(&import.project)?);
-        match images::import(&engine, &store, &import.reference, &import.name).await.map_err(problem)? {
-            Some(manifest) => outputs.send(Output::Manifest((&manifest).into())).await,
-            None => Ok(()),
-        }
+        let (reports_sizes, room) = (import.room.is_some(), self.room(&store, import.room).await?);
+        let imported = images::import(&engine, &store, &import.reference, &import.name, &room).await;
+        let Some(manifest) = imported.map_err(problem)? else { return Ok(()) };
+        outputs.send(Output::Manifest((&manifest).into())).await?;
+        if reports_sizes { send_sizes(store, manifest, outputs).await } else { Ok(()) }
     }
 
     pub(super) async fn pull(&self, pull: v1::PullAction) -> Result<(), StreamError> {
@@ -119,4 +129,9 @@ impl Streams {
             ended = from_engine => ended,
         }
     }
+}
+
+async fn send_sizes(store: Store, manifest: Manifest, outputs: &Outputs) -> Result<(), StreamError> {
+    let bytes = blocking(move || store.sizes(&manifest)).await?;
+    outputs.send(Output::LayerSizes(v1::LayerSizes { bytes })).await
 }

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
+use crate::artifacts::room::Rooms;
 use crate::copies::{AGENT_TOO_OLD, Copies, CopyError};
 use crate::doctor;
 use crate::history::Sampler;
@@ -50,6 +51,7 @@ pub struct Streams {
     pub link: Link,
     pub sampler: Sampler,
     pub(crate) copies: Copies,
+    pub(crate) rooms: Rooms,
     pub data_dir: std::path::PathBuf,
     pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,

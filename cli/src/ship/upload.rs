@@ -43,8 +43,8 @@ pub async fn artifact(
     sizes: BTreeMap<String, u64>,
     write: WriteLayer,
 ) -> Result<(), Failure> {
-    let put =
-        v1::PutArtifactAction { project: shipment.cluster.project.to_string(), manifest: Some(manifest.into()), sizes };
+    let project = shipment.cluster.project.to_string();
+    let put = v1::PutArtifactAction { project, manifest: Some(manifest.into()), sizes, room: None };
     let mut progress = Progress { terminal, name: &manifest.name, bytes: 0, shown: Instant::now() };
     let sent = Box::pin(send_resuming(shipment, put, write, &mut progress)).await;
     let (terminal, name) = (progress.terminal, &manifest.name);

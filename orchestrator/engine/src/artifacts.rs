@@ -2,21 +2,35 @@
 //!
 //! An image that a kept release has pinned by its id is in no registry, so it must be an artifact: an engine loses it
 //! when its tag moves, or to `docker image prune`.
+//!
+//! # The pool of images
+//! A project uses the uncompressed bytes of its layers, each once. Only a new release makes an old one drop out of the
+//! history and free its images, so a project without room may still *renew* its release: it may upload as much as its
+//! largest kept release has, and apply a release that is no larger. The pool therefore exceeds its limits by at most the
+//! kept releases and `RENEWALS_WAITING`.
 
 use proto_model::artifact::Manifest;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::limits::{ARTIFACT_COPIES, ARTIFACTS_PER_PROJECT_MAX};
 use proto_model::needs::Ability;
+use proto_model::pool::Pool;
 use proto_model::revision::Revision;
-use proto_model::spec::{ContainerSpec, Upload};
+use proto_model::spec::{ContainerSpec, ProjectSpec, Upload};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::admission::pools::raise;
 use super::model::{Artifact, ArtifactKey, Node, Service};
-use super::state::{SHIPPING, State};
+use super::outcome::FieldProblem;
+use super::placement::filter::Bytes;
+use super::state::{POOLS, SHIPPING, State};
 
 /// How long an artifact outlasts the last release that used it. A new one is not part of a release yet, either.
 pub const UNUSED_KEPT_MS: u64 = 3_600_000;
+/// How many releases' worth of layers that no release uses a project without room may have.
+const RENEWALS_WAITING: u64 = 3;
+/// The layers that a project's manifests list in all. Each takes about 100 bytes of State.
+pub const LISTED_LAYERS_MAX: usize = 50 * ARTIFACTS_PER_PROJECT_MAX;
 
 /// What the leader has to do about one artifact.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +39,8 @@ pub enum Maintenance {
     Import(String),
     /// It has too few copies, and a node can take one.
     Copy,
+    /// A release uses it, and an earlier version has recorded it without its sizes.
+    Measure,
     /// Nothing uses it. With the revision of its record.
     Forget(Revision),
 }
@@ -40,7 +56,10 @@ pub fn pending_maintenance(state: &State) -> BTreeMap<ArtifactKey, Maintenance> 
             let key = ArtifactKey::of(&project.name, id);
             let action = match state.artifact(&key).filter(|artifact| state.live_holders(artifact).next().is_some()) {
                 None => Some(Maintenance::Import(name.to_owned())),
-                Some(artifact) => next_holders(state, &project.name, artifact).first().map(|_| Maintenance::Copy),
+                Some(artifact) if !next_holders(state, &project.name, artifact).is_empty() => Some(Maintenance::Copy),
+                Some(artifact) => {
+                    (state.version() >= POOLS && artifact.sizes.is_empty()).then_some(Maintenance::Measure)
+                }
             };
             pending.remove(&key);
             pending.extend(action.map(|action| (key, action)));
@@ -76,8 +95,9 @@ pub fn needed_on<'a>(state: &'a State, key: &ArtifactKey, node: NodeId) -> Optio
     used.find(|(id, _)| *id == key.id).map(|(_, name)| name)
 }
 
-/// Whether the project may store this. An id never gets other content while a node has the earlier one.
-pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest) -> Result<(), String> {
+/// Whether the project may store this. An id never gets other content while a node has the earlier one. `sizes` are as
+/// in `Artifact`.
+pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest, sizes: &[u64]) -> Result<(), String> {
     match state.artifact(&ArtifactKey::of(project, &manifest.id)) {
         Some(known) if known.manifest.layers() != manifest.layers() && state.live_holders(known).next().is_some() => {
             Err(format!(
@@ -90,8 +110,129 @@ pub fn admit(state: &State, project: &ProjectName, manifest: &Manifest) -> Resul
             "the project has reached its limit of {ARTIFACTS_PER_PROJECT_MAX} images and uploads; any that no \
              release uses are removed after an hour"
         )),
-        _ => Ok(()),
+        // What the project has may always be copied and measured.
+        Some(known) if known.manifest.layers() == manifest.layers() => Ok(()),
+        _ if state.version() < POOLS => Ok(()),
+        _ => admit_new(state, project, manifest, sizes),
     }
+}
+
+fn admit_new(state: &State, project: &ProjectName, manifest: &Manifest, sizes: &[u64]) -> Result<(), String> {
+    let manifests = state.artifacts_of(project).map(|artifact| &artifact.manifest).chain([manifest]);
+    if manifests.flat_map(|one| &one.images).map(|image| image.layers.len()).sum::<usize>() > LISTED_LAYERS_MAX {
+        return Err(format!(
+            "the project's images may have at most {LISTED_LAYERS_MAX} layers in total; images that no release uses \
+             are removed after an hour"
+        ));
+    }
+    match sum(sizes.iter().copied()) <= room(state, project, &manifest.id, Some(manifest)) {
+        true => Ok(()),
+        false => Err(no_room(state, project)),
+    }
+}
+
+/// The bytes of the project's images and large uploads.
+pub fn used(state: &State, project: &ProjectName) -> u64 {
+    sum(layer_sizes(state.artifacts_of(project).map(|artifact| &**artifact)).into_values())
+}
+
+/// The same for all projects, including those that have only uploaded so far.
+pub fn used_in_all(state: &State) -> u64 {
+    let projects = BTreeSet::from_iter(state.artifacts().map(|(key, _)| &key.project));
+    sum(projects.into_iter().map(|project| used(state, project)))
+}
+
+fn layer_sizes<'a>(artifacts: impl Iterator<Item = &'a Artifact>) -> BTreeMap<&'a str, u64> {
+    artifacts.flat_map(|artifact| artifact.manifest.layers().into_iter().zip(artifact.sizes.iter().copied())).collect()
+}
+
+fn sum(sizes: impl Iterator<Item = u64>) -> u64 {
+    sizes.fold(0, u64::saturating_add)
+}
+
+fn ids_of(spec: &ProjectSpec) -> BTreeSet<&str> {
+    let of_containers = spec.services.values().flat_map(|service| of_container(&service.container));
+    of_containers.chain(spec.seeds().filter_map(of_upload)).map(|(id, _)| id).collect()
+}
+
+fn bytes_of(state: &State, project: &ProjectName, ids: &BTreeSet<&str>) -> u64 {
+    let artifacts = ids.iter().filter_map(|id| state.artifact(&ArtifactKey::of(project, id)));
+    sum(layer_sizes(artifacts.map(|artifact| &**artifact)).into_values())
+}
+
+/// The ids that each kept release uses, and their bytes.
+fn kept_releases<'a>(state: &'a State, project: &ProjectName) -> Vec<(BTreeSet<&'a str>, u64)> {
+    let ids = state.project(project).into_iter().flat_map(|project| &project.releases).map(|kept| ids_of(&kept.spec));
+    let with_bytes = |ids: BTreeSet<&'a str>| {
+        let bytes = bytes_of(state, project, &ids);
+        (ids, bytes)
+    };
+    ids.map(with_bytes).collect()
+}
+
+/// The most bytes that the artifact may have, including the layers that are counted already. Without its manifest,
+/// that may be any of the project's layers.
+pub fn room(state: &State, project: &ProjectName, id: &str, manifest: Option<&Manifest>) -> u64 {
+    let known = state.artifact(&ArtifactKey::of(project, id));
+    let is_unmeasured =
+        |known: &Artifact| known.sizes.is_empty() && manifest.is_none_or(|m| m.layers() == known.manifest.layers());
+    if state.version() < POOLS || known.is_some_and(|known| is_unmeasured(known)) {
+        return u64::MAX;
+    }
+    let counted = layer_sizes(state.artifacts_of(project).map(|artifact| &**artifact));
+    let used = sum(counted.values().copied());
+    let free = (state.share(project, Pool::Images).saturating_sub(used))
+        .min(state.pool_limit(Pool::Images).saturating_sub(used_in_all(state)));
+    let shared = manifest.map_or(used, |new| sum(new.layers().into_iter().filter_map(|id| counted.get(id).copied())));
+    shared.saturating_add(free.max(room_to_renew(state, project, id, used)))
+}
+
+fn room_to_renew(state: &State, project: &ProjectName, id: &str, used: u64) -> u64 {
+    let releases = kept_releases(state, project);
+    let largest = releases.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
+    let in_releases = releases.iter().flat_map(|(ids, _)| ids.iter().copied()).collect();
+    let waiting = used.saturating_sub(bytes_of(state, project, &in_releases));
+    // A release that was applied before its upload grows by it.
+    let growing = releases.iter().filter(|(ids, _)| ids.contains(id)).map(|(_, bytes)| *bytes).max().unwrap_or(0);
+    (largest - growing).min(largest.saturating_mul(RENEWALS_WAITING).saturating_sub(waiting))
+}
+
+/// Why more than `room` is refused.
+pub fn no_room(state: &State, project: &ProjectName) -> String {
+    let (what, remedy) = tighter_limit(state, project);
+    format!("the images and uploads of project {project} would exceed {what}; {remedy}")
+}
+
+fn tighter_limit(state: &State, project: &ProjectName) -> (String, String) {
+    let (share, limit) = (state.share(project, Pool::Images), state.pool_limit(Pool::Images));
+    let is_share = share.saturating_sub(used(state, project)) <= limit.saturating_sub(used_in_all(state));
+    let what = match is_share {
+        true => format!("its share of {}", Bytes(share)),
+        false => format!("the limit of {} for all projects", Bytes(limit)),
+    };
+    let remedy = format!(
+        "those that no kept release uses are removed after an hour; make them smaller, or {}",
+        raise(is_share.then_some(project), Pool::Images)
+    );
+    (what, remedy)
+}
+
+/// A project that is over a limit may not apply a release with more bytes than any that it keeps.
+pub(crate) fn admit_release(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
+    let project = &spec.name;
+    if state.version() < POOLS {
+        return None;
+    }
+    let bytes = bytes_of(state, project, &ids_of(spec));
+    let grows = bytes > 0 && kept_releases(state, project).iter().all(|(_, kept)| bytes > *kept);
+    let is_over = || {
+        used(state, project) > state.share(project, Pool::Images) || used_in_all(state) > state.pool_limit(Pool::Images)
+    };
+    (grows && is_over()).then(|| {
+        let (what, hint) = tighter_limit(state, project);
+        let message = format!("the project's images and uploads exceed {what}, and this release would have more");
+        FieldProblem { field: "services".to_owned(), message, hint }
+    })
 }
 
 pub fn is_capable(node: &Node) -> bool {

@@ -279,6 +279,10 @@ impl Command {
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
+            Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {
+                POOLS
+            }
+            Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { .. } => CONSOLE,
             Command::StepLoad { .. } | Command::SteerRollout { how: Steer::Promote { .. } | Steer::Abort, .. } => {
                 SCALING

@@ -43,7 +43,8 @@ impl Api {
                 "the cluster is paused after a restore; run `ctl cluster adopt` to resume",
             ));
         }
-        artifacts::admit(&self.present(), &project, &manifest).map_err(Status::failed_precondition)?;
+        let claimed = Vec::from_iter(manifest.layers().into_iter().map(|id| put.sizes.get(id).copied().unwrap_or(0)));
+        artifacts::admit(&self.present(), &project, &manifest, &claimed).map_err(Status::failed_precondition)?;
         let note = call.note(project.as_str(), format!("artifact/{}", manifest.name), manifest.id.clone());
         self.change(&call, None, Command::NoteAccess { note }).await?;
         let (api, (sender, outputs)) = (self.clone(), mpsc::channel(2));
@@ -68,12 +69,14 @@ impl Api {
         outputs: &Outputs,
     ) -> Result<(), Status> {
         let end = Instant::now() + SESSIONS_BACK_WITHIN;
+        let room = self.artifacts.room(project, &manifest.id, Some(manifest));
         let mut delivery = loop {
             let mut begun = Err(Status::failed_precondition(
                 "no node is available to store the image or upload; check the nodes with `ctl get nodes`",
             ));
             for node in artifacts::candidates(&self.present(), project, manifest).into_iter().take(NODES_OFFERED) {
-                begun = Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone()).await;
+                begun =
+                    Delivery::begin(&self.artifacts, project, manifest, node, put.sizes.clone(), room.clone()).await;
                 if begun.is_ok() {
                     break;
                 }
@@ -83,7 +86,7 @@ impl Api {
                 begun => break begun?,
             }
         };
-        delivery.add_mirror(put.sizes).await;
+        delivery.add_mirror(put.sizes, room).await;
         let layers = Vec::from_iter(delivery.wanted.iter().filter(|layer| !delivery.has_source(layer)).cloned());
         let ready = v1::StreamReady { layers: layers.clone(), ..Default::default() };
         outputs

@@ -34,15 +34,18 @@ pub struct Delivery<'a> {
 }
 
 impl<'a> Delivery<'a> {
-    /// Fails if the node has no room for those of `sizes` that it lacks.
+    /// Fails if the node's disk is too full for those of `sizes` that it lacks. The node enforces `room`.
     pub async fn begin(
         artifacts: &'a Artifacts,
         project: &'a ProjectName,
         manifest: &'a Manifest,
         node: NodeId,
         sizes: BTreeMap<String, u64>,
+        room: v1::ArtifactRoom,
     ) -> Result<Delivery<'a>, Status> {
-        let action = v1::PutArtifactAction { project: project.to_string(), manifest: Some(manifest.into()), sizes };
+        let room = Some(room);
+        let action =
+            v1::PutArtifactAction { project: project.to_string(), manifest: Some(manifest.into()), sizes, room };
         let mut call = artifacts.open(node, Action::PutArtifact(action)).await?;
         let Output::Ready(ready) = call.next(SILENCE_MAX).await? else {
             return Err(call
@@ -62,10 +65,10 @@ impl<'a> Delivery<'a> {
     }
 
     /// Takes the next holder for a mirror, if it lacks the very same layers.
-    pub async fn add_mirror(&mut self, sizes: BTreeMap<String, u64>) {
+    pub async fn add_mirror(&mut self, sizes: BTreeMap<String, u64>, room: v1::ArtifactRoom) {
         let second = artifacts::second_holder(&self.artifacts.state(), self.project, self.manifest, self.node);
         if let Some(node) = second.filter(|_| !self.wanted.is_empty()) {
-            let mirror = in_time(Delivery::begin(self.artifacts, self.project, self.manifest, node, sizes)).await;
+            let mirror = in_time(Delivery::begin(self.artifacts, self.project, self.manifest, node, sizes, room)).await;
             self.mirror = mirror.filter(|mirror| mirror.wanted == self.wanted).map(Box::new);
         }
     }
@@ -162,12 +165,28 @@ impl<'a> Delivery<'a> {
     }
 
     async fn record_holder(mut self) -> Result<(), Status> {
-        let Output::End(_) = self.call.next(DISK_WITHIN).await? else {
-            return Err(self
+        let sizes = self.confirmation().await?;
+        self.record(sizes).await
+    }
+
+    /// Like `finish`, but records nothing if the node's agent is too old to measure.
+    pub async fn measure(mut self) -> Result<(), Status> {
+        let sizes = self.confirmation().await?;
+        if sizes.is_empty() { Ok(()) } else { self.record(sizes).await }
+    }
+
+    async fn confirmation(&mut self) -> Result<Vec<u64>, Status> {
+        match self.call.next(DISK_WITHIN).await? {
+            Output::LayerSizes(sizes) => Ok(self.artifacts.for_log(self.manifest, &sizes)),
+            Output::End(_) => Ok(Vec::new()),
+            _ => Err(self
                 .call
-                .failed(&"the agent did not confirm that it received the image or upload; check the agent's log"));
-        };
-        let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node };
+                .failed(&"the agent did not confirm that it received the image or upload; check the agent's log")),
+        }
+    }
+
+    async fn record(self, sizes: Vec<u64>) -> Result<(), Status> {
+        let change = ArtifactChange::AddHolder { manifest: self.manifest.clone(), node: self.node, sizes };
         self.artifacts.record(self.project, change).await
     }
 }

@@ -83,6 +83,7 @@ async fn perform(artifacts: &Artifacts, key: &ArtifactKey, action: Maintenance) 
     match action {
         Maintenance::Import(name) => artifacts.find(key, &name).await.map(drop),
         Maintenance::Copy => artifacts.replicate(key).await,
+        Maintenance::Measure => artifacts.measure(key).await,
         Maintenance::Forget(modified) => {
             artifacts.record(&key.project, ArtifactChange::Forget { id: key.id.clone(), modified }).await
         }

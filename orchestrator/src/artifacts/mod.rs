@@ -3,6 +3,9 @@
 //! # Guarantees
 //! A node is recorded as a holder only after it has verified and synced every layer. Nodes never ask for a layer by its
 //! digest: the server sends them the layers of one manifest, from holders of the same project.
+//!
+//! The sizes that a client claims only serve to refuse it early. The node counts the bytes as they arrive, stops at the
+//! room that the server has given it, and reports the sizes that State records.
 
 mod delivery;
 mod maintenance;
@@ -18,9 +21,11 @@ use std::time::Duration;
 use tonic::Status;
 
 use crate::engine::model::{Artifact, ArtifactChange, ArtifactKey};
+use crate::engine::state::POOLS;
 use crate::engine::{Command, Outcome, State, artifacts};
 use crate::raft::{Applied, RaftHandle};
 use crate::switchboard::Switchboard;
+use crate::switchboard::call::SILENCE_MAX;
 pub use delivery::Delivery;
 pub use maintenance::run;
 
@@ -28,6 +33,8 @@ pub use maintenance::run;
 const NODES_TRIED: usize = 16;
 /// A node is silent while it saves and compresses an image.
 const IMPORT_WITHIN: Duration = Duration::from_secs(3_600);
+/// A node also has the layers of unfinished uploads, and those that are forgotten but not yet removed.
+const ON_DISK_PER_RECORDED: u64 = 2;
 
 type Turn = tokio::sync::Mutex<()>;
 /// An artifact, and the node that it is sent to; none for an import.
@@ -128,13 +135,46 @@ impl Artifacts {
         reference: &str,
         name: &str,
     ) -> Result<Option<Manifest>, Status> {
+        let room = Some(self.room(project, reference, None));
         let (reference, name) = (reference.to_owned(), name.to_owned());
-        let action = Action::Import(v1::ImportAction { project: project.to_string(), reference, name });
+        let action = Action::Import(v1::ImportAction { project: project.to_string(), reference, name, room });
         let mut call = self.open(node, action).await?;
         let Output::Manifest(manifest) = call.next(IMPORT_WITHIN).await? else { return Ok(None) };
         let manifest = checked_manifest(Some(manifest)).map_err(|error| call.failed(&error))?;
-        self.record(project, ArtifactChange::AddHolder { manifest: manifest.clone(), node }).await?;
+        let sizes = match call.next(SILENCE_MAX).await? {
+            Output::LayerSizes(sizes) => self.for_log(&manifest, &sizes),
+            _ => Vec::new(),
+        };
+        self.record(project, ArtifactChange::AddHolder { manifest: manifest.clone(), node, sizes }).await?;
         Ok(Some(manifest))
+    }
+
+    /// What a node may take of an artifact that comes from outside.
+    pub fn room(&self, project: &ProjectName, id: &str, manifest: Option<&Manifest>) -> v1::ArtifactRoom {
+        let state = self.state();
+        let artifact_bytes = artifacts::room(&state, project, id, manifest);
+        let recorded = artifacts::used(&state, project).saturating_add(artifact_bytes);
+        let project_bytes = recorded.saturating_mul(ON_DISK_PER_RECORDED);
+        v1::ArtifactRoom { artifact_bytes, refusal: artifacts::no_room(&state, project), project_bytes }
+    }
+
+    /// Empty unless there is one for each layer, and State takes them.
+    fn for_log(&self, manifest: &Manifest, sizes: &v1::LayerSizes) -> Vec<u64> {
+        let sizes: Option<Vec<u64>> = manifest.layers().into_iter().map(|id| sizes.bytes.get(id).copied()).collect();
+        sizes.filter(|_| self.state().version() >= POOLS).unwrap_or_default()
+    }
+
+    /// Asks the holders for the sizes of its layers, until one tells them.
+    async fn measure(&self, key: &ArtifactKey) -> Result<(), Status> {
+        let holders = self.available(key).map(|found| Vec::from_iter(self.state().live_holders(&found)));
+        let mut result = Ok(());
+        for node in holders.into_iter().flatten() {
+            let Some(artifact) = self.available(key).filter(|found| found.sizes.is_empty()) else { return Ok(()) };
+            let _turn = self.turn(key, Some(node)).await;
+            let measured = async { self.fill(&key.project, &artifact.manifest, node).await?.measure().await };
+            result = Box::pin(measured).await;
+        }
+        result
     }
 
     async fn open(&self, node: NodeId, action: Action) -> Result<crate::switchboard::call::NodeCall, Status> {
@@ -143,11 +183,22 @@ impl Artifacts {
 
     async fn copy(&self, project: &ProjectName, manifest: &Manifest, node: NodeId) -> Result<(), Status> {
         let _turn = self.turn(&ArtifactKey::of(project, &manifest.id), Some(node)).await;
-        let mut delivery = Delivery::begin(self, project, manifest, node, BTreeMap::new()).await?;
+        self.fill(project, manifest, node).await?.finish().await
+    }
+
+    /// Sends the node what it lacks of a recorded artifact, which no limit prevents.
+    async fn fill<'a>(
+        &'a self,
+        project: &'a ProjectName,
+        manifest: &'a Manifest,
+        node: NodeId,
+    ) -> Result<Delivery<'a>, Status> {
+        let room = v1::ArtifactRoom { artifact_bytes: u64::MAX, refusal: String::new(), project_bytes: u64::MAX };
+        let mut delivery = Delivery::begin(self, project, manifest, node, BTreeMap::new(), room).await?;
         for layer in delivery.wanted.clone() {
             delivery.send_from_holder(&layer).await?;
         }
-        delivery.finish().await
+        Ok(delivery)
     }
 
     async fn record(&self, project: &ProjectName, change: ArtifactChange) -> Result<(), Status> {

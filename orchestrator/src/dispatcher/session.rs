@@ -38,6 +38,8 @@ use crate::raft::{Applied, ProposeError};
 
 /// Reports queued for Raft per session. An agent keeps one batch in flight, so an overflow means a faulty agent.
 const REPORTS_WAITING: usize = 16;
+/// How often registrations that found no room are tried again.
+const UNLISTED_AGAIN_AFTER: Duration = Duration::from_secs(5);
 /// How often the nodes' confirmations are looked at while a task waits for them.
 const CONFIRMATIONS_EVERY: Duration = Duration::from_millis(25);
 
@@ -388,10 +390,28 @@ impl Session {
 
     /// Proposes reports in order. An invalid report ends the session; the agent resends those that fail to commit.
     async fn log_reports(self: Arc<Self>, mut reports: mpsc::Receiver<Report>) {
-        while let Some(report) = reports.recv().await {
+        // The agent sends only changes, so its last registrations are kept in case room for them appears.
+        let (mut registered, mut look_again) = (None::<v1::NodeConditions>, tokio::time::Instant::now());
+        loop {
+            let (report, is_repeated) = tokio::select! {
+                report = reports.recv() => match report {
+                    Some(report) => (report, false),
+                    None => return,
+                },
+                () = tokio::time::sleep_until(look_again), if registered.is_some() => {
+                    look_again = tokio::time::Instant::now() + UNLISTED_AGAIN_AFTER;
+                    let state = self.dispatcher.state.borrow();
+                    let waits = state.node(self.node).is_some_and(|node| !node.conditions.unlisted_tasks.is_empty());
+                    let Some(conditions) = registered.take_if(|_| waits) else { continue };
+                    (Report::Conditions(conditions), true)
+                }
+            };
             let logged = match report {
                 Report::Statuses(batch) => self.take_statuses(batch).await,
-                Report::Conditions(conditions) => self.take_conditions(conditions).await,
+                Report::Conditions(conditions) => {
+                    registered = (!conditions.registrations.is_empty()).then(|| conditions.clone());
+                    self.take_conditions(conditions, is_repeated).await
+                }
                 Report::Fingerprint(info) => self.take_fingerprint(info).await,
                 Report::Leases(asked) => {
                     if let Some(leases) = super::task_leases::renew(&self.dispatcher.raft, self.node, asked).await {
@@ -426,7 +446,7 @@ impl Session {
         }
     }
 
-    async fn take_conditions(&self, conditions: v1::NodeConditions) -> Result<(), String> {
+    async fn take_conditions(&self, conditions: v1::NodeConditions, is_repeated: bool) -> Result<(), String> {
         let mut conditions = NodeConditions::try_from(conditions).map_err(|e| e.to_string())?;
         if self.dispatcher.state.borrow().version() < NETWORK_CONDITIONS {
             conditions.disk_problem.clear();
@@ -450,7 +470,12 @@ impl Session {
             &mut conditions.registrations,
         );
         conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
-        if self.propose(Command::ReportConditions { node: self.node, conditions }).await {
+        let state = self.dispatcher.state.borrow().clone();
+        conditions.unlisted_tasks.clear();
+        crate::engine::discovery::withhold_excess(&state, self.node, &mut conditions);
+        let is_known = is_repeated && state.node(self.node).is_some_and(|node| node.conditions == conditions);
+        drop(state);
+        if is_known || self.propose(Command::ReportConditions { node: self.node, conditions }).await {
             Ok(())
         } else {
             // Conditions are not acknowledged: a new session sends them again.

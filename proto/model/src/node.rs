@@ -124,6 +124,9 @@ pub struct NodeConditions {
     /// Since State version 11.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub registrations: Registrations,
+    /// The tasks whose latest registrations the servers have refused. Since State version 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unlisted_tasks: Vec<TaskId>,
 }
 
 impl NodeConditions {

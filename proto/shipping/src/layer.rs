@@ -109,11 +109,22 @@ pub fn decompressed<'a>(compressed: impl Read + 'a) -> io::Result<impl BufRead +
 /// # Errors
 /// `InvalidData` if it is not the layer that `digest` names.
 pub fn verify(compressed: &mut dyn Read, digest: &str, keep: &mut dyn Write) -> io::Result<u64> {
-    let (mut tee, mut hashing) = (Tee { from: compressed, to: keep, failure: None }, Hashing::new(io::sink()));
+    verify_metered(compressed, digest, keep, &mut io::sink())
+}
+
+/// Like [`verify`], and writes the uncompressed bytes to `meter`, which may stop it with a `QuotaExceeded` error.
+pub fn verify_metered(
+    compressed: &mut dyn Read,
+    digest: &str,
+    keep: &mut dyn Write,
+    meter: &mut dyn Write,
+) -> io::Result<u64> {
+    let (mut tee, mut hashing) = (Tee { from: compressed, to: keep, failure: None }, Hashing::new(meter));
     let copied = io::copy(&mut decompressed(&mut tee)?.take(LAYER_MAX_BYTES + 1), &mut hashing);
     let (_, found, size) = hashing.finish();
     let why = match (tee.failure, copied) {
         (Some(failure), _) => return Err(failure),
+        (None, Err(error)) if error.kind() == io::ErrorKind::QuotaExceeded => return Err(error),
         (None, Err(error)) => format!("is damaged: {error}"),
         _ if size > LAYER_MAX_BYTES => format!("is larger than {} GiB", LAYER_MAX_BYTES >> 30),
         _ if found != digest => format!("does not match its digest: the actual digest is {}", short(&found)),

@@ -41,6 +41,7 @@ mirror!(NodeConditions {
     closed_ports: list,
     exports: map,
     registrations: via(registrations_to, registrations_from),
+    unlisted_tasks: texts,
 });
 mirror!(ClosedPort { task: via(task_to, task_from), port: port, listening: same });
 mirror!(Finding { check: same, level: text, message: same, remedy: same, command: same });

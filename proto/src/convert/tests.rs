@@ -237,6 +237,7 @@ fn conditions() -> NodeConditions {
         disk_warning: "little is free".to_owned(),
         exports: [("loki".to_owned(), crate::spec::samples::export_status())].into(),
         registrations: [(TaskId(8), vec![crate::spec::samples::registration()])].into(),
+        unlisted_tasks: vec![TaskId(9)],
         closed_ports: vec![crate::node::ClosedPort { task: TaskId(8), port: 80, listening: vec!["81".to_owned()] }],
     }
 }

@@ -2,10 +2,12 @@
 
 use proto_model::id::NodeId;
 use proto_model::node::NodeConditions;
+use proto_model::pool::Pool;
 use std::sync::Arc;
 
 use super::done;
 use crate::model::EventSubject;
+use crate::model::SettingsChange;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::state::versions::ENGINE_LOSS;
@@ -83,4 +85,12 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     state.nodes.insert(id, Arc::new(node));
     done(state, true)
+}
+
+/// When the pools begin, gives the projects that have registered more than the default a share that holds it.
+pub(super) fn make_room_for_registrations(state: &mut State) {
+    for (project, bytes) in crate::discovery::inherited_limits(state) {
+        let change = SettingsChange::Limit { pool: Pool::Registrations, bytes: Some(bytes) };
+        super::project_settings::change(state, project.as_ref(), &change);
+    }
 }

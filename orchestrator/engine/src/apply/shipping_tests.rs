@@ -3,16 +3,17 @@
 use proto_model::artifact::{ArtifactOrigin, ImageManifest, Manifest};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::needs::{Ability, Permission};
+use proto_model::pool::Pool;
 use proto_model::spec::{ContainerSpec, Directory, DirectoryMode, Mount, MountSource, ProjectSpec, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::world::World;
 use crate::Command;
-use crate::artifacts::{Maintenance, next_holders, pending_maintenance, second_holder, sources};
+use crate::artifacts::{Maintenance, next_holders, pending_maintenance, second_holder, sources, used};
 use crate::model::{ArtifactChange, ArtifactKey, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
-use crate::state::SHIPPING;
+use crate::state::{POOLS, SHIPPING};
 
 fn digest(digit: char) -> String {
     format!("sha256:{}", digit.to_string().repeat(64))
@@ -42,18 +43,90 @@ fn three_nodes() -> World {
 }
 
 fn release(world: &mut World, id: char) {
+    let outcome = try_release(world, &[id]);
+    assert!(matches!(outcome, Outcome::Project { .. }), "{outcome:?}");
+}
+
+fn service_of(id: char) -> ServiceSpec {
     let container = ContainerSpec { image: "web:1".to_owned(), image_id: digest(id), ..ContainerSpec::default() };
-    let service = ServiceSpec { container: Arc::new(container), replicas: 1, ..ServiceSpec::default() };
+    ServiceSpec { container: Arc::new(container), replicas: 1, ..ServiceSpec::default() }
+}
+
+fn try_release(world: &mut World, ids: &[char]) -> Outcome {
+    let services =
+        ["web", "api"].into_iter().zip(ids).map(|(name, id)| (name.parse().expect("a name"), service_of(*id)));
     let spec = ProjectSpec {
         name: project("shop"),
-        services: [("web".parse().expect("a name"), service)].into(),
+        services: services.collect(),
         volumes: BTreeMap::new(),
         networks: BTreeSet::new(),
         directories: BTreeMap::new(),
         copies: BTreeMap::new(),
     };
-    let outcome = world.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false });
-    assert!(matches!(outcome, Outcome::Project { .. }), "{outcome:?}");
+    world.say(Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false })
+}
+
+/// An image of one layer, which is a digit, and of an empty configuration, which is a letter.
+fn measured(name: &str, config: char, layer: char, bytes: u64, node: u64) -> Command {
+    let change =
+        ArtifactChange::AddHolder { manifest: image(config, layer), node: NodeId(node), sizes: vec![bytes, 0] };
+    Command::ChangeArtifact { project: project(name), change }
+}
+
+#[test]
+fn images_have_a_share_and_a_sum_in_which_a_shared_layer_counts_once() {
+    let (mut world, share) = (three_nodes(), Pool::Images.default_share());
+    assert!(matches!(world.refused(measured("shop", 'a', '1', 1, 1)), Rejection::TooNew { .. }));
+    world.done(Command::RaiseVersion { to: POOLS });
+    world.done(measured("shop", 'a', '1', share, 1));
+    world.done(measured("shop", 'b', '1', share, 1));
+    assert_eq!(used(&world.0, &project("shop")), share);
+    assert!(world.refused(measured("shop", 'c', '2', 1, 1)).to_string().contains("its share of 200.0 GiB"));
+    for other in 1..Pool::Images.default_limit() / share {
+        world.done(measured(&format!("p{other}"), 'a', '1', share, 1));
+    }
+    assert!(world.refused(measured("blog", 'a', '1', 1, 1)).to_string().contains("--all-projects"));
+    let change = SettingsChange::Limit { pool: Pool::Images, bytes: Some(u64::MAX) };
+    world.done(Command::ChangeSettings { project: None, change });
+    world.done(measured("blog", 'a', '1', 1, 1));
+    assert_eq!(world.replayed(), world.0);
+}
+
+#[test]
+fn a_project_over_its_share_keeps_its_images_and_ships_releases_that_do_not_grow() {
+    let (mut world, size) = (three_nodes(), 2 * Pool::Images.default_share());
+    world.done(held("shop", image('a', '1'), 1));
+    world.done(held("shop", image('a', '1'), 2));
+    release(&mut world, 'a');
+    world.done(Command::RaiseVersion { to: POOLS });
+    assert_eq!(Vec::from_iter(pending_maintenance(&world.0).into_values()), [Maintenance::Measure]);
+    world.done(measured("shop", 'a', '1', size, 1));
+    world.done(held("shop", image('a', '1'), 3));
+    assert_eq!((used(&world.0, &project("shop")), pending_maintenance(&world.0)), (size, [].into()));
+    world.refused(measured("shop", 'b', '2', size + 1, 1));
+    for (config, layer) in [('b', '2'), ('c', '3'), ('d', '4')] {
+        world.done(measured("shop", config, layer, size, 1));
+    }
+    world.refused(measured("shop", 'f', '5', 1, 1));
+    assert!(matches!(try_release(&mut world, &['a', 'b']), Outcome::Rejected(Rejection::Inadmissible(_))));
+    release(&mut world, 'b');
+    release(&mut world, 'a');
+    // Nor can it grow by naming an image first, and uploading it afterwards.
+    assert!(matches!(try_release(&mut world, &['a', 'f']), Outcome::Project { .. }));
+    world.refused(measured("shop", 'f', '5', 1, 1));
+}
+
+#[test]
+fn the_manifests_of_a_project_list_a_bounded_number_of_layers() {
+    let mut world = three_nodes();
+    world.done(Command::RaiseVersion { to: POOLS });
+    let mut is_recorded = |number: usize| {
+        let mut one = image('a', '1').images.remove(0);
+        (one.config, one.layers) = (format!("sha256:{number:064}"), vec![digest('1'); 250]);
+        let manifest = Manifest::of_images("web:1", ArtifactOrigin::Built, vec![one]);
+        matches!(world.say(held("shop", manifest, 1)), Outcome::Done { .. })
+    };
+    assert_eq!((0..401).position(|number| !is_recorded(number)), Some(400));
 }
 
 #[test]

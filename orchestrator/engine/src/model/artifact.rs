@@ -22,13 +22,23 @@ pub struct Artifact {
     pub holders: BTreeSet<NodeId>,
     /// When a node last confirmed that.
     pub modified: Revision,
+    /// The uncompressed bytes of each of `Manifest::layers`. Empty until a node has measured them. Since State
+    /// version 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub sizes: Vec<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum ArtifactChange {
     /// The node has all layers. Creates the record if there is none.
-    AddHolder { manifest: Manifest, node: NodeId },
+    AddHolder {
+        manifest: Manifest,
+        node: NodeId,
+        /// As in `Artifact`.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        sizes: Vec<u64>,
+    },
     /// The node has lost a layer.
     RemoveHolder { id: String, node: NodeId },
     /// Does nothing if the record has changed since, or is in use.

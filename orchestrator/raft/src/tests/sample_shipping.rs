@@ -32,7 +32,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         SettingsChange::Permissions { grant: [Permission::Build].into(), revoke: [Permission::Runtime].into() };
     let put = Command::PutProject { spec: Box::new(spec(&project)), expected_release: None, prune: false };
     vec![
-        ("add-holder-11", artifact(ArtifactChange::AddHolder { manifest, node })),
+        ("add-holder-11", artifact(ArtifactChange::AddHolder { manifest, node, sizes: Vec::new() })),
         ("remove-holder-11", artifact(ArtifactChange::RemoveHolder { id: sha256('a'), node: NodeId(2) })),
         ("forget-artifact-11", artifact(ArtifactChange::Forget { id: sha256('b'), modified: Revision(3) })),
         ("put-password-11", Command::PutBlob { digest: digest(9), kind: BlobKind::Secret, content: sealed() }),
