@@ -368,7 +368,7 @@ impl World {
                 "warning" => status.warnings.push(value.replace('_', " ")),
                 "volume" => {
                     let (path, name) = value.split_once(':').ok_or("volume=PATH:NAME")?;
-                    status.volumes.insert(path.to_owned(), name.to_owned());
+                    status.volumes.insert(path.replace("%20", " "), name.to_owned());
                 }
                 other => return Err(format!("no option `{other}`")),
             }

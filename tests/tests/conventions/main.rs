@@ -6,6 +6,7 @@
 mod coverage;
 mod cycles;
 mod dependencies;
+mod hints;
 mod imports;
 mod layout;
 mod manual;

@@ -11,17 +11,18 @@ pub struct Token {
 
 /// The tokens of a text: identifiers whole, `::` as one sign, everything else a character each.
 pub fn tokens(text: &str) -> Vec<Token> {
+    tokens_and_strings(text).into_iter().filter(|token| !token.text.contains('"')).collect()
+}
+
+/// The same with the string literals, each as it is written.
+pub fn tokens_and_strings(text: &str) -> Vec<Token> {
     let chars: Vec<char> = text.chars().collect();
     let mut tokens = Vec::new();
     let (mut at, mut line) = (0, 1);
     while at < chars.len() {
         let end = token_end(&chars, at);
         let first = chars[at];
-        if first.is_alphanumeric() || first == '_' {
-            if !is_literal_prefix(&chars, at, end) {
-                tokens.push(Token { line, text: chars[at..end].iter().collect() });
-            }
-        } else if !first.is_whitespace() && !matches!(first, '"' | '\'') && !is_comment(&chars, at) {
+        if !first.is_whitespace() && first != '\'' && !is_comment(&chars, at) {
             tokens.push(Token { line, text: chars[at..end].iter().collect() });
         }
         line += chars[at..end].iter().filter(|c| **c == '\n').count();
@@ -32,11 +33,6 @@ pub fn tokens(text: &str) -> Vec<Token> {
 
 fn is_comment(chars: &[char], at: usize) -> bool {
     chars[at] == '/' && matches!(chars.get(at + 1), Some('/' | '*'))
-}
-
-/// `r"..."`, `b"..."`, `r#"..."#`: the whole literal was taken for a word.
-fn is_literal_prefix(chars: &[char], at: usize, end: usize) -> bool {
-    chars[at..end].contains(&'"')
 }
 
 fn token_end(chars: &[char], at: usize) -> usize {

@@ -3,6 +3,7 @@
 mod council_sim;
 mod data_sim;
 mod fuzz;
+mod hints;
 mod isolation;
 mod jobs_sim;
 mod keys;
