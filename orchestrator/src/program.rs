@@ -39,13 +39,13 @@ struct Arguments {
     #[command(subcommand)]
     preparation: Option<Preparation>,
     /// Directory that stores the Raft log, the snapshots and the server's ID
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/wherry/server", env = "WHERRY_DATA_DIR")]
+    #[arg(long, value_name = "DIR", default_value = restore::DATA_DIR, env = "WHERRY_DATA_DIR")]
     data_dir: PathBuf,
     /// Directory for the server's Unix sockets
     #[arg(long, value_name = "DIR", default_value = "/run/wherry")]
     run_dir: PathBuf,
     /// File with the sealing key, which encrypts secrets; keep the file outside the data directory
-    #[arg(long, value_name = "PATH", default_value = "/etc/wherry/seal.key")]
+    #[arg(long, value_name = "PATH", default_value = restore::SEAL_KEY)]
     seal_key: PathBuf,
     /// Create a new cluster if the data directory does not contain a cluster
     #[arg(long)]

@@ -15,12 +15,14 @@ use orchestrator_engine::State;
 use proto::id::ServerId;
 
 use super::codec;
+use super::crashes::CrashCounter;
 use super::data_dir::{DataDir, LOCK_FILE};
 use super::error::RaftError;
 use super::fault::Fault;
 use super::log_store::LogStore;
 use super::meter::Meter;
 use super::record::{Position, SnapshotRecord};
+use super::replay::Replay;
 use super::snapshot::Snapshots;
 use super::state_machine::StateMachine;
 use super::type_config::{SnapshotMeta, StoredMembership};
@@ -44,23 +46,30 @@ impl OfflineLog {
         data_dir.join(RESTORING).exists()
     }
 
-    /// State after every entry of the log. Those that are not known to be committed may have been acknowledged by the
-    /// servers that are lost.
-    pub fn replay(&self) -> Result<State, RaftError> {
+    /// The State of an interrupted restore, or an empty one where there is no log. `None` if there is a log to replay.
+    pub fn state_without_log(&self) -> Result<Option<State>, RaftError> {
         let dir = &self.0.path;
-        if OfflineLog::is_interrupted(dir) {
-            let frame = fs::read(dir.join(RESTORING)).map_err(RaftError::io("read", &dir.join(RESTORING)))?;
-            return codec::open(&frame).map_err(|e| RaftError::undecodable(dir, format!("`{RESTORING}`"), e));
+        if !OfflineLog::is_interrupted(dir) {
+            return Ok((!LogStore::exists(&self.0.log_dir())).then(State::empty));
         }
-        if !LogStore::exists(&self.0.log_dir()) {
-            return Ok(State::empty());
-        }
+        let frame = fs::read(dir.join(RESTORING)).map_err(RaftError::io("read", &dir.join(RESTORING)))?;
+        codec::open(&frame).map(Some).map_err(|e| RaftError::undecodable(dir, format!("`{RESTORING}`"), e))
+    }
+
+    /// Reads every entry of the log. Those that are not known to be committed may have been acknowledged by the servers
+    /// that are lost.
+    pub fn replay(&self) -> Result<Replay, RaftError> {
         let store = self.store()?;
         let (snapshots, begin) = Snapshots::open(&self.0.snapshot_dir(), store.purged_index())?;
-        let last = begin.as_ref().and_then(|record| record.meta().last_log_id);
-        let entries = store.entries_from(last.map_or(0, |id| id.index + 1))?;
-        let replayed = StateMachine::new(snapshots, begin, Fault::none()).replay(entries);
-        replayed.map_err(|e| RaftError::undecodable(dir, "a command".to_owned(), e))
+        let first = begin.as_ref().and_then(|record| record.meta().last_log_id).map_or(0, |id| id.index + 1);
+        let (crashes, blamed) = CrashCounter::open(&self.0.path, &store, first)?;
+        let machine = StateMachine::new(snapshots, begin, Fault::none()).counting(crashes);
+        Ok(Replay { dir: self.0.path.clone(), machine, entries: store.entries_from(first)?, blamed })
+    }
+
+    /// The id of the server whose directory this is, if it can be read.
+    pub fn server_id(&self) -> Option<ServerId> {
+        self.0.written_id().ok().flatten()
     }
 
     /// Makes this the directory of server `id`, the only voter of a log that begins with `state`. Returns where the

@@ -10,6 +10,7 @@ use proto::id::ServerId;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::command_forwarding::CommandForwarder;
+use super::crashes::CrashCounter;
 use super::data_dir::DataDir;
 use super::error::RaftError;
 use super::fault::Fault;
@@ -40,6 +41,7 @@ struct Disk {
     store: LogStore,
     snapshots: Snapshots,
     begin: Option<SnapshotRecord>,
+    crashes: CrashCounter,
     closed: oneshot::Receiver<()>,
 }
 
@@ -54,11 +56,15 @@ fn open_disk(options: &RaftOptions, fault: Fault, meter: Arc<Meter>) -> Result<D
         return Err(RaftError::StraySnapshots { path: dir.snapshot_dir() });
     }
     let id = dir.settle(&store, options.new_server_id)?;
+    let (crashes, blamed) = CrashCounter::open(&dir.path, &store, *snapshots.reach().borrow())?;
+    if let Some(advice) = blamed.advice(&options.recover_command) {
+        tracing::error!("{advice}");
+    }
     store.cut_only_below(snapshots.reach());
     let (guard, closed) = dir.share();
     store.hold(guard.clone());
     snapshots.hold(guard);
-    Ok(Disk { id, store, snapshots, begin, closed })
+    Ok(Disk { id, store, snapshots, begin, crashes, closed })
 }
 
 fn core_config(options: &RaftOptions) -> Result<Arc<openraft::Config>, RaftError> {
@@ -99,10 +105,10 @@ impl RaftHandle {
             let (options, fault, meter) = (options.clone(), fault.clone(), meter.clone());
             tokio::task::spawn_blocking(move || open_disk(&options, fault, meter))
         };
-        let Disk { id, store, snapshots, begin, closed } =
+        let Disk { id, store, snapshots, begin, crashes, closed } =
             on_disk.await.map_err(|e| RaftError::Fatal { cause: e.to_string() })??;
         let saved = snapshots.saved();
-        let machine = StateMachine::new(snapshots.clone(), begin, fault.clone());
+        let machine = StateMachine::new(snapshots.clone(), begin, fault.clone()).counting(crashes);
         let (state, checkpoints) = (machine.subscribe(), machine.checkpoints());
         let answers = Answers::none();
         let network = Network { transport: options.transport.clone(), answers: answers.clone() };

@@ -44,6 +44,8 @@ pub struct RaftOptions {
     pub snapshots: SnapshotRule,
     /// How long `propose` and `read_barrier` wait.
     pub propose_timeout: Duration,
+    /// The command that recovers this server, for the message about an entry that it keeps crashing on.
+    pub recover_command: String,
 }
 
 impl RaftOptions {
@@ -57,6 +59,7 @@ impl RaftOptions {
             timing: Timing::default(),
             snapshots: SnapshotRule::default(),
             propose_timeout: PROPOSE_TIMEOUT,
+            recover_command: "wherry server recover".to_owned(),
         }
     }
 }

@@ -10,13 +10,14 @@ use orchestrator_engine::{STATE_VERSION, Stamped, State};
 use tokio::sync::watch;
 
 use super::codec::{self, CodecError};
+use super::crashes::{CrashCounter, Place};
 use super::fault::Fault;
 use super::record::SnapshotRecord;
 use super::snapshot::Snapshots;
 use super::snapshot_file::SnapshotFile;
 use super::type_config::{
-    Applied, Batch, Entry, LogId, Proposed, Snapshot, SnapshotMeta, StorageError, StorageIoError, StoredMembership,
-    TypeConfig,
+    Applied, Batch, Encoded, Entry, LogId, Proposed, Snapshot, SnapshotMeta, StorageError, StorageIoError,
+    StoredMembership, TypeConfig,
 };
 
 /// Cluster time between two periodic checkpoints.
@@ -40,6 +41,7 @@ pub(super) struct StateMachine {
     checkpoints: watch::Sender<Checkpoints>,
     snapshots: Snapshots,
     fault: Fault,
+    pub(super) crashes: CrashCounter,
 }
 
 impl StateMachine {
@@ -53,7 +55,12 @@ impl StateMachine {
             None => (None, StoredMembership::default(), State::empty()),
         };
         let published = watch::Sender::new(Arc::new(state.clone()));
-        StateMachine { state, last, membership, published, checkpoints: watch::Sender::default(), snapshots, fault }
+        let (checkpoints, crashes) = (watch::Sender::default(), CrashCounter::default());
+        StateMachine { state, last, membership, published, checkpoints, snapshots, fault, crashes }
+    }
+
+    pub(super) fn counting(self, crashes: CrashCounter) -> StateMachine {
+        StateMachine { crashes, ..self }
     }
 
     pub(super) fn subscribe(&self) -> watch::Receiver<Arc<State>> {
@@ -64,10 +71,8 @@ impl StateMachine {
         self.checkpoints.subscribe()
     }
 
-    /// State after these entries, without a running Raft.
-    pub(super) fn replay(mut self, entries: Vec<Entry>) -> Result<State, CodecError> {
-        entries.into_iter().try_for_each(|entry| self.apply_entry(entry).map(drop))?;
-        Ok(self.state)
+    pub(super) fn state(&self) -> &State {
+        &self.state
     }
 
     fn publish(&self) {
@@ -84,18 +89,35 @@ impl StateMachine {
         SnapshotRecord::new(&meta, self.state.clone())
     }
 
-    fn apply_batch(&mut self, batch: &Batch) -> Result<Vec<Applied>, CodecError> {
+    fn apply_batch(&mut self, entry: u64, batch: &Batch) -> Result<Vec<Applied>, CodecError> {
         if batch.version > STATE_VERSION {
             return Err(CodecError::Newer { found: batch.version });
         }
         let mut applied = Vec::with_capacity(batch.commands.len());
-        for encoded in &batch.commands {
-            let Proposed { request, by, command } = codec::decode_body(&encoded.0)?;
-            let stamped = Stamped { at: batch.at, wall: batch.wall, request, by, command };
-            let outcome = orchestrator_engine::apply(&mut self.state, &stamped);
-            applied.push(Applied { revision: self.state.revision(), outcome });
+        for (command, encoded) in (1..).zip(&batch.commands) {
+            applied.push(self.apply_command(Place { entry, command }, batch, encoded)?);
         }
         Ok(applied)
+    }
+
+    pub(super) fn apply_command(
+        &mut self,
+        place: Place,
+        batch: &Batch,
+        encoded: &Encoded,
+    ) -> Result<Applied, CodecError> {
+        self.crashes.enter(place);
+        #[cfg(debug_assertions)]
+        super::test_crash::if_chosen(&encoded.0);
+        let Proposed { request, by, command } = codec::decode_body(&encoded.0)?;
+        let applied = self.apply_stamped(&Stamped { at: batch.at, wall: batch.wall, request, by, command });
+        self.crashes.pass(place);
+        Ok(applied)
+    }
+
+    pub(super) fn apply_stamped(&mut self, stamped: &Stamped) -> Applied {
+        let outcome = orchestrator_engine::apply(&mut self.state, stamped);
+        Applied { revision: self.state.revision(), outcome }
     }
 
     fn apply_entry(&mut self, entry: Entry) -> Result<Vec<Applied>, CodecError> {
@@ -106,7 +128,7 @@ impl StateMachine {
                 self.membership = StoredMembership::new(Some(entry.log_id), members.clone());
                 Vec::new()
             }
-            EntryPayload::Normal(batch) => self.apply_batch(batch)?,
+            EntryPayload::Normal(batch) => self.apply_batch(entry.log_id.index, batch)?,
         };
         self.last = Some(entry.log_id);
         if self.state.clock().0 / CHECKPOINT_EVERY_MS != period {
@@ -132,10 +154,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         for entry in entries {
             let log_id = entry.log_id;
             answers.push(self.apply_entry(entry).map_err(|e| {
+                // An entry that is too new is no crash.
+                self.crashes.rest();
                 let cause = format!("a command in entry {} was {e}", log_id.index);
                 StorageIoError::apply(log_id, self.fault.report(cause))
             })?);
         }
+        self.crashes.rest();
         if answers.iter().any(|applied| !applied.is_empty()) {
             self.publish();
         }

@@ -2,6 +2,7 @@
 //!
 //! Never decodes a command. Used throughout `raft`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use orchestrator_engine::model::Asker;
 use orchestrator_engine::{Command, Outcome};
 use proto::id::RequestId;
 use proto::revision::{Revision, Time, Wall};
-use serde::de::{Error as _, SeqAccess, Visitor};
+use serde::de::{Error as _, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::snapshot_file::SnapshotFile;
@@ -65,6 +66,16 @@ pub(super) struct Proposed {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) by: Option<Asker>,
     pub(super) command: Command,
+}
+
+/// A `Proposed` without the content of its command, which is skipped instead of decoded.
+#[derive(Debug, Deserialize)]
+pub(super) struct Outline {
+    pub(super) request: Option<RequestId>,
+    #[serde(default)]
+    pub(super) by: Option<Asker>,
+    /// Its only key is the name of the variant.
+    pub(super) command: BTreeMap<String, IgnoredAny>,
 }
 
 /// The result of applying one command.

@@ -3,6 +3,7 @@
 //! Nothing is changed unless the source can be read and the sealing key fits. Called by `program`.
 
 pub mod backup_file;
+mod replay;
 
 use std::path::{Path, PathBuf};
 
@@ -11,11 +12,14 @@ use clap::{Args, Subcommand};
 use proto::id::{ClusterId, ServerId};
 use proto::ranges::{Cidr, Ranges};
 
+use crate::engine::apply::trust_nodes_since;
 use crate::engine::model::{Asker, RecoveryStep};
 use crate::engine::{Command, Outcome, Stamped, State, apply};
 use crate::pki::sealer::Sealer;
 use crate::raft::disk;
 use crate::raft::{Clock, OfflineLog, SystemClock};
+
+pub use replay::{DATA_DIR, SEAL_KEY, recover_command};
 
 #[derive(Debug, Subcommand)]
 pub enum Preparation {
@@ -26,7 +30,16 @@ pub enum Preparation {
         key: KeyChoice,
     },
     /// Make this the only server, with the state that it has
-    Recover(KeyChoice),
+    ///
+    /// Prints the host names of the other servers, which have to join again. Then start the server, and run `ctl cluster
+    /// adopt`.
+    Recover {
+        /// Leave out the commands of this log entry that the server keeps crashing on; can be repeated
+        #[arg(long, value_name = "N")]
+        skip_entry: Vec<u64>,
+        #[command(flatten)]
+        key: KeyChoice,
+    },
     /// Make this the only server of a cluster whose state is lost, to adopt what its nodes run
     Rebuild { cluster: ClusterId, containers: Cidr, services: Cidr },
     /// Move this server's data and sealing key aside, so that it can join as a new one
@@ -43,15 +56,20 @@ pub struct KeyChoice {
 /// Returns what to tell the operator.
 pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyhow::Result<Vec<String>> {
     let log = OfflineLog::open(data_dir)?;
+    let (mut before_gap, mut others) = (None, Vec::new());
     let (mut state, new_key) = match preparation {
         Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
-        Preparation::Recover(_) if crate::servers::fenced(data_dir).is_some() => bail!(
+        Preparation::Recover { .. } if crate::servers::fenced(data_dir).is_some() => bail!(
             "this server is fenced (excluded from the cluster), because its state is damaged or out of date. Run \
              the recovery on another server. If no other server is left, restore a backup. As a last resort, \
              delete {} and try again",
             data_dir.join(crate::servers::FENCED).display()
         ),
-        Preparation::Recover(key) => (log.replay()?, key.new_key),
+        Preparation::Recover { skip_entry, key } => {
+            let replayed = replay::own_log(&log, skip_entry, &recover_command(data_dir, seal_key, false))?;
+            (before_gap, others) = (replayed.before_gap, other_servers(&replayed.state, log.server_id()));
+            (replayed.state, key.new_key)
+        }
         Preparation::Rebuild { cluster, containers, services } => {
             let (mut state, ranges) = (State::empty(), Ranges { containers: *containers, services: *services }.into());
             change(&mut state, Command::Bootstrap { cluster: *cluster, ranges })?;
@@ -69,9 +87,20 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     }
     let server = ServerId(getrandom::u64().map_err(|e| anyhow::anyhow!("cannot generate a server id: {e}"))?.max(1));
     change(&mut state, Command::Recover { step: RecoveryStep::Restore { server, new_key } })?;
+    if let Some(before) = &before_gap {
+        trust_nodes_since(&mut state, before);
+    }
     let old_key = if new_key { move_key_aside(seal_key)? } else { None };
     Sealer::open(seal_key, true)?;
-    Ok(kept([log.replace(server, state)?, old_key]))
+    let aside = log.replace(server, state)?;
+    others.iter().for_each(|name| println!("{name}"));
+    Ok(kept([aside, old_key]))
+}
+
+/// Their host names. A server without an address is the one that an interrupted restore has made.
+fn other_servers(state: &State, own: Option<ServerId>) -> Vec<String> {
+    let others = state.servers().filter(|server| Some(server.info.id) != own && !server.info.peers.is_empty());
+    others.map(|server| server.info.hostname.replace(char::is_control, " ")).collect()
 }
 
 fn change(state: &mut State, command: Command) -> anyhow::Result<()> {

@@ -180,6 +180,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     options.transport = peers.clone();
     options.snapshots = config.snapshots;
     options.new_server_id = joined.as_ref().map(|joined| joined.id);
+    options.recover_command = crate::restore::recover_command(&config.data_dir, &config.seal_key, config.dev);
     let clock = options.clock.clone();
     let raft = RaftHandle::open(options).await?;
     if joined.is_none() {

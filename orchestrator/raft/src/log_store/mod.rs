@@ -129,6 +129,11 @@ impl LogStore {
         self.store.read(index, u64::MAX, usize::MAX)
     }
 
+    /// Blocks.
+    pub(super) fn entry(&self, index: u64) -> Result<Option<Entry>, RaftError> {
+        Ok(self.store.read(index, index + 1, usize::MAX)?.pop())
+    }
+
     /// Index of the last entry removed by compaction.
     pub(super) fn purged_index(&self) -> Option<u64> {
         held(&self.store.bounds).purged.map(|id| id.index)
