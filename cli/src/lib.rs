@@ -168,10 +168,12 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ServerCommand::Backup(backup) => Box::pin(command::backup::run(session, backup)).await,
             #[cfg(target_os = "linux")]
             ServerCommand::Restore(args) => {
-                Box::pin(command::restore::run(session, Some(&args.file), &args.recovery)).await
+                Box::pin(command::restore::run(session, Some(&args.file), &[], &args.recovery)).await
             }
             #[cfg(target_os = "linux")]
-            ServerCommand::Recover(args) => Box::pin(command::restore::run(session, None, &args.recovery)).await,
+            ServerCommand::Recover(args) => {
+                Box::pin(command::restore::run(session, None, &args.skip_entry, &args.recovery)).await
+            }
             #[cfg(not(target_os = "linux"))]
             ServerCommand::Restore(_) | ServerCommand::Recover(_) => Err(Failure::needs_linux()),
             ServerCommand::Promote(one) => command::server::promote(session, &one.server).await,

@@ -38,6 +38,9 @@ pub struct ServerRestoreArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = RECOVER_HELP)]
 pub struct ServerRecoverArgs {
+    /// Leave out the change in this Raft log entry that the server keeps crashing on; can be repeated
+    #[arg(long, value_name = "N")]
+    pub skip_entry: Vec<u64>,
     #[command(flatten)]
     pub recovery: RecoveryArgs,
 }
@@ -100,10 +103,14 @@ the backup are listed and added to the restored cluster.";
 const RECOVER_HELP: &str = "\
 EXAMPLES
   wherry server recover
+  wherry server recover --skip-entry 1042
 
 Use this command when most servers are permanently lost. Run it on one server
 that still has its data. Containers keep running. The other servers must join
-again as new servers.";
+again as new servers.
+
+If the servers keep crashing on one entry of the Raft log, their own log names
+the entry. Pass that number to --skip-entry on one server.";
 
 const ADOPT_HELP: &str = "\
 EXAMPLES

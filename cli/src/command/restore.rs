@@ -6,8 +6,9 @@ use std::ffi::OsStr;
 use std::path::Path;
 use std::time::Duration;
 
+use proto::command;
 use proto::join_token::{JoinToken, TokenKind};
-use proto::v1::Snapshot;
+use proto::v1::{CreateTokenRequest, Snapshot};
 
 use super::delete::confirm;
 use super::host_programs::{self, ServerPlan};
@@ -21,9 +22,15 @@ use crate::session::Session;
 
 /// Long enough for an election.
 const LEADER_WITHIN: Duration = Duration::from_secs(3);
+const TOKEN_VALID_MS: u64 = 3_600_000;
 
-/// Restores `file`, or without one recovers from the server's own data.
-pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs) -> Result<Exit, Failure> {
+/// Restores `file`, or without one recovers from the server's own data, leaving out the log entries in `skip`.
+pub async fn run(
+    session: &mut Session,
+    file: Option<&Path>,
+    skip: &[u64],
+    args: &RecoveryArgs,
+) -> Result<Exit, Failure> {
     let host = host_programs::supervisor(session, args.host.dir.as_deref());
     host_programs::check(&host, &args.host).await?;
     let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
@@ -37,15 +44,18 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
         )
         .hint("if you do want to restore the whole cluster, stop all servers first"));
     }
-    let question = "Make this host the cluster's only server? All other servers must be stopped or lost.";
-    if !args.yes && !confirm(session, question, "nothing was changed")? {
+    let others = if skip.is_empty() { "stopped or lost" } else { "crashing, stopped or lost" };
+    let question = format!("Make this host the cluster's only server? All other servers must be {others}.");
+    if !args.yes && !confirm(session, &question, "nothing was changed")? {
         return Ok(Exit::Refused);
     }
     let file = file.map(|file| session.dir.join(file));
     let mut words: Vec<&OsStr> =
         file.as_ref().map_or(vec!["recover".as_ref()], |file| vec!["restore".as_ref(), file.as_ref()]);
     words.extend(args.new_key.then_some(OsStr::new("--new-key")));
-    prepare_server(session, &host, &words).await?;
+    let flags = Vec::from_iter(skip.iter().map(|entry| format!("--skip-entry={entry}")));
+    words.extend(flags.iter().map(OsStr::new));
+    let other_servers = prepare_server(session, &host, &words).await?;
     if args.new_key {
         forget_certificate(&layout)?;
     }
@@ -63,13 +73,37 @@ pub async fn run(session: &mut Session, file: Option<&Path>, args: &RecoveryArgs
     ));
     // With a new authority no other node gets in by itself.
     let timeout = if args.new_key { Duration::ZERO } else { args.timeout };
-    super::adopt::with(
+    let adopted = super::adopt::with(
         session,
         &client,
         &ctl,
         &ClusterAdoptArgs { dry_run: false, force: false, yes: args.yes, timeout },
     )
-    .await
+    .await;
+    // The other hosts are not lost, so they can return at once. That also helps if their nodes have not reported.
+    if !skip.is_empty() && !other_servers.is_empty() {
+        print_rejoin(session, &client, args, &other_servers).await?;
+    }
+    adopted
+}
+
+async fn print_rejoin(
+    session: &mut Session,
+    client: &Client,
+    args: &RecoveryArgs,
+    hosts: &[String],
+) -> Result<(), Failure> {
+    let uses = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
+    let asked = CreateTokenRequest { kind: "server".to_owned(), uses, valid_ms: TOKEN_VALID_MS, ..Default::default() };
+    let made = client.create_token(asked).await?;
+    session.terminal.say(&format!(
+        "next: run this command within an hour on each host of the other servers ({})",
+        hosts.join(", ")
+    ));
+    let dir = args.host.dir.as_ref().map(|dir| command!("--dir {}", dir.display())).unwrap_or_default();
+    let program = host_programs::called(&processes::program()?);
+    let line = command!("WHERRY_TOKEN={} {} cluster join {} --reset-server {}", made.token, program, made.address, dir);
+    Ok(session.terminal.line(&line.to_string())?)
 }
 
 /// What this host's server answers, if its cluster has a leader.
@@ -125,7 +159,7 @@ pub(super) async fn reset(session: &mut Session, host: &Supervisor, token: Optio
         return Err(Failure::refused("cannot reset the server: this host's server is still working")
             .hint("first remove the server from the cluster with `ctl server remove NAME`"));
     }
-    prepare_server(session, host, &["reset".as_ref()]).await
+    prepare_server(session, host, &["reset".as_ref()]).await.map(drop)
 }
 
 /// Moves the agent's certificate aside, after the cluster got another authority. Its key and id stay.
@@ -139,11 +173,12 @@ pub(super) fn forget_certificate(layout: &Layout) -> Result<(), Failure> {
     }
 }
 
-async fn prepare_server(session: &mut Session, host: &Supervisor, words: &[&OsStr]) -> Result<(), Failure> {
+/// Returns the hosts of the servers that a recovery has replaced.
+async fn prepare_server(session: &mut Session, host: &Supervisor, words: &[&OsStr]) -> Result<Vec<String>, Failure> {
     let layout = host.layout.clone();
     host.stop(Role::Server).await?;
     let said = processes::prepare_server(&layout, words)
         .map_err(|failure| failure.hint("no server is running on this host now; fix the error above, and try again"))?;
-    session.terminal.notes(said.lines());
-    Ok(())
+    session.terminal.notes(said.notes.lines());
+    Ok(said.other_servers)
 }

@@ -21,6 +21,8 @@ use crate::process::file_id;
 /// How long to wait for a process to exit after SIGTERM.
 const GONE_DEADLINE: Duration = Duration::from_secs(40);
 const POLL: Duration = Duration::from_millis(50);
+/// It takes two crashes to blame a command of the log, so this is enough for four such commands.
+const PREPARE_RUNS_MAX: u32 = 9;
 
 /// How a process is started, apart from its program file.
 #[derive(Debug, Clone, Default)]
@@ -120,17 +122,38 @@ pub async fn begin(layout: &Layout, role: Role, program: &Path, launch: &Launch)
     Ok(Some(child))
 }
 
-/// Runs a subcommand of `orchestrator` on the stopped server's files. Returns what it says.
-pub fn prepare_server(layout: &Layout, words: &[&OsStr]) -> Result<String, Failure> {
-    let program = program()?;
-    let output =
-        Command::new(&program).arg0(Role::Server.program()).args(layout.server_words(None)).args(words).output();
-    let output = output.map_err(cannot("start", &program))?;
-    let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-    match said.split_once("error: ") {
-        _ if output.status.success() => Ok(said),
-        Some((_, cause)) => Err(Failure::refused(cause)),
-        None => Err(Failure::refused(format!("the orchestrator exited ({})", output.status)).lines([said])),
+/// What a subcommand of `orchestrator` has printed.
+#[derive(Debug)]
+pub struct Prepared {
+    pub notes: String,
+    /// After `recover`: the hosts of the servers that have to join again.
+    pub other_servers: Vec<String>,
+}
+
+/// Runs a subcommand of `orchestrator` on the stopped server's files. One that crashes is run again: after a few
+/// crashes it names the log entry at fault, or leaves it out if it was told to.
+pub fn prepare_server(layout: &Layout, words: &[&OsStr]) -> Result<Prepared, Failure> {
+    let (program, mut runs) = (program()?, 0);
+    loop {
+        let output =
+            Command::new(&program).arg0(Role::Server.program()).args(layout.server_words(None)).args(words).output();
+        let output = output.map_err(cannot("start", &program))?;
+        let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+        if output.status.success() {
+            let other_servers = String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect();
+            return Ok(Prepared { notes: said, other_servers });
+        }
+        let has_crashed = output.status.code().is_none();
+        let cause = match has_crashed {
+            true => said.lines().find_map(|line| line.strip_prefix("warning: ")),
+            false => said.split_once("error: ").map(|(_, cause)| cause),
+        };
+        runs += 1;
+        if let Some(cause) = cause {
+            return Err(Failure::refused(cause));
+        } else if !has_crashed || runs == PREPARE_RUNS_MAX {
+            return Err(Failure::refused(format!("the orchestrator exited ({})", output.status)).lines([said]));
+        }
     }
 }
 

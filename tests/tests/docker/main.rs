@@ -1,6 +1,7 @@
 //! The tests that need a Docker Engine and root: one file or folder for each promise. `make test` sets up what they need.
 
 mod api;
+mod bad_entry;
 mod bad_release;
 mod bad_update;
 mod beside;
