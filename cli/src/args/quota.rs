@@ -1,6 +1,7 @@
 //! `ctl quota`.
 
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
+use proto::pool::Pool;
 
 use super::project::SettingsListArgs;
 use crate::name::kind::NameKind;
@@ -18,16 +19,27 @@ pub enum QuotaCommand {
     Set(QuotaSetArgs),
     /// List each project's priority, limits and quota usage
     #[command(alias = "ls")]
-    List(SettingsListArgs),
+    List(QuotaListArgs),
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct QuotaListArgs {
+    /// List the use of the pools that all projects share instead
+    #[arg(long)]
+    pub pools: bool,
+    #[command(flatten)]
+    pub list: SettingsListArgs,
 }
 
 #[derive(Debug, ClapArgs)]
 #[command(group(ArgGroup::new("setting").required(true).multiple(true)))]
-#[command(override_usage = "ctl quota set [OPTIONS] <PROJECT>")]
+#[command(
+    override_usage = "ctl quota set [OPTIONS] <PROJECT>\n       ctl quota set --all-projects --limit <POOL=SIZE>"
+)]
 pub struct QuotaSetArgs {
     /// The project, which does not have to exist yet
-    #[arg(add = NameKind::Projects)]
-    pub project: String,
+    #[arg(add = NameKind::Projects, required_unless_present = "all_projects")]
+    pub project: Option<String>,
     /// The project's priority, 0 by default; when capacity is short, lower-priority projects give up resources first
     #[arg(long, value_name = "N", allow_negative_numbers = true, group = "setting")]
     pub priority: Option<i32>,
@@ -40,6 +52,13 @@ pub struct QuotaSetArgs {
     /// The maximum total of the memory limits of the project's replicas, such as 8g, or `none`
     #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, compose::bytes), group = "setting")]
     pub memory: Option<QuotaLimit>,
+    /// The project's share of the pool `files`, `mounted-secrets`, `images` or `registrations`, such as images=500g, or
+    /// images=default; can be repeated
+    #[arg(long, value_name = "POOL=SIZE", value_parser = pool_limit, group = "setting")]
+    pub limit: Vec<(Pool, Option<u64>)>,
+    /// Apply --limit to the sum of all projects
+    #[arg(long, conflicts_with_all = ["project", "priority", "replicas", "cpus", "memory"])]
+    pub all_projects: bool,
 }
 
 /// `None` removes the limit.
@@ -48,6 +67,11 @@ pub struct QuotaLimit(pub Option<u64>);
 
 fn limit(text: &str, parse: fn(&str) -> Result<u64, String>) -> Result<QuotaLimit, String> {
     (text != "none").then(|| parse(text)).transpose().map(QuotaLimit)
+}
+
+fn pool_limit(text: &str) -> Result<(Pool, Option<u64>), String> {
+    let (pool, size) = text.split_once('=').ok_or("expected POOL=SIZE, such as images=500g")?;
+    Ok((pool.parse()?, (size != "default").then(|| compose::bytes(size)).transpose()?))
 }
 
 fn count(text: &str) -> Result<u64, String> {
@@ -59,6 +83,8 @@ EXAMPLES
   ctl quota set shop --priority 10
   ctl quota set staging --replicas 20 --cpus 4 --memory 8g
   ctl quota list
+  ctl quota set shop --limit images=500g
+  ctl quota list --pools
 
 For an autoscaled service, its `max` number of replicas counts against the
 quota. Lowering a quota does not stop running containers.";

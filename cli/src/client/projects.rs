@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::needs::Grants;
+use proto::pool::Pool;
 use proto::v1;
 use proto::v1::projects_client::ProjectsClient;
 use tonic::{Code, Response};
@@ -86,13 +87,26 @@ impl Client {
     }
 
     pub async fn project_settings(&self, project: &str) -> Result<v1::GetSettingsResponse, CallError> {
-        call!(self, read, "reading the settings", get_settings, v1::GetSettingsRequest { project: project.to_owned() })
+        let request = v1::GetSettingsRequest { project: project.to_owned(), pools: false };
+        call!(self, read, "reading the settings", get_settings, request)
     }
 
     pub async fn set_permissions(&self, project: &str, grant: &Grants, revoke: &Grants) -> Result<(), CallError> {
         let [grant, revoke] = [grant, revoke].map(|words| words.iter().map(ToString::to_string).collect());
         let request = v1::SetPermissionsRequest { request: self.next_id(), project: project.to_owned(), grant, revoke };
         call!(self, change, "changing the permissions", set_permissions, request).map(drop)
+    }
+
+    /// For one project, or for all if `project` is empty.
+    pub async fn pools(&self, project: &str) -> Result<v1::GetSettingsResponse, CallError> {
+        let request = v1::GetSettingsRequest { project: project.to_owned(), pools: true };
+        call!(self, read, "reading the use of the pools", get_settings, request)
+    }
+
+    pub async fn set_pool_limit(&self, project: &str, pool: Pool, bytes: Option<u64>) -> Result<(), CallError> {
+        let (project, pool) = (project.to_owned(), pool.to_string());
+        let request = v1::SetPoolLimitRequest { request: self.next_id(), project, pool, bytes };
+        call!(self, change, "changing the limit", set_pool_limit, request).map(drop)
     }
 
     pub async fn set_quota(&self, project: &str, quota: v1::Quota) -> Result<(), CallError> {

@@ -2,7 +2,7 @@
 //!
 //! All questions come first, then builds and uploads, and grants last. Does not wait for containers or print the result.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compose::{Loaded, Problem};
 use proto::command;
@@ -14,6 +14,7 @@ use proto::v1;
 use crate::args::ShipArgs;
 use crate::client::{CallError, Client};
 use crate::exit::Failure;
+use crate::output::size;
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
@@ -70,6 +71,7 @@ pub async fn prepare(
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose };
     check_fields_are_known(client, cluster, &loaded.spec).await?;
+    check_files_fit(session, cluster, loaded)?;
     let stored = stored_secrets(session, cluster, loaded)?;
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
         return Err(Failure::refused(
@@ -118,6 +120,22 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
         return Err(failure.hint(format!("upgrade the cluster with `{upgrade}`")));
     }
     Ok(())
+}
+
+/// Spares the servers uploads that they would refuse in the end. They count more than this, and decide.
+fn check_files_fit(session: &Session, cluster: &Deployment, loaded: &Loaded) -> Result<(), Failure> {
+    let distinct = BTreeSet::from_iter(loaded.blobs.iter().map(|blob| (blob.kind, &blob.content[..])));
+    let total: u64 = distinct.iter().map(|(_, content)| content.len() as u64).sum();
+    let Some(most) = cluster.files_max_bytes.filter(|most| total > *most) else { return Ok(()) };
+    let failure = Failure::refused(format!(
+        "the project has {} of configs and secrets, but its share is {}; nothing was sent",
+        size::bytes(total),
+        size::bytes(most)
+    ));
+    Err(failure.hint(format!(
+        "keep large files in an image or a volume, or ask an admin to raise the limit with `{}`",
+        command!("{} quota set {} --limit files=SIZE", session.ctl(), cluster.project)
+    )))
 }
 
 type Digests = BTreeMap<(BlobKind, String), BlobDigest>;

@@ -34,6 +34,8 @@ pub struct Deployment {
     /// The digests of stored secrets, by name.
     pub secrets: BTreeMap<String, String>,
     pub is_admin: bool,
+    /// A release with more bytes of configs and secrets is refused.
+    pub files_max_bytes: Option<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -73,6 +75,7 @@ impl Deployment {
             granted: settings.permissions.iter().filter_map(|word| word.parse().ok()).collect(),
             secrets: settings.secrets.into_iter().map(|(name, secret)| (name, secret.digest)).collect(),
             is_admin: answer.is_admin,
+            files_max_bytes: Some(answer.files_max_bytes).filter(|bytes| *bytes > 0),
         })
     }
 

@@ -13,7 +13,7 @@
 //! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
 //!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `console`, `gateway`, `isolation`, `images`,
 //!    `adoption`,
-//!    `dependency`, `jobs`, `copies` and `load`.
+//!    `dependency`, `jobs`, `copies`, `pools` and `load`.
 //! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
 //!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
 //! 5. Views for operators: `explain` and `preview`.
@@ -49,6 +49,7 @@ pub mod outcome;
 pub mod overlay;
 pub mod placement;
 pub mod plan;
+pub mod pools;
 pub mod preview;
 pub mod reason;
 pub mod rebalance;
@@ -69,6 +70,6 @@ pub use plan::Plan;
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{
-    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, POOLS, SCHEDULES, SHIPPING,
-    SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
+    ALERTS, FAILOVER, FIRST_RELEASE, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, POOLS, SCHEDULES,
+    SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, State, WIREGUARD,
 };

@@ -156,6 +156,7 @@ calls! {
         GetDeployment        No  No  Yes Own No  No  Leader       GetDeploymentRequest    |r| One(&r.project);
         SetPermissions       No  No  Yes No  No  No  Leader       SetPermissionsRequest   |r| One(&r.project);
         SetQuota             No  No  Yes No  No  No  Leader       SetQuotaRequest         |r| One(&r.project);
+        SetPoolLimit         No  No  Yes No  No  No  Leader       SetPoolLimitRequest     |r| One(&r.project);
         PutLogin             No  No  Yes Own No  No  Leader       PutLoginRequest         |r| One(&r.project);
         RemoveLogin          No  No  Yes Own No  No  Leader       RemoveLoginRequest      |r| One(&r.project);
         RevealLogin          No  No  Yes Own No  No  Leader       RevealLoginRequest      |r| One(&r.project);

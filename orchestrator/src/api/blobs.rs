@@ -1,17 +1,18 @@
 //! Uploads of config and secret contents. Secrets are encrypted before they are proposed to Raft.
 
 use proto::convert::enumerated;
-use proto::id::BlobDigest;
+use proto::id::{BlobDigest, ProjectName};
 use proto::limits::BLOB_MAX_BYTES;
 use proto::spec::BlobKind;
 use proto::v1;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
 use super::{Api, refusal};
 use crate::access::CallContext;
+use crate::engine::admission::pools;
 use crate::engine::reconcile::BLOB_KEPT_MS;
 use crate::engine::{Command, State};
 use crate::pki::seal::SealError;
@@ -23,21 +24,31 @@ fn unsealed(error: &SealError) -> Status {
 
 const ANNOUNCED_KEPT: usize = 10_000;
 
-/// The digests that were last asked for with `digest_only`: content that its caller has, and would upload.
+/// The digests that were last asked for with `digest_only`, with their sizes: content that its caller has, and would upload.
 #[derive(Debug, Clone, Default)]
-pub(super) struct AnnouncedBlobs(Arc<Mutex<VecDeque<BlobDigest>>>);
+pub(super) struct AnnouncedBlobs(Arc<Mutex<VecDeque<(BlobDigest, usize)>>>);
 
 impl AnnouncedBlobs {
-    fn add(&self, digest: &BlobDigest) {
+    fn add(&self, digest: &BlobDigest, size: usize) {
         let mut digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        digests.push_front(digest.clone());
+        digests.push_front((digest.clone(), size));
         digests.truncate(ANNOUNCED_KEPT);
     }
 
     /// Those that are `wanted`.
-    pub(super) fn among(&self, wanted: impl Fn(&BlobDigest) -> bool) -> Vec<BlobDigest> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().filter(|digest| wanted(digest)).cloned().collect()
+    pub(super) fn among(&self, wanted: impl Fn(&BlobDigest) -> bool) -> BTreeMap<BlobDigest, usize> {
+        let digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        digests.iter().filter(|(digest, _)| wanted(digest)).cloned().collect()
     }
+}
+
+pub(super) fn admit_uploads(
+    state: &State,
+    project: Option<&ProjectName>,
+    sizes: &[(BlobDigest, usize)],
+) -> Result<(), Status> {
+    let problem = pools::admit_uploads(state, project, sizes);
+    problem.map_or(Ok(()), |problem| Err(refusal::wrong_field(&problem.field, &problem.message, &problem.hint)))
 }
 
 // === impl Api ===
@@ -57,16 +68,18 @@ impl Api {
         }
         let digest = self.sealer.digest(&self.present(), kind, &content).map_err(|e| unsealed(&e))?;
         if request.digest_only {
-            self.announced.add(&digest);
+            self.announced.add(&digest, content.len());
             return Ok(v1::PutBlobResponse { digest: digest.0 });
         }
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         // A restricted caller must not learn that another project has the same content.
         let project = call.author(state.version()).project;
-        let own = state.blob(&digest).filter(|blob| project.is_none_or(|project| blob.uploaded_for.contains(&project)));
+        let own = state.blob(&digest).filter(|blob| project.as_ref().is_none_or(|own| blob.uploaded_for.contains(own)));
         let known = own.is_some_and(|blob| now.since_ms(blob.put_at) < BLOB_KEPT_MS / 2);
         if !known {
+            // The engine decides again, but by then the content is in the log.
+            admit_uploads(&state, project.as_ref(), &[(digest.clone(), content.len())])?;
             let seal = |state: &State| {
                 let content = self.sealer.seal(state.key_in_use(), kind, &digest, &content);
                 Ok::<_, Status>(Command::PutBlob {

@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::engine::State;
-use crate::engine::admission::quota;
+use crate::engine::admission::{pools, quota};
 use crate::engine::model::Quota;
 use crate::engine::model::{Artifact, Node, ProjectSettings};
+use crate::engine::{POOLS, State};
 
 pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -> v1::GetDeploymentResponse {
     let mut artifacts = Vec::from_iter(state.artifacts_of(project).filter(|a| state.live_holders(a).next().is_some()));
@@ -35,6 +35,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
         settings: Some(settings_view(state, Some(project), &usable)),
         is_admin,
+        files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),
     }
 }

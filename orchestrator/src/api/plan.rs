@@ -3,6 +3,7 @@
 //! Reads only this server's State and never proposes.
 
 use crate::access::CallContext;
+use crate::engine::POOLS;
 use crate::engine::admission::data::compose::after_retirement;
 use proto::id::{ProjectName, ServiceKey, ServiceName};
 use proto::spec::ProjectSpec;
@@ -45,7 +46,7 @@ impl Api {
         notices.extend(spec::advice(&command, &state, self.place.dev));
         let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
         let by = Some(call.author(state.version())).filter(|by| by.project.is_some());
-        let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec, by.is_some()));
+        let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec, by.is_some())?);
         if !grant.is_empty() {
             let change = SettingsChange::Permissions { grant, revoke: Default::default() };
             before.push(Command::ChangeSettings { project: Some(project.clone()), change });
@@ -70,15 +71,20 @@ impl Api {
         Ok(v1::PlanProjectResponse { apply: Some(apply), compose_node, ..response })
     }
 
-    /// Empty stand-ins for the blobs that a real apply would upload first.
-    fn uploads(&self, state: &State, spec: &ProjectSpec, is_restricted: bool) -> Vec<Command> {
+    /// Stand-ins of the same size for the blobs that a real apply would upload first.
+    fn uploads(&self, state: &State, spec: &ProjectSpec, is_restricted: bool) -> Result<Vec<Command>, Status> {
         let unknown = if is_restricted { unknown_blobs(state, spec) } else { BTreeSet::new() };
         let blobs = spec.services.values().flat_map(|service| service.blobs()).map(|(kind, _, digest)| (digest, kind));
-        let mut absent: BTreeMap<_, _> =
+        let absent: BTreeMap<_, _> =
             blobs.filter(|(digest, _)| state.blob(digest).is_none() || unknown.contains(digest)).collect();
-        let announced = self.announced.among(|digest| absent.contains_key(digest));
-        let upload = |(digest, kind)| Command::PutBlob { digest, kind, content: Content::Plain { bytes: Vec::new() } };
-        announced.iter().filter_map(|digest| absent.remove_entry(digest)).map(upload).collect()
+        let announced = Vec::from_iter(self.announced.among(|digest| absent.contains_key(digest)));
+        super::blobs::admit_uploads(state, is_restricted.then_some(&spec.name), &announced)?;
+        // Before the pools, nothing bounds the sizes, and nothing depends on them.
+        let upload = |(digest, size)| {
+            let bytes = if state.version() >= POOLS { vec![0; size] } else { Vec::new() };
+            Command::PutBlob { kind: absent[&digest], digest, content: Content::Plain { bytes } }
+        };
+        Ok(announced.into_iter().map(upload).collect())
     }
 }
 

@@ -5,6 +5,7 @@ use proto::id::{BlobDigest, ProjectName};
 use proto::image_name::normal_registry;
 use proto::limits::PASSWORD_MAX_BYTES;
 use proto::needs::{Grants, Permission};
+use proto::pool::Pool;
 use proto::syntax::is_docker_name;
 use proto::v1;
 use proto::v1::projects_server::Projects;
@@ -15,9 +16,9 @@ use super::deployment::{deployment, settings_view};
 use super::refusal::{missing, wrong_field};
 use super::{Answer, Api};
 use crate::access::{CallContext, admit, admit_change};
-use crate::engine::Command;
 use crate::engine::model::{ArtifactKey, Quota, SettingsChange, StoredLogin};
 use crate::engine::state::SHIPPING;
+use crate::engine::{Command, State, pools};
 use crate::pki::salt::salted;
 
 /// Bytes of a registry's host, a user name, and a secret's name.
@@ -26,11 +27,12 @@ const NAME_MAX_BYTES: usize = 255;
 #[tonic::async_trait]
 impl Projects for Api {
     async fn get_settings(&self, request: Request<v1::GetSettingsRequest>) -> Answer<v1::GetSettingsResponse> {
-        let (asked, state) = (admit(request)?.project, self.present());
+        let (v1::GetSettingsRequest { project: asked, pools }, state) = (admit(request)?, self.present());
+        let pools = if pools { pools_view(&state, &asked)? } else { Vec::new() };
         let is_asked = |project: Option<&ProjectName>| asked.is_empty() || project.is_none_or(|p| p.as_str() == asked);
         let settings = state.all_settings().filter(|(project, _)| is_asked(*project));
         let settings = settings.map(|(project, settings)| settings_view(&state, project, settings)).collect();
-        Ok(Response::new(v1::GetSettingsResponse { settings, revision: state.revision().0 }))
+        Ok(Response::new(v1::GetSettingsResponse { settings, revision: state.revision().0, pools }))
     }
 
     async fn get_deployment(&self, request: Request<v1::GetDeploymentRequest>) -> Answer<v1::GetDeploymentResponse> {
@@ -61,6 +63,13 @@ impl Projects for Api {
             request.quota.ok_or_else(|| missing("quota"))?;
         let change = SettingsChange::Quota(Quota { priority, replicas, cpu_millis, memory_bytes });
         self.change_settings(&call, request.request, Some(project(&request.project)?), change).await
+    }
+
+    async fn set_pool_limit(&self, request: Request<v1::SetPoolLimitRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let pool = request.pool.parse().map_err(|why: String| wrong_field("pool", &why, ""))?;
+        let change = SettingsChange::Limit { pool, bytes: request.bytes };
+        self.change_settings(&call, request.request, scope(&call, &request.project)?, change).await
     }
 
     async fn put_login(&self, request: Request<v1::PutLoginRequest>) -> Answer<v1::PutLoginResponse> {
@@ -146,6 +155,24 @@ impl Api {
         let request = v1::PutBlobRequest { kind: v1::BlobKind::Secret.into(), content, ..Default::default() };
         Ok(BlobDigest(self.store_blob(call, request).await?.digest))
     }
+}
+
+/// For the project that is asked for; or for the sum, and then for each project.
+fn pools_view(state: &State, asked: &str) -> Result<Vec<v1::PoolUsage>, Status> {
+    let usage = |project: Option<&ProjectName>| {
+        Pool::ALL.map(|pool| {
+            let (used_bytes, limit_bytes) = match project {
+                Some(project) => (pools::used(state, project, pool), state.share(project, pool)),
+                None => (pools::used_by_all(state, pool), state.pool_limit(pool)),
+            };
+            let project = project.map(ToString::to_string).unwrap_or_default();
+            v1::PoolUsage { project, pool: pool.to_string(), used_bytes, limit_bytes }
+        })
+    };
+    if !asked.is_empty() {
+        return Ok(usage(Some(&project(asked)?)).into());
+    }
+    Ok([None].into_iter().chain(state.project_names().into_iter().map(Some)).flat_map(usage).collect())
 }
 
 fn project(text: &str) -> Result<ProjectName, Status> {

@@ -3,6 +3,7 @@
 //! A service counts with the most replicas that it may have, so autoscaling never meets the quota. A project that is
 //! over a lowered quota can still be changed, but cannot grow.
 
+use proto_model::command;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec};
 
@@ -81,8 +82,8 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
         let total = Some(sum(resource, &after)).filter(|total| *total > allowed.max(sum(resource, &before)))?;
         let message = format!("the project could use {}, but its quota is {}", in_words(total), in_words(allowed));
         let hint = format!(
-            "request fewer resources, or ask an admin to raise the quota with `ctl quota set {project} --{name} \
-             LIMIT`"
+            "request fewer resources, or ask an admin to raise the quota with `{}`",
+            command!("ctl quota set {} --{} LIMIT", project, name)
         );
         Some(problem("services", &message, &hint))
     })
