@@ -16,7 +16,8 @@ pub use crate::paths::Id;
 use crate::paths::Paths;
 
 pub const MAX_PATHS: usize = 2_000_000;
-/// For the paths of a copy, and again for its entries. With `MAX_PATHS`, it bounds the memory of a pass.
+/// For the paths of a copy, and again for its attributes. With `MAX_PATHS`, it bounds the memory of a pass, apart from
+/// about 20 bytes for each block of data.
 pub const MAX_LIST_BYTES: usize = if cfg!(test) { 4 << 20 } else { 256 << 20 };
 /// The bytes of replaced entries that are never worth freeing.
 const GARBAGE_BYTES: usize = if cfg!(test) { 0 } else { 1 << 20 };
@@ -102,10 +103,10 @@ impl Entry {
         old.blocks.iter().map(|block| block.0).filter(|&at| at < self.attributes.size && self.hash_at(at).is_none())
     }
 
-    /// Roughly the length of its encoding.
-    pub fn bytes(&self) -> usize {
+    /// Roughly the length of its encoding without the blocks.
+    pub fn attribute_bytes(&self) -> usize {
         let xattrs: usize = self.xattrs.iter().map(|(name, value)| name.len() + value.len()).sum();
-        32 + self.target.len() + xattrs + 20 * self.blocks.len()
+        32 + self.target.len() + xattrs
     }
 
     fn decode_with_blocks(d: &mut Decoder<'_>) -> Result<Self> {
@@ -146,6 +147,8 @@ pub struct Entries {
     places: BTreeMap<Id, At>,
     /// Without those that were replaced or removed.
     bytes: usize,
+    /// The part of `bytes` that is not block hashes. Only that has a limit: the hashes grow with the data.
+    attribute_bytes: usize,
 }
 
 impl Entries {
@@ -153,8 +156,8 @@ impl Entries {
         self.places.len()
     }
 
-    pub fn bytes(&self) -> usize {
-        self.bytes
+    pub fn attribute_bytes(&self) -> usize {
+        self.attribute_bytes
     }
 
     pub fn contains(&self, id: Id) -> bool {
@@ -179,7 +182,7 @@ impl Entries {
     }
 
     pub fn insert(&mut self, id: Id, entry: &Entry) -> Result<()> {
-        let mut out = Vec::with_capacity(2 * entry.bytes());
+        let mut out = Vec::with_capacity(2 * entry.attribute_bytes() + 24 * entry.blocks.len());
         entry.encode(&mut out);
         // Otherwise the entry would seem to be absent later.
         Entry::decode(&mut Decoder(&out))?;
@@ -198,14 +201,25 @@ impl Entries {
     }
 
     pub fn remove(&mut self, id: Id) {
-        self.bytes -= self.places.remove(&id).map_or(0, |at| self.arena.get(at).len());
+        if let Some(encoded) = self.places.remove(&id).map(|at| self.arena.get(at)) {
+            self.bytes -= encoded.len();
+            self.attribute_bytes -= attribute_bytes(encoded);
+        }
     }
 
     fn push(&mut self, id: Id, encoded: &[u8]) -> Result<()> {
-        let replaced = self.places.insert(id, self.arena.push(encoded)?);
-        self.bytes = self.bytes + encoded.len() - replaced.map_or(0, |at| self.arena.get(at).len());
+        let at = self.arena.push(encoded)?;
+        self.remove(id);
+        self.places.insert(id, at);
+        self.bytes += encoded.len();
+        self.attribute_bytes += attribute_bytes(encoded);
         Ok(())
     }
+}
+
+fn attribute_bytes(encoded: &[u8]) -> usize {
+    let mut rest = Decoder(encoded);
+    Entry::decode(&mut rest).map_or(0, |_| encoded.len() - rest.0.len())
 }
 
 pub struct Index {
@@ -334,4 +348,21 @@ pub fn is_segment(name: &[u8]) -> bool {
 
 pub fn is_path(path: &[u8]) -> bool {
     path.len() <= MAX_PATH_BYTES && segments(path).count() <= MAX_DEPTH && segments(path).all(is_segment)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn block_hashes_do_not_count_towards_the_limit_on_attributes() {
+        let attributes = Attributes { mode: 0o100_644, uid: 0, gid: 0, mtime: (0, 0), size: 1 << 40, rdev: 0 };
+        let blocks = (0..MAX_LIST_BYTES as u64 / 16).map(|at| (at * MIN_BLOCK_BYTES, Default::default())).collect();
+        let entry = Entry { attributes, xattrs: Vec::new(), target: Vec::new(), block_bytes: MIN_BLOCK_BYTES, blocks };
+        let mut entries = Entries::default();
+        (0..2).for_each(|_| entries.insert(1, &entry).unwrap());
+        assert!(entries.bytes > MAX_LIST_BYTES && entries.attribute_bytes() < 32 && entry.attribute_bytes() <= 32);
+        entries.remove(1);
+        assert_eq!((entries.bytes, entries.attribute_bytes()), (0, 0));
+    }
 }

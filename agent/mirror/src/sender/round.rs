@@ -93,7 +93,7 @@ fn publish_entries(state: &mut State, readings: Vec<Reading>, out: &mut Worker<'
         }
     }
     // The entries of deleted files are still there.
-    state.check_list(state.index.entries.bytes() / 2)
+    state.check_list(state.index.entries.attribute_bytes() / 2)
 }
 
 fn publish_entry(index: &mut Index, id: Id, entry: &Entry, out: &mut Worker<'_>) -> Result<()> {
@@ -124,7 +124,7 @@ fn publish_paths(state: &mut State, survey: Survey<'_>, out: &mut Worker<'_>) ->
         index.paths = paths;
         index.forget_unlinked().into_iter().try_for_each(|id| out.emit(Change::Forget(id)))?;
     }
-    state.check_list(state.index.entries.bytes())?;
+    state.check_list(state.index.entries.attribute_bytes())?;
     out.flush()
 }
 
@@ -198,7 +198,7 @@ impl Reader<'_> {
         }
         let entry = (old != Some(&entry)).then(|| Box::new(entry));
         if let Some(entry) = &entry {
-            self.state.check_list(self.bytes.fetch_add(entry.bytes(), Ordering::Relaxed) / 2)?;
+            self.state.check_list(self.bytes.fetch_add(entry.attribute_bytes(), Ordering::Relaxed) / 2)?;
         }
         Ok(Reading {
             pending,

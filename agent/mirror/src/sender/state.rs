@@ -65,7 +65,7 @@ pub struct State {
     pub seen: Vec<Seen>,
     pub next_id: Id,
     pub is_seen_saved: bool,
-    /// For the paths, and again for the entries.
+    /// For the paths, and again for the attributes of the entries.
     pub max_list_bytes: usize,
     saved_digest: Option<Hash>,
 }
@@ -90,7 +90,7 @@ impl State {
         };
         let next_id = index.entries.ids().next_back().map_or(0, |id| id + 1);
         // A copy that an earlier version has let grow past the limit is still renewed.
-        let max_list_bytes = MAX_LIST_BYTES.max(index.paths.bytes()).max(index.entries.bytes());
+        let max_list_bytes = MAX_LIST_BYTES.max(index.paths.bytes()).max(index.entries.attribute_bytes());
         Ok(Self { index, seen, next_id, is_seen_saved: true, max_list_bytes, saved_digest })
     }
 
