@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::hooks;
-use super::seats::{End, Seat, Seats};
+use super::seats::{End, Seats};
 use super::step::{CopyError, LeaderStream, Result, StepContext, blocking, problem, unless_cancelled};
 use super::storage::Mirror;
 use super::transport::Transport;
@@ -25,9 +25,16 @@ pub async fn capture(
 ) -> Result<MirrorResult> {
     let sources = Sources::find(context, &step.volumes).await?;
     mirror.prepare_to_receive().await?;
+    let size = size_of(mirror, step, &sources).await?;
+    // Before the hooks: one may lock the application, which must not stay locked while the pass waits.
+    let _seats = match step.before.is_empty() && step.after.is_empty() {
+        true => vec![
+            seats.take(End::Sender, size, waiting_project(step), &context.cancel).await?,
+            seats.take(End::Receiver, size, waiting_project(step), &context.cancel).await?,
+        ],
+        false => vec![seats.take(End::Hooked, size, waiting_project(step), &context.cancel).await?],
+    };
     let copy = async {
-        let (size, _sending) = seat_for_sender(context, seats, mirror, step, &sources).await?;
-        let _receiving = seats.take(End::Receiver, size, waiting_project(step), &context.cancel).await?;
         let (near, far) = UnixStream::pair()?;
         let (sent, received) =
             tokio::join!(run_sender(context, mirror, step, &sources, near), run_receiver(context, mirror, far));
@@ -47,7 +54,8 @@ pub async fn send(
     let (to, step) = (step.to.unwrap_or_default(), step.capture.unwrap_or_default());
     let (sources, mut relayed) = (Sources::find(context, &step.volumes).await?, false);
     let copy = async {
-        let (size, _seat) = seat_for_sender(context, seats, mirror, &step, &sources).await?;
+        let size = size_of(mirror, &step, &sources).await?;
+        let _seat = seats.take(End::Sender, size, waiting_project(&step), &context.cancel).await?;
         let transport = unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, size, leader))).await??;
         relayed = transport.is_relayed();
         transport.carry(&context.cancel, |link| run_sender(context, mirror, &step, &sources, link)).await
@@ -74,20 +82,12 @@ pub async fn receive(
     Ok(MirrorResult { relayed, ..MirrorResult::default() })
 }
 
-/// It is taken after the hooks, so that no project waits for another's hook.
-async fn seat_for_sender(
-    context: &StepContext,
-    seats: &Seats,
-    mirror: &Mirror,
-    step: &CaptureStep,
-    sources: &Sources,
-) -> Result<(Size, Seat)> {
-    let (project, sources, state) = (waiting_project(step), sources.clone(), mirror.state());
-    let size = match project {
-        "" => Size::Small,
-        _ => blocking(move || Ok(Size::of_sources(&sources.list(), &state))).await?,
-    };
-    Ok((size, seats.take(End::Sender, size, project, &context.cancel).await?))
+async fn size_of(mirror: &Mirror, step: &CaptureStep, sources: &Sources) -> Result<Size> {
+    let (sources, state) = (sources.clone(), mirror.state());
+    match waiting_project(step) {
+        "" => Ok(Size::Small),
+        _ => blocking(move || Ok(Size::of_sources(&sources.list(), &state))).await,
+    }
 }
 
 /// Empty if the service is stopped for the copy, which then must not wait.

@@ -4,6 +4,7 @@
 //! two nodes never wait for each other. Small passes never wait for large ones.
 
 use agent_mirror::Size;
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
 use super::step::{Result, unless_cancelled};
@@ -18,6 +19,8 @@ const LARGE_SEATS: (usize, usize) = (2, 1);
 pub enum End {
     Sender,
     Receiver,
+    /// Both ends of a backup with hooks. It waits only for its own project, so that no project waits for another's hook.
+    Hooked,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -30,6 +33,7 @@ impl Seats {
             return Ok(Seat::default());
         }
         let (of_node, of_project) = if size == Size::Large { LARGE_SEATS } else { SMALL_SEATS };
+        let of_node = if end == End::Hooked { Semaphore::MAX_PERMITS } else { of_node };
         unless_cancelled(cancel, self.0.take((end, size), project, of_project, of_node)).await
     }
 }
@@ -55,6 +59,13 @@ mod tests {
         let _second = second.await.unwrap();
         cancel.cancel();
         assert!(matches!(take(Size::Large, "a").await, Err(CopyError::Cancelled)));
+    }
+
+    #[tokio::test]
+    async fn a_backup_with_hooks_waits_only_for_its_own_project() {
+        let (seats, cancel) = (Seats::default(), CancellationToken::new());
+        let held = ["a", "b", "c", "a"].map(|name| seats.take(End::Hooked, Size::Large, name, &cancel).now_or_never());
+        assert_eq!(held.each_ref().map(Option::is_some), [true, true, true, false]);
     }
 
     #[tokio::test]
