@@ -136,10 +136,11 @@ pub fn used(state: &State, project: &ProjectName) -> u64 {
     sum(layer_sizes(state.artifacts_of(project).map(|artifact| &**artifact)).into_values())
 }
 
-/// The same for all projects, including those that have only uploaded so far.
-pub fn used_in_all(state: &State) -> u64 {
+/// What counts towards the limit on the sum, also of projects that have only uploaded so far. A project counts with at
+/// most its share, or its renewals could take the room of all others.
+fn counted_in_all(state: &State) -> u64 {
     let projects = BTreeSet::from_iter(state.artifacts().map(|(key, _)| &key.project));
-    sum(projects.into_iter().map(|project| used(state, project)))
+    sum(projects.into_iter().map(|project| used(state, project).min(state.share(project, Pool::Images))))
 }
 
 fn layer_sizes<'a>(artifacts: impl Iterator<Item = &'a Artifact>) -> BTreeMap<&'a str, u64> {
@@ -182,19 +183,20 @@ pub fn room(state: &State, project: &ProjectName, id: &str, manifest: Option<&Ma
     let counted = layer_sizes(state.artifacts_of(project).map(|artifact| &**artifact));
     let used = sum(counted.values().copied());
     let free = (state.share(project, Pool::Images).saturating_sub(used))
-        .min(state.pool_limit(Pool::Images).saturating_sub(used_in_all(state)));
+        .min(state.pool_limit(Pool::Images).saturating_sub(counted_in_all(state)));
     let shared = manifest.map_or(used, |new| sum(new.layers().into_iter().filter_map(|id| counted.get(id).copied())));
-    shared.saturating_add(free.max(room_to_renew(state, project, id, used)))
+    shared.saturating_add(free).max(room_to_renew(state, project, id, used, shared))
 }
 
-fn room_to_renew(state: &State, project: &ProjectName, id: &str, used: u64) -> u64 {
+fn room_to_renew(state: &State, project: &ProjectName, id: &str, used: u64, shared: u64) -> u64 {
     let releases = kept_releases(state, project);
     let largest = releases.iter().map(|(_, bytes)| *bytes).max().unwrap_or(0);
     let in_releases = releases.iter().flat_map(|(ids, _)| ids.iter().copied()).collect();
     let waiting = used.saturating_sub(bytes_of(state, project, &in_releases));
-    // A release that was applied before its upload grows by it.
-    let growing = releases.iter().filter(|(ids, _)| ids.contains(id)).map(|(_, bytes)| *bytes).max().unwrap_or(0);
-    (largest - growing).min(largest.saturating_mul(RENEWALS_WAITING).saturating_sub(waiting))
+    let new_max = largest.min(largest.saturating_mul(RENEWALS_WAITING).saturating_sub(waiting));
+    // A release that was applied before its upload grows by it, also by the layers that the project has.
+    let growing = releases.iter().filter(|(ids, _)| ids.contains(id)).map(|(_, bytes)| *bytes).max();
+    shared.saturating_add(new_max).min(growing.map_or(u64::MAX, |bytes| largest - bytes))
 }
 
 /// Why more than `room` is refused.
@@ -205,7 +207,7 @@ pub fn no_room(state: &State, project: &ProjectName) -> String {
 
 fn tighter_limit(state: &State, project: &ProjectName) -> (String, String) {
     let (share, limit) = (state.share(project, Pool::Images), state.pool_limit(Pool::Images));
-    let is_share = share.saturating_sub(used(state, project)) <= limit.saturating_sub(used_in_all(state));
+    let is_share = share.saturating_sub(used(state, project)) <= limit.saturating_sub(counted_in_all(state));
     let what = match is_share {
         true => format!("its share of {}", Bytes(share)),
         false => format!("the limit of {} for all projects", Bytes(limit)),
@@ -226,7 +228,8 @@ pub(crate) fn admit_release(state: &State, spec: &ProjectSpec) -> Option<FieldPr
     let bytes = bytes_of(state, project, &ids_of(spec));
     let grows = bytes > 0 && kept_releases(state, project).iter().all(|(_, kept)| bytes > *kept);
     let is_over = || {
-        used(state, project) > state.share(project, Pool::Images) || used_in_all(state) > state.pool_limit(Pool::Images)
+        used(state, project) > state.share(project, Pool::Images)
+            || counted_in_all(state) > state.pool_limit(Pool::Images)
     };
     (grows && is_over()).then(|| {
         let (what, hint) = tighter_limit(state, project);

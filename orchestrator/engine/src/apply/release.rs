@@ -31,6 +31,8 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     problems.extend(admission::pools::admit(state, &spec));
     if let Some(present) = present.filter(|_| origin == Origin::Applied) {
         problems.extend(admission::directories::admit(present.spec(), &spec));
+    }
+    if origin == Origin::Applied {
         problems.extend(crate::artifacts::admit_release(state, &spec));
     }
     // A restart changes no mounts.

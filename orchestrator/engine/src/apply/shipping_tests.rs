@@ -117,6 +117,25 @@ fn a_project_over_its_share_keeps_its_images_and_ships_releases_that_do_not_grow
 }
 
 #[test]
+fn renewals_take_no_room_from_others_and_do_not_add_up_to_a_larger_release() {
+    let (mut world, share) = (three_nodes(), Pool::Images.default_share());
+    world.done(Command::RaiseVersion { to: POOLS });
+    let change = SettingsChange::Limit { pool: Pool::Images, bytes: Some(2 * share) };
+    world.done(Command::ChangeSettings { project: None, change });
+    for (config, layer) in [('a', '1'), ('b', '2'), ('c', '3')] {
+        world.done(measured("shop", config, layer, share, 1));
+        release(&mut world, config);
+    }
+    world.done(measured("blog", 'a', '1', share, 1));
+    // An image that a release names before its upload counts with the layers that the project has.
+    assert!(matches!(try_release(&mut world, &['f']), Outcome::Project { .. }));
+    world.refused(measured("shop", 'f', '1', share + 1, 1));
+    world.0.projects.remove(&project("shop"));
+    world.0.services.clear();
+    assert!(matches!(try_release(&mut world, &['a', 'b', 'c']), Outcome::Rejected(Rejection::Inadmissible(_))));
+}
+
+#[test]
 fn the_manifests_of_a_project_list_a_bounded_number_of_layers() {
     let mut world = three_nodes();
     world.done(Command::RaiseVersion { to: POOLS });
