@@ -221,7 +221,7 @@ impl fmt::Display for Change {
                     Some(Verdict::Stop) => "stop",
                     None => "forget",
                 };
-                write!(f, "{word} orphaned container {}", &container[..container.len().min(12)])
+                write!(f, "{word} orphaned container {}", &container[..container.floor_char_boundary(12)])
             }
         }
     }

@@ -8,6 +8,8 @@ mod isolation;
 mod jobs_sim;
 mod keys;
 mod manifests;
+mod odd_reports;
+mod persistent_maps;
 mod plan_is_apply;
 mod scaling_sim;
 mod scenarios;

@@ -292,7 +292,7 @@ fn decide_orphan(
         None => node.verdicts.remove(container),
     };
     if verdict.is_some() {
-        let short = &container[..container.len().min(12)];
+        let short = &container[..container.floor_char_boundary(12)];
         state.record(
             EventSubject::cluster(&node.info.hostname),
             "stranger-judged",
