@@ -220,7 +220,7 @@ impl StateCopy<'_> {
         let known = &task.status;
         let next = |phase| TaskStatus {
             incarnation: known.incarnation.max(1),
-            sequence: known.sequence + 1,
+            sequence: known.sequence.saturating_add(1),
             phase,
             started_at: known.started_at,
             ..TaskStatus::default()

@@ -1,10 +1,14 @@
 //! Nothing that an agent reports makes a server panic.
 
 use orchestrator::engine::model::Ranges;
-use orchestrator::engine::{Command, Leases, Plan, STATE_VERSION, Stamped, State, apply, reconcile};
-use proto::id::{ClusterId, NodeId, ServiceKey, TaskId};
+use orchestrator::engine::preview::preview;
+use orchestrator::engine::{Command, Leases, Plan, STATE_VERSION, Stamped, State, apply, explain, reconcile};
+use proto::id::{ClusterId, NodeId, ServiceKey, Slot, TaskId};
 use proto::node::{NodeConditions, OrphanedContainer};
 use proto::revision::{Time, Wall};
+use proto::spec::{ContainerSpec, PortSpec, ProjectSpec, ServiceSpec};
+use proto::task_state::{Phase, TaskStatus};
+use std::sync::Arc;
 use tests::site::node_info;
 
 const NODE: NodeId = NodeId(1);
@@ -40,4 +44,35 @@ fn the_id_of_an_orphaned_container_is_cut_between_characters() {
     say(&mut state, Command::ReportConditions { node: NODE, conditions });
     assert!(apply_plan(&mut state).to_string().starts_with("keep orphaned container x\u{20ac}\u{20ac}\u{20ac}:"));
     assert!(state.events().next_back().unwrap().message.starts_with("container x\u{20ac}\u{20ac}\u{20ac}:"));
+}
+
+fn put_web(ports: Vec<PortSpec>) -> Command {
+    let container = Arc::new(ContainerSpec { image: "app".to_owned(), ..ContainerSpec::default() });
+    let services = [(web().service, ServiceSpec { container, ports, ..ServiceSpec::default() })].into();
+    let (volumes, networks, directories, copies) = Default::default();
+    let spec = Box::new(ProjectSpec { name: web().project, services, volumes, networks, directories, copies });
+    Command::PutProject { spec, expected_release: None, prune: false }
+}
+
+fn with_one_task(ports: Vec<PortSpec>, status: TaskStatus) -> State {
+    let mut state = with_one_node();
+    say(&mut state, put_web(ports));
+    apply_plan(&mut state);
+    say(&mut state, Command::ReportStatuses { node: NODE, reports: vec![(TaskId(1), status)] });
+    state
+}
+
+#[test]
+fn a_preview_follows_a_status_with_the_highest_sequence_number() {
+    let state = with_one_task(Vec::new(), TaskStatus { sequence: u64::MAX, ..TaskStatus::default() });
+    let seen = preview(&state, None, Vec::new(), put_web(Vec::new()), &web().project, Time(0), Wall(0)).unwrap();
+    assert!(seen.end.task(TaskId(1)).unwrap().status.is_ready());
+}
+
+#[test]
+fn the_highest_count_of_restarts_is_explained() {
+    let (restarts, started_at) = (Some(u32::MAX), Some(Wall(0)));
+    let status = TaskStatus { incarnation: 1, phase: Phase::Running, restarts, started_at, ..TaskStatus::default() };
+    let told = explain::why(&with_one_task(Vec::new(), status), &web(), Some(Slot(1)), Wall(0)).unwrap();
+    assert!(told.now.contains("(start 4294967296)"), "{told:?}");
 }

@@ -221,7 +221,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
     let elsewhere = is_replaced.then(|| NoNode::of(state, service, Some(of.node)));
     let why_not_elsewhere = elsewhere.filter(|n| n.fit == 0).map(|n| n.by_filter()).unwrap_or_default();
     let start = match status.restarts_told() {
-        restarts if restarts > 0 && status.started_at.is_some() => format!(" (start {})", restarts + 1),
+        restarts if restarts > 0 && status.started_at.is_some() => format!(" (start {})", u64::from(restarts) + 1),
         _ => String::new(),
     };
     let next = super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &summary, wall));
@@ -273,7 +273,8 @@ fn describe_earlier_run(state: &State, of: &Task, wall: Wall) -> String {
             0 if of.is_complete() => "the container exited with code 0".to_owned(),
             0 => "the container started and has not exited since".to_owned(),
             restarts => {
-                format!("the container was started {} times; the earlier exits are no longer on record", restarts + 1)
+                let starts = u64::from(restarts) + 1;
+                format!("the container was started {starts} times; the earlier exits are no longer on record")
             }
         };
     };
