@@ -1,12 +1,16 @@
 //! Nothing that an agent reports makes a server panic.
 
-use orchestrator::engine::model::Ranges;
+use orchestrator::engine::model::{Ranges, RecoveryStep};
 use orchestrator::engine::preview::preview;
-use orchestrator::engine::{Command, Leases, Plan, STATE_VERSION, Stamped, State, apply, explain, reconcile};
-use proto::id::{ClusterId, NodeId, ServiceKey, Slot, TaskId};
+use orchestrator::engine::state::invariant::violations;
+use orchestrator::engine::{
+    Command, Leases, Plan, STATE_VERSION, Stamped, State, adoption, apply, assignments, endpoints, explain, reconcile,
+};
+use proto::assignment::{Assignment, Desired};
+use proto::id::{ClusterId, NodeId, ServerId, ServiceKey, SessionId, Slot, TaskId};
 use proto::node::{NodeConditions, OrphanedContainer};
 use proto::revision::{Time, Wall};
-use proto::spec::{ContainerSpec, PortSpec, ProjectSpec, ServiceSpec};
+use proto::spec::{ContainerSpec, PortMode, PortSpec, ProjectSpec, Protocol, ServiceSpec};
 use proto::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 use tests::site::node_info;
@@ -75,4 +79,22 @@ fn the_highest_count_of_restarts_is_explained() {
     let status = TaskStatus { incarnation: 1, phase: Phase::Running, restarts, started_at, ..TaskStatus::default() };
     let told = explain::why(&with_one_task(Vec::new(), status), &web(), Some(Slot(1)), Wall(0)).unwrap();
     assert!(told.now.contains("(start 4294967296)"), "{told:?}");
+}
+
+/// A node does not know that a stopping task was only prepared, and so never had its predecessor's port.
+#[test]
+fn a_stopping_task_is_adopted_beside_one_with_the_same_host_port() {
+    let (protocol, mode) = (Protocol::Tcp, PortMode::Host);
+    let port = PortSpec { name: None, target: 80, published: 8080, among: None, host_ip: None, protocol, mode };
+    let lost = with_one_task(vec![port], TaskStatus::default());
+    let mut set = assignments(&lost, NODE, SessionId(1)).unwrap();
+    let (task, addresses) = (TaskId(2), vec!["10.210.0.9".parse().unwrap()]);
+    set.tasks.insert(task, Assignment { task, addresses, desired: Desired::Stop, ..set.tasks[&TaskId(1)].clone() });
+    let (mut state, (statuses, volumes)) = (with_one_node(), Default::default());
+    say(&mut state, Command::Recover { step: RecoveryStep::Restore { server: ServerId(1), new_key: false } });
+    for command in adoption::report(&state, node_info(NODE, "one"), &set, &endpoints(&lost), &statuses, &volumes) {
+        say(&mut state, command);
+    }
+    say(&mut state, Command::Recover { step: RecoveryStep::Adopt { force: false } });
+    assert_eq!((state.task_count(), violations(&state)), (2, Vec::new()));
 }

@@ -110,8 +110,9 @@ fn indexes_match(state: &State, found: &mut Vec<String>) {
 
 fn host_ports_are_unique(state: &State, found: &mut Vec<String>) {
     let mut seen = BTreeSet::new();
-    // A task that never got past being prepared binds no ports.
-    for task in state.tasks().filter(|t| t.succeeds.is_none()) {
+    // A task that never got past being prepared binds no ports. Of a stopping task that was adopted, that is not known.
+    let may_be_adopted = |id| state.recovery().is_some_and(|recovery| id < recovery.first_task);
+    for task in state.tasks().filter(|t| t.succeeds.is_none() && (t.is_wanted() || !may_be_adopted(t.id))) {
         for port in task.host_ports.iter().filter(|p| p.published != 0) {
             if !seen.insert((task.node, port.host_ip, port.protocol, port.published)) {
                 found.push(format!("{} shares host port {} on {}", task.id, port.published, task.node));
