@@ -130,7 +130,7 @@ known-bugs: ## put known bugs back, one at a time: a test must catch each; needs
 power-cuts: ## servers lose their power CUTS=200 times under a writer, and are killed while they open; needs root and /dev/fuse
 	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test cluster power_cuts:: -- --nocapture
 
-sim: ## 10 000 simulated clusters with faults, 2 000 groups of servers and 2 000 clusters with data; a seed is a bug report
+sim: ## 10 000 simulated clusters with faults, 2 000 groups of servers, 2 000 clusters with data and 500 streams of commands; a seed is a bug report
 	cargo run -p tests --bin sim -- --seeds 10000
 
 fuzz: ## 10 000 000 fuzzed inputs for each parser; TARGET=dns for one, COUNT=1000000 for fewer

@@ -1,20 +1,23 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers and of data, then all through that of a whole cluster.
+//! servers and of data, then all through that of a whole cluster, and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
 
 use std::process::ExitCode;
 
 use tests::sim::World;
+use tests::sim::commands::CommandWorld;
 use tests::sim::council::Council;
 use tests::sim::data::DataWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::trace::Trace;
 
-const USAGE: &str =
-    "sim [--council | --data] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
+const USAGE: &str = "sim [--council | --data | --commands] \
+    ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers and of data, too.
 const SHARE: u64 = 5;
+/// The same for that of commands, whose seeds take longer.
+const SHARE_OF_COMMANDS: u64 = 20;
 
 #[derive(Debug, Default)]
 struct Args {
@@ -26,6 +29,7 @@ struct Args {
     keep_going: bool,
     council: bool,
     data: bool,
+    commands: bool,
 }
 
 fn main() -> ExitCode {
@@ -33,9 +37,11 @@ fn main() -> ExitCode {
         Ok(args) => match args.seed {
             Some(seed) if args.council => one::<Council>(seed, args.trace),
             Some(seed) if args.data => one::<DataWorld>(seed, args.trace),
+            Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
+            None if args.commands => all::<CommandWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -59,6 +65,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--keep-going" => args.keep_going = true,
             "--council" => args.council = true,
             "--data" => args.data = true,
+            "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
     }
@@ -84,9 +91,10 @@ fn one<W: Simulated>(seed: u64, trace: bool) -> ExitCode {
 /// Stops after the first simulator that breaks a promise.
 fn each_simulator(args: &Args) -> ExitCode {
     let share = args.seeds.div_ceil(SHARE);
-    let is_kept =
-        all::<Council>(args, share) == ExitCode::SUCCESS && all::<DataWorld>(args, share) == ExitCode::SUCCESS;
-    if is_kept { all::<World>(args, args.seeds) } else { ExitCode::FAILURE }
+    let is_kept = all::<Council>(args, share) == ExitCode::SUCCESS
+        && all::<DataWorld>(args, share) == ExitCode::SUCCESS
+        && all::<World>(args, args.seeds) == ExitCode::SUCCESS;
+    if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }
 }
 
 /// So many seeds.

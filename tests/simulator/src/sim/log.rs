@@ -20,7 +20,12 @@ pub struct Log {
 impl Log {
     /// Of a new cluster.
     pub fn new() -> Log {
-        let snapshot = encode(STATE_VERSION, &State::empty()).expect("an empty State is encodable");
+        Log::of(&State::empty())
+    }
+
+    /// With nothing but a snapshot of this State.
+    pub fn of(state: &State) -> Log {
+        let snapshot = encode(STATE_VERSION, state).expect("State is encodable");
         Log { snapshot, entries: Vec::new() }
     }
 
@@ -42,8 +47,7 @@ impl Log {
     /// Compacts the log now and then; `state` is what it leads to.
     pub fn compact(&mut self, state: &State) {
         if self.entries.len() >= SNAPSHOT_EVERY {
-            self.snapshot = encode(STATE_VERSION, state).expect("State is encodable");
-            self.entries.clear();
+            *self = Log::of(state);
         }
     }
 

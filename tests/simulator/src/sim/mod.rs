@@ -15,6 +15,7 @@
 
 pub mod agent;
 pub mod calls;
+pub mod commands;
 pub mod council;
 pub mod data;
 pub mod docker;

@@ -47,9 +47,10 @@ impl<T: Kind> Seen<T> {
 
 impl<T: Kind> fmt::Display for Seen<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let width = T::all().map(|trouble| format!("{trouble:?}").len()).max().unwrap_or(0);
         for (at, trouble) in T::all().enumerate() {
             let name = format!("{trouble:?}");
-            write!(f, "{}{name:<16} {:>9}", if at % 3 == 0 { "\n  " } else { "   " }, self.times(trouble))?;
+            write!(f, "{}{name:<width$} {:>9}", if at % 3 == 0 { "\n  " } else { "   " }, self.times(trouble))?;
         }
         Ok(())
     }

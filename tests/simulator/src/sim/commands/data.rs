@@ -1,0 +1,124 @@
+//! Makes up commands about volumes, their copies, and shipped images.
+
+use orchestrator::engine::Command;
+use orchestrator::engine::command::VolumeAction;
+use orchestrator::engine::copies::Group;
+use orchestrator::engine::model::copies::{
+    BackupTarget, CopyChange, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
+};
+use orchestrator::engine::model::{ArtifactChange, Grantee, VolumeKey};
+use proto::artifact::Manifest;
+use proto::revision::Uid;
+use proto::spec::Retention;
+
+use super::draw::Draw;
+use super::projects::cron;
+
+pub(super) fn volume(draw: &Draw<'_>) -> Command {
+    use VolumeAction::{Abandon, ForceRemove, Lock, MoveTo, Remove, Unlock, Use, UseEmpty};
+    if draw.chance(150) {
+        let key = volume_key(draw);
+        let name = draw.state.volume(&key).map_or(key.name.clone(), |volume| volume.docker_name.clone());
+        let grantee =
+            if draw.flip() { Grantee::Project(draw.project()) } else { Grantee::Writer(draw.word(&["other", "*"])) };
+        return Command::GrantVolume { project: key.project, name, grantee, granted: draw.chance(700) };
+    }
+    let is_locked = draw.state.volumes().any(|volume| volume.locked_until.is_some());
+    let (choice, moves) = (draw.range(0, 8) as usize, is_locked && draw.chance(700));
+    draw.plausible(&|| {
+        let actions = [MoveTo(draw.node()), Abandon, Remove, ForceRemove, Lock, Lock, Unlock, Use, UseEmpty];
+        Command::ChangeVolume { volume: volume_key(draw), action: actions[if moves { 0 } else { choice }] }
+    })
+}
+
+fn volume_key(draw: &Draw<'_>) -> VolumeKey {
+    match draw.volume() {
+        Some(volume) if draw.chance(750) => volume.key.clone(),
+        Some(volume) => VolumeKey::unnamed(&volume.key.project, &volume.docker_name, draw.node()),
+        None => VolumeKey {
+            project: draw.project(),
+            name: draw.word(&["data", "@", "/", "db.1:/data", ""]),
+            node: draw.node(),
+        },
+    }
+}
+
+pub(super) fn copies(draw: &Draw<'_>) -> Command {
+    let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
+    // The last choice is a promotion.
+    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 13) };
+    draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
+}
+
+fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
+    let (name, warnings) = (draw.word(&["vault", "vault", "attic"]), Vec::from_iter(draw.maybe(200, || draw.text())));
+    let set = match draw.volume() {
+        Some(volume) => Group::of_one(volume).set(),
+        None => VolumeSet { project: draw.project(), node: draw.node(), volumes: vec![(draw.text(), Uid::default())] },
+    };
+    let mirror = Mirror { node: draw.node(), name: "standby".to_owned(), generation: draw.state.revision() };
+    match choice {
+        0 | 1 => CopyChange::PutTarget { name, target: Box::new(target(draw)), replace: draw.flip() },
+        2 => CopyChange::RemoveTarget { name },
+        3 => CopyChange::StateSaved { outcome: outcome(draw, CopyPlace::Target(name.clone())), target: name, warnings },
+        4 => CopyChange::Copied {
+            set,
+            kind: CopyKind::Backup,
+            outcome: outcome(draw, CopyPlace::Target(name)),
+            warnings,
+        },
+        5 => CopyChange::Copied {
+            set,
+            kind: CopyKind::Standby,
+            outcome: outcome(draw, CopyPlace::Mirror(mirror)),
+            warnings,
+        },
+        6 => CopyChange::DropStandby { set },
+        7 => CopyChange::UseUpStandby { set },
+        8 | 9 => CopyChange::Lock { set, prolong: draw.flip() },
+        10 => CopyChange::Unlock { set },
+        _ => {
+            let cause = [SwitchCause::Move, SwitchCause::Promotion, SwitchCause::Restore][choice as usize % 3];
+            CopyChange::Switch { set, to: mirror, cause, previous: warnings }
+        }
+    }
+}
+
+fn target(draw: &Draw<'_>) -> BackupTarget {
+    BackupTarget {
+        location: draw.word(&["s3:example.com/bucket", "/mnt/backups"]),
+        repository: draw.blob(),
+        projects: draw.maybe(300, || draw.project()).into_iter().collect(),
+        state_schedule: draw.maybe(500, || cron(draw)),
+        state_keep: Retention { last: draw.count(5), ..Retention::default() },
+        state_backups: CopyLog::default(),
+        created_at: draw.wall,
+    }
+}
+
+fn outcome(draw: &Draw<'_>, place: CopyPlace) -> Result<GoodCopy, String> {
+    let copy = GoodCopy {
+        place,
+        taken: draw.now,
+        taken_at: draw.wall,
+        bytes: draw.number(1 << 30),
+        pause_ms: draw.number(900),
+    };
+    if draw.chance(700) { Ok(copy) } else { Err(draw.text()) }
+}
+
+pub(super) fn artifact(draw: &Draw<'_>) -> Command {
+    let Some((key, known)) = draw.known(draw.state.artifacts()).filter(|_| draw.flip()) else {
+        let manifest = Manifest::of_directory("./html", &format!("sha256:{}", draw.hex()));
+        let sizes = Vec::from_iter(draw.maybe(500, || draw.number(1 << 12)));
+        return Command::ChangeArtifact {
+            project: draw.project(),
+            change: ArtifactChange::AddHolder { manifest, node: draw.node(), sizes },
+        };
+    };
+    let change = match draw.known(known.holders.iter()).filter(|_| draw.flip()) {
+        Some(node) => ArtifactChange::RemoveHolder { id: key.id.clone(), node: *node },
+        None => ArtifactChange::Forget { id: key.id.clone(), modified: draw.revision(known.modified) },
+    };
+    Command::ChangeArtifact { project: key.project.clone(), change }
+}
