@@ -12,7 +12,7 @@ use super::health::ImageCheck;
 use super::memory::{Memory, TaskMemory, shortened};
 
 /// Maximum warnings kept per container.
-const WARNINGS_MAX: usize = 8;
+pub(crate) const WARNINGS_MAX: usize = 8;
 
 /// How a step ended.
 #[derive(Debug, Clone, PartialEq, Eq)]

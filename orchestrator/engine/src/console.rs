@@ -13,7 +13,7 @@ pub const LINK_IS_OVER: &str =
 
 /// For each client address. A page loads some dozens of files, and a terminal sends a request for each key.
 const RATE_LIMIT: RateLimit = RateLimit { average: 100, period_ms: 1_000, burst: 500 };
-const BODY_MAX_BYTES: u64 = 512 << 10;
+pub const BODY_MAX_BYTES: u64 = 512 << 10;
 
 /// The port and addresses of the servers' API. A route has one port, so it is the one that most servers have.
 pub fn servers(state: &State) -> Option<(u16, Vec<IpAddr>)> {

@@ -9,10 +9,10 @@ use crate::model::Event;
 use crate::model::export::EventProgress;
 use crate::state::State;
 
-const BATCH_EVENTS_MAX: usize = 500;
+pub const BATCH_EVENTS_MAX: usize = 500;
 /// CloudWatch takes 1 MB in a request, and records of 24 hours.
-const BATCH_BYTES_MAX: usize = 512 * 1024;
-const BATCH_SPAN_MAX_MS: u64 = 3_600_000;
+pub const BATCH_BYTES_MAX: usize = 512 * 1024;
+pub const BATCH_SPAN_MAX_MS: u64 = 3_600_000;
 
 /// Nodes do not get the credentials of an export that takes only events.
 pub(crate) fn for_nodes(state: &State) -> Exports {

@@ -11,7 +11,7 @@ use super::model::Service;
 use super::state::State;
 
 /// Most names listed in one notice.
-const LISTED_MAX: usize = 8;
+pub const LISTED_MAX: usize = 8;
 
 /// The networks that a spec names: the manifest's key, and the settings.
 fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &NetworkAttachment)> {

@@ -26,10 +26,10 @@ use super::reconcile::{next_deadline, reconcile};
 use super::state::State;
 
 /// Limits on simulated plans, and on consecutive clock advances that change nothing.
-const PLANS_MAX: usize = 400;
-const IDLE_WAITS_MAX: u32 = 40;
+pub const PLANS_MAX: usize = 400;
+pub const IDLE_WAITS_MAX: u32 = 40;
 /// Limit on tasks examined across all rounds; bounds the CPU time of one dry run in a large cluster.
-const TASKS_LOOKED_AT_MAX: usize = 4_000_000;
+pub const TASKS_LOOKED_AT_MAX: usize = 4_000_000;
 
 /// The predicted effects of a command.
 #[derive(Debug, Clone)]

@@ -13,9 +13,9 @@ use crate::placement::{FreeCapacity, score};
 use crate::state::State;
 
 /// Moves in one rebalancing: bounds its log entry.
-const MOVES_MAX: usize = 2_000;
+pub const MOVES_MAX: usize = 2_000;
 /// The emptiest nodes that are considered for a task, so that the work does not grow with tasks times nodes.
-const TARGETS_MAX: usize = 32;
+pub const TARGETS_MAX: usize = 32;
 
 /// The moves to make, besides those under way. With `only`, no other node gets a task.
 pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {

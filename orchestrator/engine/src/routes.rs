@@ -11,7 +11,7 @@ use crate::model::gateway::GatewayState;
 use crate::state::State;
 
 /// All routes travel to each node in one message.
-pub(crate) const ROUTES_MAX_BYTES: usize = 1 << 20;
+pub const ROUTES_MAX_BYTES: usize = 1 << 20;
 
 /// A service as a message refers to it.
 #[derive(Debug, Clone, Copy)]

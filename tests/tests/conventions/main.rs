@@ -6,6 +6,7 @@
 mod coverage;
 mod cycles;
 mod dependencies;
+mod engines;
 mod hints;
 mod imports;
 mod layout;

@@ -8,6 +8,7 @@ mod hints;
 mod isolation;
 mod jobs_sim;
 mod keys;
+mod limits;
 mod manifests;
 mod odd_reports;
 mod persistent_maps;

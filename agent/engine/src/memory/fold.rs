@@ -17,7 +17,7 @@ use crate::observed::{Container, ContainerState, Exit, Observed, current};
 use crate::volumes;
 
 /// How many start times are remembered per task, to avoid counting a run twice.
-const COUNTED_KEPT: usize = 2;
+pub(super) const COUNTED_KEPT: usize = 2;
 /// How long a task with data waits after somebody has removed its container. An updater creates its copy within that
 /// time, and a container of ours beside the copy would be a second writer.
 const REMOVED_HOLD_MS: u64 = 5_000;

@@ -6,6 +6,8 @@
 mod deregistration;
 mod fold;
 mod kernel;
+#[cfg(test)]
+mod limit_tests;
 mod post_start;
 
 use proto_model::assignment::{Assignment, AssignmentSet, Desired};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::model::copies::{BackupTarget, CopyChange, CopyPlace};
 use crate::state::State;
 
-const TARGETS_MAX: usize = 32;
+pub const TARGETS_MAX: usize = 32;
 
 pub(super) fn put(state: &mut State, name: &str, target: &BackupTarget, replace: bool) -> Result<(), String> {
     let mut target = BackupTarget { created_at: state.wall, ..target.clone() };

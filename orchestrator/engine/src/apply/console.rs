@@ -14,7 +14,7 @@ use crate::routes::{Obstacles, routes};
 use crate::state::State;
 
 /// Links and sessions together.
-pub(super) const TOKENS_MAX: usize = 1_000;
+pub const TOKENS_MAX: usize = 1_000;
 /// One more sign-in ends that person's oldest session.
 pub(super) const SESSIONS_PER_USER_MAX: usize = 20;
 

@@ -15,7 +15,7 @@ use crate::state::PRESENT_WALL;
 use crate::state::State;
 
 /// How long an expired token stays listed.
-const EXPIRED_TOKEN_KEPT_MS: u64 = 24 * 3_600_000;
+pub const EXPIRED_TOKEN_KEPT_MS: u64 = 24 * 3_600_000;
 
 pub(super) fn create_authority(state: &mut State, authority: &Authority) -> Outcome {
     if state.authority.is_some() {

@@ -24,13 +24,13 @@ use crate::state::State;
 use crate::words::span;
 
 /// Of runs that have succeeded, have failed, were omitted, and of the rest, so that one kind never hides another.
-const RUNS_KEPT: usize = 5;
+pub const RUNS_KEPT: usize = 5;
 /// With `concurrency: allow`.
-const OVERLAPPING_MAX: usize = 10;
-const FIRED_RANGES_MAX: usize = 16;
-const CAUSE_MAX_BYTES: usize = 600;
+pub const OVERLAPPING_MAX: usize = 10;
+pub const FIRED_RANGES_MAX: usize = 16;
+pub const CAUSE_MAX_BYTES: usize = 600;
 /// `Transition::RemoveContainer` comes long before.
-const CONTAINER_KEPT_MAX_MS: u64 = 3_600_000;
+pub const CONTAINER_KEPT_MAX_MS: u64 = 3_600_000;
 
 /// Gives each job a record and no other service, whichever command has changed them.
 pub(super) fn follow_services(state: &mut State, before: &OrdMap<ServiceKey, Arc<Service>>) {

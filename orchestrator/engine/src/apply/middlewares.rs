@@ -12,7 +12,7 @@ use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
 use crate::state::State;
 
-const NAMED_MAX: usize = 1_000;
+pub const NAMED_MAX: usize = 1_000;
 
 fn problem(name: &str, message: String, hint: &str) -> FieldProblem {
     FieldProblem { field: format!("middlewares.{name:.100}"), message, hint: hint.to_owned() }

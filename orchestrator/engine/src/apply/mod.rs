@@ -75,6 +75,13 @@ use crate::state::versions::REQUESTS_BY_CALLER;
 use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
 use std::sync::Arc;
 
+pub use alert_queue::QUEUE_MAX;
+pub use backup_targets::TARGETS_MAX;
+pub use console::TOKENS_MAX;
+pub use identity::EXPIRED_TOKEN_KEPT_MS;
+pub use jobs::{CAUSE_MAX_BYTES, CONTAINER_KEPT_MAX_MS, FIRED_RANGES_MAX, OVERLAPPING_MAX, RUNS_KEPT};
+pub use middlewares::NAMED_MAX;
+pub use recovery::COUNTER_MAX;
 pub use recovery::trust_nodes_since;
 
 /// Why a change of a plan was not made.

@@ -13,7 +13,7 @@ use crate::slot_set::{SlotSet, slot_of};
 use crate::state::State;
 
 /// Maximum nodes listed individually; the rest are only counted.
-const NODES_LISTED_MAX: usize = 20;
+pub const NODES_LISTED_MAX: usize = 20;
 
 /// Explains why no node is eligible for the service.
 pub(super) fn nowhere(state: &State, service: &Service) -> String {

@@ -43,6 +43,7 @@ pub mod scaling;
 mod stopped;
 mod unplaced;
 mod why;
+pub use global::NODES_LISTED_MAX;
 pub use unplaced::{FilterCount, NoNode};
 pub use why::{last_exit, why};
 

@@ -18,7 +18,7 @@ use crate::state::State;
 use crate::words::{ago, span};
 
 /// Maximum detail lines per section.
-const LINES_MAX: usize = 20;
+pub const LINES_MAX: usize = 20;
 
 /// A node's status and reason.
 pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {

@@ -18,9 +18,9 @@ use crate::model::job::JobStep;
 use crate::state::State;
 
 /// In one project. Each holds an address of its node until it is removed.
-pub(crate) const ONE_OFFS_MAX: usize = 100;
+pub const ONE_OFFS_MAX: usize = 100;
 /// In one command. The rest follows in the next.
-const STEPS_MAX: usize = 1_000;
+pub const STEPS_MAX: usize = 1_000;
 
 pub fn steps(state: &State, now: Time, wall: Wall) -> Vec<(ServiceKey, JobStep)> {
     let jobs = state.jobs().filter(|_| !state.is_paused());

@@ -22,7 +22,7 @@ pub const START_WITHIN_MS: u64 = 3_000_000;
 /// How long a run's node may be away. Its agent may only be restarting, and knows the outcome when it is back.
 pub const NODE_AWAITED_MS: u64 = 300_000;
 /// Time for `ctl run` to see the exit.
-const CONTAINER_KEPT_MS: u64 = 5_000;
+pub const CONTAINER_KEPT_MS: u64 = 5_000;
 const ATTACH_AWAITED_MS: u64 = 60_000;
 /// The exit code after Ctrl-C.
 const INTERRUPTED: i32 = 130;

@@ -11,7 +11,7 @@ use crate::model::{Canary, CanaryPhase, CanaryStep, Rollout, Service, Task};
 use crate::state::State;
 
 /// A doubtful step lasts at most this many times as long.
-const PROLONGED_MAX: u64 = 5;
+pub const PROLONGED_MAX: u64 = 5;
 /// New tasks may be slow for this long, or for a quarter of the step if that is shorter.
 const WARM_UP_MS: u64 = 15_000;
 

@@ -17,7 +17,7 @@ const FACTORS: [f64; 3] = [2.0, 5.0, 50.0];
 /// No answer is slow below this. It is a power of two, like the buckets.
 const SLOW_MIN_MS: u64 = 128;
 /// Gateways stop the clock of a request a little later than this.
-const SLOW_MAX_MS: u64 = 8_192;
+pub const SLOW_MAX_MS: u64 = 8_192;
 /// With fewer answers from either version, a comparison says little.
 pub(super) const ANSWERS_MIN: u64 = 20;
 

@@ -23,9 +23,11 @@ use crate::model::{CanaryPhase, LoadStep, ScaleLimit, Service};
 use crate::state::State;
 use autoscaler::Autoscaler;
 use canary::CanaryWatch;
+pub use canary::PROLONGED_MAX;
+pub use readings::VALUE_MAX;
 
 /// Keeps a command well below the limit of a log entry. The other decisions are made again.
-const STEPS_MAX: usize = 200;
+pub const STEPS_MAX: usize = 200;
 
 /// What the leader remembers of the reports.
 #[derive(Debug, Default)]

@@ -15,7 +15,7 @@ const FRESH_MS: u64 = 3_500;
 /// For this long, a new task counts with its CPU target at most: what it spends on starting must not order another.
 const WARM_UP_MS: u64 = 15_000;
 /// Keeps sums from overflowing, whatever a node or a task reports.
-const VALUE_MAX: u64 = 1 << 44;
+pub const VALUE_MAX: u64 = 1 << 44;
 
 /// A service's CPU use, requests in flight and reported number, each in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

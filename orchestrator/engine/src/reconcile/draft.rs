@@ -14,7 +14,7 @@ use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// Changes in one plan at most: keeps its log entry well below the limit. The rest follows in the next.
-const PLAN_MAX_CHANGES: usize = 2_000;
+pub const PLAN_MAX_CHANGES: usize = 2_000;
 
 pub(super) struct Draft<'a> {
     pub(super) state: &'a State,

@@ -51,6 +51,7 @@ use super::state::addresses::address_free_at;
 use draft::Draft;
 
 pub use crate::dependency::is_condition_met;
+pub use draft::PLAN_MAX_CHANGES;
 pub use reap::BLOB_KEPT_MS;
 pub use slots::{SlotProgress, progress};
 pub use worklist::Worklist;

@@ -33,7 +33,7 @@ use crate::state::versions::RECOVERY;
 /// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
 const REVISION_GAP: u64 = 1_000_000_000;
 /// The highest revision or task id that is believed of a node. JSON numbers are exact up to twice this.
-const COUNTER_MAX: u64 = 1 << 52;
+pub const COUNTER_MAX: u64 = 1 << 52;
 
 pub(super) fn step(state: &mut State, step: &RecoveryStep) -> Outcome {
     let made = match (step, state.recovery().cloned()) {

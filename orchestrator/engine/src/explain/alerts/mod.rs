@@ -18,7 +18,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::model::Alert;
 use crate::state::State;
 
-pub use timing::{RESOLVED_AFTER_MS, is_ending, state_of, steps};
+pub use grouping::UNGROUPED_MAX;
+pub use timing::{RESOLVED_AFTER_MS, STEPS_MAX, is_ending, state_of, steps};
 
 const AT_ONCE: u64 = 0;
 /// For an outage. Longer than a failover or a stop-first update.
@@ -27,9 +28,9 @@ const SHORT_MS: u64 = 60_000;
 /// For what often ends by itself, or was begun on purpose.
 const PATIENT_MS: u64 = 300_000;
 /// Lines for each project in one alert.
-const AFFECTED_MAX: usize = 25;
+pub const AFFECTED_MAX: usize = 25;
 /// Of a cause, which may quote a container's output.
-const TEXT_MAX_CHARS: usize = 600;
+pub const TEXT_MAX_CHARS: usize = 600;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Condition {

@@ -11,7 +11,7 @@ use crate::state::State;
 /// How long a condition must be gone before the all-clear, so that one which comes and goes is one alert.
 pub const RESOLVED_AFTER_MS: u64 = 15_000;
 /// Steps in one command. The rest follows in the next.
-const STEPS_MAX: usize = 200;
+pub const STEPS_MAX: usize = 200;
 
 pub fn steps(state: &State, conditions: &Conditions, moment: &Moment) -> Vec<(String, AlertStep)> {
     let alerts = state.alerts();
