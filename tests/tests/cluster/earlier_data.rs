@@ -28,7 +28,7 @@ fn shop_hashes(archive: &Path) -> [&'static str; 5] {
     }
 }
 
-fn unpacked(archive: &Path) -> Scratch {
+pub fn unpacked(archive: &Path) -> Scratch {
     let dir = Scratch::new();
     let tar = Command::new("tar").arg("-xzf").arg(archive).arg("-C").arg(dir.path()).status();
     assert!(tar.is_ok_and(|status| status.success()), "tar unpacks {}", archive.display());
@@ -38,7 +38,8 @@ fn unpacked(archive: &Path) -> Scratch {
 fn fixtures() -> Vec<PathBuf> {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
     let entries = std::fs::read_dir(dir).expect("there are fixtures").flatten().map(|entry| entry.path());
-    let archives: Vec<PathBuf> = entries.filter(|path| path.extension().is_some_and(|e| e == "gz")).collect();
+    let is_data = |path: &PathBuf| path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"data-"));
+    let archives: Vec<PathBuf> = entries.filter(is_data).collect();
     assert!(!archives.is_empty(), "a test without a fixture proves nothing");
     archives
 }
