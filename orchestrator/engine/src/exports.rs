@@ -39,9 +39,7 @@ pub fn next_events<'a>(state: &'a State, export: &Export, progress: &mut EventPr
     let (mut batch, mut bytes) = (EventBatch { events: Vec::new(), through: progress.through, missed: 0 }, 0);
     for (number, event) in kept {
         let is_far = batch.events.first().is_some_and(|(_, first)| event.at.0.abs_diff(first.at.0) > BATCH_SPAN_MAX_MS);
-        // The next call counts the events that are missing at a gap.
-        let is_after_gap = number != batch.through + 1;
-        if is_far || is_after_gap || batch.events.len() == BATCH_EVENTS_MAX || bytes >= BATCH_BYTES_MAX {
+        if is_far || batch.events.len() == BATCH_EVENTS_MAX || bytes >= BATCH_BYTES_MAX {
             break;
         }
         (batch.missed, batch.through) = (batch.missed + (number - batch.through - 1), number);

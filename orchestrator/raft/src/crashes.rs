@@ -17,6 +17,8 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use openraft::EntryPayload;
+use proto::command;
+use proto::hint::CommandLine;
 use serde::{Deserialize, Serialize};
 
 use super::codec;
@@ -88,12 +90,12 @@ impl Blamed {
     pub fn advice(&self, recover: &str) -> Option<String> {
         let commands = Vec::from_iter(self.commands.iter().map(ToString::to_string)).join(" and ");
         let entries = BTreeSet::from_iter(self.commands.iter().map(LoggedCommand::entry));
-        let flags: String = entries.iter().map(|entry| format!(" --skip-entry {entry}")).collect();
+        let flags: CommandLine = entries.iter().map(|entry| command!("--skip-entry {}", entry)).collect();
         (!entries.is_empty()).then(|| {
             format!(
                 "this server keeps crashing on Raft log {commands}. Containers keep running. This is a bug in Wherry; \
                  please report it. Each start tries again, so a version that fixes the bug needs no further step. To \
-                 leave the change out instead, run `{recover}{flags}` on one server only. If several servers report \
+                 leave the change out instead, run `{recover} {flags}` on one server only. If several servers report \
                  this, choose the one with the longest log; this log ends at entry {}",
                 self.last_entry
             )

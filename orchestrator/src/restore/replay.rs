@@ -37,7 +37,8 @@ pub(super) fn own_log(log: &OfflineLog, skip: &[u64], recover: &str) -> anyhow::
     if let Some(entry) = skip.iter().find(|entry| replayed.left_out.iter().all(|command| command.entry() != **entry)) {
         bail!(
             "nothing was changed, because this server does not crash on entry {entry}. Start the server again, or \
-             repeat this command without `--skip-entry {entry}`"
+             repeat this command without `{}`",
+            command!("--skip-entry {}", entry)
         );
     }
     report(&replayed).iter().for_each(|line| eprintln!("{line}"));

@@ -96,8 +96,7 @@ impl World {
         self.settle()?;
         self.agents_obey()?;
         self.transcript.truncate(shown);
-        let events =
-            self.state.events_after(seen).map(|(_, event)| event).filter(|e| e.subject == service.to_string());
+        let events = self.state.events_after(seen).map(|(_, event)| event).filter(|e| e.subject == service.to_string());
         self.say(String::from_iter(events.map(|event| format!("after {second}s {}: {}\n", event.kind, event.message))));
         Ok(())
     }

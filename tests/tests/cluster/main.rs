@@ -1,6 +1,8 @@
 //! The tests of real servers, as processes or in this process, with agents on a fake runtime. They need no Docker.
 
+mod alert_queue;
 mod audit;
+mod bad_entry;
 mod certificates;
 mod check_is_apply;
 mod completion;
@@ -10,8 +12,11 @@ mod earlier_data;
 mod elections;
 mod isolation;
 mod logs;
+mod lone_server;
 mod many_changes;
+mod node_pools;
 mod node_removal;
+mod pools;
 mod power_cuts;
 mod rights;
 mod rotation;

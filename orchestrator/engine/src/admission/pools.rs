@@ -101,8 +101,11 @@ pub fn admit_uploads(
             Bytes(wanted),
             Bytes(allowed)
         );
-        let hint = format!("they are removed an hour after their upload, unless a container of `ctl run` still mounts them; wait, or \
-             {}", raise(project, Pool::Files));
+        let hint = format!(
+            "they are removed an hour after their upload, unless a container of `ctl run` still mounts them; wait, or \
+             {}",
+            raise(project, Pool::Files)
+        );
         problem("content", &message, &hint)
     })
 }

@@ -113,9 +113,7 @@ fn track(state: &mut State, key: &str, step: &AlertStep) {
             if let Some(alert) = &earlier.fired {
                 state.record(&**alert, "alert-resolved", alert.summary.clone());
                 let ended = Some(state.wall);
-                notify(state, key, &earlier, ended, |channel| {
-                    alert.for_project(channel.project.as_ref())
-                });
+                notify(state, key, &earlier, ended, |channel| alert.for_project(channel.project.as_ref()));
             }
             state.alerts.tracked.remove(key);
             return;

@@ -48,6 +48,8 @@ mod project;
 mod project_settings;
 mod recovery;
 mod refusal;
+#[cfg(test)]
+mod registration_tests;
 mod release;
 mod request;
 mod restricted;
@@ -101,12 +103,11 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.revision.0 += 1;
     let services = state.services.clone();
     let release = author::release_of(state, &stamped.command);
-    let outcome = refuse_upload(state, stamped).unwrap_or_else(|| {
-        match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
+    let outcome =
+        refuse_upload(state, stamped).unwrap_or_else(|| match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
             Some(project) => restricted::within(state, project, &stamped.command, dispatch),
             None => dispatch(state, &stamped.command),
-        }
-    });
+        });
     jobs::follow_services(state, &services);
     if let Some(by) = &stamped.by {
         author::record(state, by, &stamped.command, release);
@@ -239,6 +240,7 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
     let had_inventories = state.has_inventories();
     if state.version < POOLS && to >= POOLS {
         state.give_events_their_projects();
+        conditions::make_room_for_registrations(state);
     }
     state.version = state.version.max(to);
     if state.has_inventories() && !had_inventories {

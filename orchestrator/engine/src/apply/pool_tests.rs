@@ -26,7 +26,11 @@ fn digest(number: u32) -> BlobDigest {
 }
 
 fn blob(number: u32, size: usize) -> Command {
-    Command::PutBlob { digest: digest(number), kind: BlobKind::Secret, content: Content::Plain { bytes: vec![0; size] } }
+    Command::PutBlob {
+        digest: digest(number),
+        kind: BlobKind::Secret,
+        content: Content::Plain { bytes: vec![0; size] },
+    }
 }
 
 /// Uploads these secrets, and applies a service that mounts them.

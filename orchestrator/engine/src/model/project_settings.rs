@@ -56,15 +56,35 @@ pub struct StoredSecret {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum SettingsChange {
-    Permissions { grant: Grants, revoke: Grants },
-    PutLogin { registry: String, login: StoredLogin },
-    RemoveLogin { registry: String },
-    PutSecret { name: String, digest: BlobDigest, replace: bool },
-    RemoveSecret { name: String },
-    Pulled { image: String, digest: String },
+    Permissions {
+        grant: Grants,
+        revoke: Grants,
+    },
+    PutLogin {
+        registry: String,
+        login: StoredLogin,
+    },
+    RemoveLogin {
+        registry: String,
+    },
+    PutSecret {
+        name: String,
+        digest: BlobDigest,
+        replace: bool,
+    },
+    RemoveSecret {
+        name: String,
+    },
+    Pulled {
+        image: String,
+        digest: String,
+    },
     Quota(Quota),
     /// `None` returns to the default.
-    Limit { pool: Pool, bytes: Option<u64> },
+    Limit {
+        pool: Pool,
+        bytes: Option<u64>,
+    },
 }
 
 impl ProjectSettings {

@@ -158,8 +158,7 @@ impl World {
         let after = self.state.clone();
         let Some(((_, old), (_, new))) = before.jobs().zip(after.jobs()).next() else { return };
         let mut accounted = new.active().filter(|run| old.runs.iter().all(|known| known.name != run.name)).count();
-        for (_, event) in after.events_after(before.events_made()).filter(|(_, event)| event.kind.starts_with("job-"))
-        {
+        for (_, event) in after.events_after(before.events_made()).filter(|(_, event)| event.kind.starts_with("job-")) {
             self.count(&event.kind);
             accounted += match event.kind.as_str() {
                 "job-missed" => event.message.split(' ').find_map(|word| word.parse().ok()).expect("it says how many"),
