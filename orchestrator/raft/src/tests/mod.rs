@@ -15,6 +15,7 @@ mod sample_data;
 mod sample_exports;
 mod sample_hosts;
 mod sample_isolation;
+mod sample_pools;
 mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;
