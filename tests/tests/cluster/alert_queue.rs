@@ -52,7 +52,7 @@ async fn delivered(server: &mut LoneServer, received: &Mutex<String>) -> u64 {
 async fn a_full_queue_is_delivered() {
     let mut server = LoneServer::on(Scratch::new());
     server.start().await.expect("it starts");
-    let _node = server.node();
+    let _node = server.node().await;
     // A socket that is bound and does not listen refuses every connection.
     let down = tokio::net::TcpSocket::new_v4().expect("a socket");
     down.bind(([127, 0, 0, 1], 0).into()).expect("a free port");

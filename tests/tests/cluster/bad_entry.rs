@@ -81,7 +81,7 @@ async fn one_server_comes_back(how: &str, signal: Signal) {
     let mut server = LoneServer::on(Scratch::new());
     server.crash = format!("{how}:{SECRET}");
     server.start().await.expect("it starts");
-    let node = server.node();
+    let node = server.node().await;
     server.apply(&manifest("shop", "harmless"));
     let before = containers(&node);
 
@@ -103,7 +103,7 @@ async fn one_server_comes_back(how: &str, signal: Signal) {
     server.start().await.expect("it starts");
     server.ctl("cluster adopt --yes --timeout 40s");
     assert_eq!(projects(server.control()).await, ["shop"]);
-    assert!(server.ctl("audit").contains("SkipEntry"));
+    assert!(server.ctl("get audit").contains("SkipEntry"));
     server.apply(&manifest("shop", "harmless"));
     assert_eq!(containers(&node), before);
     assert!(put(server.control(), "later", "harmless").await);
@@ -143,7 +143,7 @@ async fn revisions_of_scaling(server: &LoneServer) -> Vec<u64> {
 async fn later_changes_are_listed_or_kept_and_their_containers_run_on() {
     let mut server = LoneServer::on(Scratch::new());
     server.start().await.expect("it starts");
-    let node = server.node();
+    let node = server.node().await;
     server.apply(&manifest("bad", SECRET));
     server.ctl("scale bad/web=2");
     server.apply(&manifest("good", "harmless"));

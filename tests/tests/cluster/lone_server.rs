@@ -73,9 +73,12 @@ impl LoneServer {
         snapshot(self.control(), v1::GetSnapshotRequest::default()).await
     }
 
-    /// A node on a fake engine.
-    pub fn node(&self) -> Guest {
-        Guest::start(FakeRuntime::new(), self.dir.path(), "node", ServerAddress::Unix(self.path("run/agents.sock")))
+    /// A node on a fake engine. It has joined by then: an apply to a cluster without nodes fails at once.
+    pub async fn node(&mut self) -> Guest {
+        let address = ServerAddress::Unix(self.path("run/agents.sock"));
+        let node = Guest::start(FakeRuntime::new(), self.dir.path(), "node", address);
+        self.until("the node joins", async |server| server.snapshot().await?.nodes.pop()).await.expect("it runs");
+        node
     }
 
     /// The standard output of a line of ctl that must succeed.

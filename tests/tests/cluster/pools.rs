@@ -58,7 +58,7 @@ async fn uploads_beyond_the_share_are_refused_before_they_reach_the_log() {
 async fn ctl_sends_nothing_that_is_too_large_and_its_hint_works() {
     let mut server = LoneServer::on(Scratch::new());
     server.start().await.expect("it runs");
-    let node = server.node();
+    let node = server.node().await;
     let manifest =
         "name: shop\nservices:\n  web: {image: web:1, secrets: [a, b]}\nsecrets:\n  a: {file: a}\n  b: {file: b}\n";
     for (name, bytes) in [("a", content(1, 40_000)), ("b", content(2, 40_000)), ("compose.yaml", manifest.into())] {
