@@ -128,6 +128,13 @@ impl Copier {
         let step = v1::CaptureStep { before, after, ..capture_step(&state, group, CaptureMode::Paused) };
         let (generation, mirror) = (step.generation, group.mirror_name(CopyKind::Backup.as_str()));
         let captured = self.ask(group.node(), &mirror, Step::Capture(step)).await?;
+        // The capture may have waited for its turn. What a move has left behind must not become the newest snapshot.
+        if !group.in_state(&self.state()).is_some_and(|now| now.first().is_live()) {
+            return Err(Status::failed_precondition(
+                "the volume was moved or removed during the backup, so nothing was saved; if `ctl volume list` still \
+                 shows it, run the backup again",
+            ));
+        }
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, Some(group), &copy),
