@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::hooks;
-use super::seats::{End, Seats};
+use super::seats::{End, Pass, Seats};
 use super::step::{CopyError, LeaderStream, Result, StepContext, blocking, problem, unless_cancelled};
 use super::storage::Mirror;
 use super::transport::Transport;
@@ -25,14 +25,14 @@ pub async fn capture(
 ) -> Result<MirrorResult> {
     let sources = Sources::find(context, &step.volumes).await?;
     mirror.prepare_to_receive().await?;
-    let size = size_of(mirror, step, &sources).await?;
+    let pass = pass_of(mirror, step, &sources).await?;
     // Before the hooks: one may lock the application, which must not stay locked while the pass waits.
     let _seats = match step.before.is_empty() && step.after.is_empty() {
         true => vec![
-            seats.take(End::Sender, size, waiting_project(step), &context.cancel).await?,
-            seats.take(End::Receiver, size, waiting_project(step), &context.cancel).await?,
+            seats.take(End::Sender, pass, waiting_project(step), &context.cancel).await?,
+            seats.take(End::Receiver, pass, waiting_project(step), &context.cancel).await?,
         ],
-        false => vec![seats.take(End::Hooked, size, waiting_project(step), &context.cancel).await?],
+        false => vec![seats.take(End::Hooked, pass, waiting_project(step), &context.cancel).await?],
     };
     let copy = async {
         let (near, far) = UnixStream::pair()?;
@@ -54,9 +54,10 @@ pub async fn send(
     let (to, step) = (step.to.unwrap_or_default(), step.capture.unwrap_or_default());
     let (sources, mut relayed) = (Sources::find(context, &step.volumes).await?, false);
     let copy = async {
-        let size = size_of(mirror, &step, &sources).await?;
-        let _seat = seats.take(End::Sender, size, waiting_project(&step), &context.cancel).await?;
-        let transport = unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, size, leader))).await??;
+        let pass = pass_of(mirror, &step, &sources).await?;
+        let _seat = seats.take(End::Sender, pass, waiting_project(&step), &context.cancel).await?;
+        let transport =
+            unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, pass.size, leader))).await??;
         relayed = transport.is_relayed();
         transport.carry(&context.cancel, |link| run_sender(context, mirror, &step, &sources, link)).await
     };
@@ -75,18 +76,22 @@ pub async fn receive(
     let accepted = unless_cancelled(&context.cancel, Box::pin(Transport::accept(context.gateway, leader)));
     let (transport, announced) = accepted.await??;
     let (relayed, root) = (transport.is_relayed(), mirror.root());
-    let size = blocking(move || Ok(Size::of_saved(&root))).await?.max(announced).unwrap_or(Size::Large);
+    let saved = blocking(move || Ok(Size::of_saved(&root))).await?;
+    let pass = Pass { size: saved.max(announced).unwrap_or(Size::Large), is_first: saved.is_none() };
     // Until the receiver has answered, the sender sends only its greeting, so the connection does not stall.
-    let _seat = seats.take(End::Receiver, size, project, &context.cancel).await?;
+    let _seat = seats.take(End::Receiver, pass, project, &context.cancel).await?;
     transport.carry(&context.cancel, |link| run_receiver(context, mirror, link)).await?;
     Ok(MirrorResult { relayed, ..MirrorResult::default() })
 }
 
-async fn size_of(mirror: &Mirror, step: &CaptureStep, sources: &Sources) -> Result<Size> {
+async fn pass_of(mirror: &Mirror, step: &CaptureStep, sources: &Sources) -> Result<Pass> {
     let (sources, state) = (sources.clone(), mirror.state());
+    let look = move || {
+        Ok(Pass { size: Size::of_sources(&sources.list(), &state), is_first: Size::of_saved(&state).is_none() })
+    };
     match waiting_project(step) {
-        "" => Ok(Size::Small),
-        _ => blocking(move || Ok(Size::of_sources(&sources.list(), &state))).await,
+        "" => Ok(Pass { size: Size::Small, is_first: false }),
+        _ => blocking(look).await,
     }
 }
 

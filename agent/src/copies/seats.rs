@@ -1,7 +1,8 @@
 //! Bounds the passes that a node works on at once, and with them its memory.
 //!
 //! A pass takes a seat at its sender and then one at its receiver, and waits for nothing else while it has them, so
-//! two nodes never wait for each other. Small passes never wait for large ones.
+//! two nodes never wait for each other. Small passes never wait for large ones, and renewals never wait for a first
+//! copy, which can take hours: a standby copy that gets too old is not promoted.
 
 use agent_mirror::Size;
 use tokio::sync::Semaphore;
@@ -23,18 +24,26 @@ pub enum End {
     Hooked,
 }
 
+/// Each kind of pass has its own seats.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Pass {
+    pub size: Size,
+    /// This end has no index of an earlier pass.
+    pub is_first: bool,
+}
+
 #[derive(Debug, Clone, Default)]
-pub struct Seats(Turns<(End, Size)>);
+pub struct Seats(Turns<(End, Pass)>);
 
 impl Seats {
     /// A pass without a project does not wait.
-    pub async fn take(&self, end: End, size: Size, project: &str, cancel: &CancellationToken) -> Result<Seat> {
+    pub async fn take(&self, end: End, pass: Pass, project: &str, cancel: &CancellationToken) -> Result<Seat> {
         if project.is_empty() {
             return Ok(Seat::default());
         }
-        let (of_node, of_project) = if size == Size::Large { LARGE_SEATS } else { SMALL_SEATS };
+        let (of_node, of_project) = if pass.size == Size::Large { LARGE_SEATS } else { SMALL_SEATS };
         let of_node = if end == End::Hooked { Semaphore::MAX_PERMITS } else { of_node };
-        unless_cancelled(cancel, self.0.take((end, size), project, of_project, of_node)).await
+        unless_cancelled(cancel, self.0.take((end, pass), project, of_project, of_node)).await
     }
 }
 
@@ -44,27 +53,37 @@ mod tests {
     use crate::copies::CopyError;
     use futures_util::FutureExt;
 
+    const LARGE: Pass = Pass { size: Size::Large, is_first: false };
+    const SMALL: Pass = Pass { size: Size::Small, is_first: false };
+
+    #[tokio::test]
+    async fn a_renewal_does_not_wait_for_a_first_copy() {
+        let (seats, cancel, first) = (Seats::default(), CancellationToken::new(), Pass { is_first: true, ..LARGE });
+        let held = [first, first, LARGE].map(|pass| seats.take(End::Sender, pass, "a", &cancel).now_or_never());
+        assert_eq!(held.each_ref().map(Option::is_some), [true, false, true]);
+    }
+
     #[tokio::test]
     async fn a_project_with_many_large_copies_waits_behind_the_others() {
         let (seats, cancel) = (Seats::default(), CancellationToken::new());
         let take = |size, project| Box::pin(seats.take(End::Sender, size, project, &cancel));
-        let (first, _other) = (take(Size::Large, "a").await.unwrap(), take(Size::Large, "b").await.unwrap());
-        let (mut second, mut late) = (take(Size::Large, "a"), take(Size::Large, "c"));
+        let (first, _other) = (take(LARGE, "a").await.unwrap(), take(LARGE, "b").await.unwrap());
+        let (mut second, mut late) = (take(LARGE, "a"), take(LARGE, "c"));
         assert!((&mut second).now_or_never().is_none() && (&mut late).now_or_never().is_none());
-        assert!(take(Size::Small, "a").now_or_never().is_some() && take(Size::Large, "").now_or_never().is_some());
-        assert!(seats.take(End::Receiver, Size::Large, "a", &cancel).now_or_never().is_some());
+        assert!(take(SMALL, "a").now_or_never().is_some() && take(LARGE, "").now_or_never().is_some());
+        assert!(seats.take(End::Receiver, LARGE, "a", &cancel).now_or_never().is_some());
         drop(first);
         assert!((&mut second).now_or_never().is_none());
         drop(late.await.unwrap());
         let _second = second.await.unwrap();
         cancel.cancel();
-        assert!(matches!(take(Size::Large, "a").await, Err(CopyError::Cancelled)));
+        assert!(matches!(take(LARGE, "a").await, Err(CopyError::Cancelled)));
     }
 
     #[tokio::test]
     async fn a_backup_with_hooks_waits_only_for_its_own_project() {
         let (seats, cancel) = (Seats::default(), CancellationToken::new());
-        let held = ["a", "b", "c", "a"].map(|name| seats.take(End::Hooked, Size::Large, name, &cancel).now_or_never());
+        let held = ["a", "b", "c", "a"].map(|name| seats.take(End::Hooked, LARGE, name, &cancel).now_or_never());
         assert_eq!(held.each_ref().map(Option::is_some), [true, true, true, false]);
     }
 
@@ -72,7 +91,7 @@ mod tests {
     async fn small_copies_are_bounded_too() {
         let (seats, cancel, mut held) = (Seats::default(), CancellationToken::new(), Vec::new());
         for (project, expected) in [("a", 8), ("b", 16), ("c", 16)] {
-            held.extend((0..9).filter_map(|_| seats.take(End::Receiver, Size::Small, project, &cancel).now_or_never()));
+            held.extend((0..9).filter_map(|_| seats.take(End::Receiver, SMALL, project, &cancel).now_or_never()));
             assert_eq!(held.len(), expected);
         }
     }
