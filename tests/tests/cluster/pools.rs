@@ -54,7 +54,8 @@ async fn uploads_beyond_the_share_are_refused_before_they_reach_the_log() {
     site.shutdown().await;
 }
 
-#[tokio::test]
+// The node runs on while this thread waits for ctl.
+#[tokio::test(flavor = "multi_thread")]
 async fn ctl_sends_nothing_that_is_too_large_and_its_hint_works() {
     let mut server = LoneServer::on(Scratch::new());
     server.start().await.expect("it runs");

@@ -29,7 +29,7 @@ fn the_printed_commands_bring_three_servers_back() {
     let clients = cluster.hosts[0].net.enter(|| Clients::resting(Duration::from_millis(100), &[Way::Port(8080)]));
 
     let servers = Vec::from_iter(cluster.hosts.iter().map(|host| host.process("orchestrator")));
-    assert_ne!(cluster.hosts[0].submit("apply", &project("poison", &[web("web", 8081, 1)])).exit, 0);
+    assert_ne!(cluster.hosts[0].submit("apply", &project("bad", &[web("poison", 8081, 1)])).exit, 0);
     let crashed = || Vec::from_iter((0..3).filter(|at| gone(servers[*at])));
     eventually("a majority has crashed", || crashed().len() >= 2);
 
