@@ -20,7 +20,11 @@ dist: ## one static program as a tarball and a Debian package, in dist/; TARGETS
 clients: ## check that ctl compiles for macOS and Windows
 	@packaging/clients
 
-test: ## every test, with what they need set up first; skipping fails; needs root
+test: ## the tests without Docker, and each guide's main promise on real engines; sets up what they need; needs root
+	@packaging/test --profile merge
+
+.PHONY: test-all
+test-all: ## every test; needs root
 	@packaging/test
 
 check: lint ## the linters, and every test that needs no Docker; needs root
@@ -47,7 +51,7 @@ leftovers-after: ## compare it with what was noted; fails if something was left
 
 clean-check: ## does the test suite leave the machine as it was?
 	@packaging/leftovers before
-	@$(MAKE) --no-print-directory test
+	@$(MAKE) --no-print-directory test-all
 	@packaging/leftovers after
 
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
