@@ -61,7 +61,7 @@ async fn ctl_sends_nothing_that_is_too_large_and_its_hint_works() {
     server.start().await.expect("it runs");
     let node = server.node().await;
     let manifest =
-        "name: shop\nservices:\n  web: {image: web:1, secrets: [a, b]}\nsecrets:\n  a: {file: a}\n  b: {file: b}\n";
+        "name: shop\nservices:\n  web: {image: img:1, secrets: [a, b]}\nsecrets:\n  a: {file: a}\n  b: {file: b}\n";
     for (name, bytes) in [("a", content(1, 40_000)), ("b", content(2, 40_000)), ("compose.yaml", manifest.into())] {
         fs::write(server.path(name), bytes).expect("writes");
     }
