@@ -11,8 +11,6 @@ use proto::assignment::AssignmentSet;
 use proto::digest::sha256_hex;
 use proto::endpoint::EndpointTable;
 use proto::id::NodeId;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
@@ -42,6 +40,28 @@ pub enum LedgerError {
     #[error("cannot write {path}: {cause}")]
     Encode { path: PathBuf, cause: serde_json::Error },
 }
+
+/// The content of a state file. The methods are not generic, so that their code is compiled only in this crate.
+pub trait Record: Sized {
+    fn to_json(&self) -> serde_json::Result<Vec<u8>>;
+    fn from_json(json: &[u8]) -> serde_json::Result<Self>;
+}
+
+macro_rules! records {
+    ($($name:ty),+) => {$(
+        impl Record for $name {
+            fn to_json(&self) -> serde_json::Result<Vec<u8>> {
+                serde_json::to_vec(self)
+            }
+
+            fn from_json(json: &[u8]) -> serde_json::Result<Self> {
+                serde_json::from_slice(json)
+            }
+        }
+    )+};
+}
+
+records!(AssignmentSet, EndpointTable, Memory);
 
 /// The result of loading a state file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -202,15 +222,14 @@ impl Ledger {
         }
     }
 
-    fn save<T: Serialize>(&self, name: &str, value: &T) -> Result<(), LedgerError> {
-        let body =
-            serde_json::to_vec(value).map_err(|cause| LedgerError::Encode { path: self.dir.join(name), cause })?;
+    fn save<T: Record>(&self, name: &str, value: &T) -> Result<(), LedgerError> {
+        let body = value.to_json().map_err(|cause| LedgerError::Encode { path: self.dir.join(name), cause })?;
         let mut bytes = format!("{MAGIC} {VERSION} {}\n", sha256_hex(&body)).into_bytes();
         bytes.extend_from_slice(&body);
         self.replace(name, &bytes)
     }
 
-    fn load<T: DeserializeOwned>(&self, name: &str) -> Result<StoredFile<T>, LedgerError> {
+    fn load<T: Record>(&self, name: &str) -> Result<StoredFile<T>, LedgerError> {
         let path = self.dir.join(name);
         let mut bytes = Vec::new();
         match File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes)) {
@@ -254,14 +273,14 @@ enum Parsed<T> {
     Damaged(String),
 }
 
-fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Parsed<T> {
+fn parse<T: Record>(bytes: &[u8]) -> Parsed<T> {
     let Some(end) = bytes.iter().position(|b| *b == b'\n') else { return Parsed::Damaged("missing header".into()) };
     let (head, body) = (String::from_utf8_lossy(&bytes[..end]), &bytes[end + 1..]);
     let mut words = head.split(' ');
     let (magic, version, digest) = (words.next(), words.next().and_then(|v| v.parse::<u32>().ok()), words.next());
     match (magic, version, digest) {
         (Some(MAGIC), Some(version), _) if version > VERSION => Parsed::Newer(version),
-        (Some(MAGIC), Some(_), Some(digest)) if digest == sha256_hex(body) => match serde_json::from_slice(body) {
+        (Some(MAGIC), Some(_), Some(digest)) if digest == sha256_hex(body) => match T::from_json(body) {
             Ok(value) => Parsed::Whole(value),
             Err(cause) => Parsed::Damaged(cause.to_string()),
         },

@@ -17,7 +17,6 @@
 
 mod bulk_append;
 mod clock;
-mod codec;
 mod command_forwarding;
 mod crashes;
 mod data_dir;
@@ -47,7 +46,6 @@ mod proposer;
 mod recent;
 mod record;
 mod replay;
-mod shape;
 mod snapshot;
 mod snapshot_file;
 mod state_machine;
@@ -63,7 +61,6 @@ mod wire;
 mod tests;
 
 pub use clock::{Clock, SystemClock};
-pub use codec::{CodecError, open as decode, seal as encode};
 pub use crashes::{Blamed, LoggedCommand};
 pub use error::{ProposeError, RaftError, ReadError};
 pub use handle::{RaftHandle, RaftMetrics};
@@ -72,6 +69,7 @@ pub use members::Follower;
 pub use meter::SyncLatency;
 pub use offline::OfflineLog;
 pub use options::{RaftOptions, SnapshotRule, Timing};
+pub use orchestrator_codec as codec;
 pub use peer::Peer;
 pub use peer_receiver::{PeerError, PeerReceiver};
 pub use peers::{PeerIdentity, Peers};

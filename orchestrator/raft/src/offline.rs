@@ -53,7 +53,7 @@ impl OfflineLog {
             return Ok((!LogStore::exists(&self.0.log_dir())).then(State::empty));
         }
         let frame = fs::read(dir.join(RESTORING)).map_err(RaftError::io("read", &dir.join(RESTORING)))?;
-        codec::open(&frame).map(Some).map_err(|e| RaftError::undecodable(dir, format!("`{RESTORING}`"), e))
+        codec::open_state(&frame).map(Some).map_err(|e| RaftError::undecodable(dir, format!("`{RESTORING}`"), e))
     }
 
     /// Reads every entry of the log. Those that are not known to be committed may have been acknowledged by the servers
@@ -76,7 +76,7 @@ impl OfflineLog {
     /// earlier files are, if there were any.
     pub fn replace(&self, id: ServerId, state: State) -> Result<Option<PathBuf>, RaftError> {
         let dir = &self.0.path;
-        let frame = codec::seal(state.version(), &state).map_err(|e| RaftError::Fatal { cause: e.to_string() })?;
+        let frame = codec::seal_state(&state).map_err(|e| RaftError::Fatal { cause: e.to_string() })?;
         let marker = disk::write_whole(dir, RESTORING, &frame).map_err(RaftError::io("write to", dir))?;
         let aside = self.move_aside()?;
         self.0.settle(&self.store()?, Some(id))?;

@@ -8,12 +8,12 @@ use tonic::Status;
 
 use crate::engine::State;
 use crate::engine::model::RotationPhase;
-use crate::raft::{self, CodecError};
+use crate::raft::codec::{self, CodecError};
 
 const HEADER: &[u8] = b"wherry backup\n";
 
 pub fn encode(state: &State) -> Result<Vec<u8>, CodecError> {
-    Ok([HEADER, &raft::encode(state.version(), state)?].concat())
+    Ok([HEADER, &codec::seal_state(state)?].concat())
 }
 
 pub fn of_running_cluster(state: &State) -> Result<Vec<u8>, Status> {
@@ -32,7 +32,7 @@ pub(super) fn read(path: &Path) -> anyhow::Result<State> {
         (&file).take(HEADER.len() as u64).read_to_end(&mut bytes)?;
         ensure!(bytes == HEADER, "the file was not created by `ctl server backup`");
         file.read_to_end(&mut bytes)?;
-        Ok(raft::decode(&bytes[HEADER.len()..])?)
+        Ok(codec::open_state(&bytes[HEADER.len()..])?)
     };
     read().with_context(|| format!("cannot restore {}", path.display()))
 }

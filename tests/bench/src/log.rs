@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use orchestrator::engine::command::Command;
 use orchestrator::engine::model::Content;
-use orchestrator::raft::{RaftHandle, RaftOptions, encode};
+use orchestrator::raft::{RaftHandle, RaftOptions, codec};
 use proto::id::BlobDigest;
 use proto::spec::BlobKind;
 
@@ -44,7 +44,7 @@ async fn in_turns(report: &Report, dir: &Path) -> anyhow::Result<()> {
     raft.bootstrap("bench").await?;
     let mut leadership = raft.leadership();
     leadership.wait_for(|l| l.leading().is_some()).await?;
-    let bytes = encode(1, &command(0))?.len();
+    let bytes = codec::seal(1, &command(0))?.len();
     let mut raw = OpenOptions::new().create(true).append(true).open(dir.join("raw"))?;
     let (mut ours, mut theirs) = (Vec::new(), Vec::new());
     // The first writes make files and trees.

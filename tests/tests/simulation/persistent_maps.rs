@@ -4,7 +4,7 @@
 
 use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet};
-use orchestrator::raft::{decode, encode};
+use orchestrator::raft::codec::{open, seal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
 use std::ops::Bound;
@@ -130,9 +130,9 @@ impl Maps {
         let rebuilt: OrdMap<u64, Value> = match round % 12 {
             3 => self.model.clone().into_iter().collect(),
             8 => {
-                let stored = encode(1, &self.tested).expect("it is encodable");
-                assert_eq!(stored, encode(1, &self.model).expect("it is encodable"));
-                decode(&stored).expect("it is decodable")
+                let stored = seal(1, &self.tested).expect("it is encodable");
+                assert_eq!(stored, seal(1, &self.model).expect("it is encodable"));
+                open(&stored).expect("it is decodable")
             }
             11 => {
                 self.tested.clear();
@@ -207,10 +207,10 @@ fn a_set_behaves_like_a_btree_set() {
         assert!(clone.iter().eq(&earlier), "a change has reached a clone");
         assert_eq!(tested == clone, model == earlier);
         if round % 4 == 0 {
-            let stored = encode(1, &tested).unwrap();
-            assert_eq!(stored, encode(1, &model).unwrap());
+            let stored = seal(1, &tested).unwrap();
+            assert_eq!(stored, seal(1, &model).unwrap());
             let (decoded, collected): (OrdSet<u64>, OrdSet<u64>) =
-                (decode(&stored).unwrap(), model.iter().copied().collect());
+                (open(&stored).unwrap(), model.iter().copied().collect());
             assert!(decoded == tested && collected == tested);
             tested = decoded;
         }

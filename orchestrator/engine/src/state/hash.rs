@@ -71,7 +71,10 @@ impl State {
 
 /// In the encoding of snapshots and the log, which takes all that they can hold. JSON has only strings as keys.
 pub(crate) fn hash_encoded(value: &impl Serialize) -> u64 {
-    sha256_u64(&rmp_serde::to_vec_named(value).expect("snapshots and the log are encoded the same way"))
+    let mut bytes = Vec::new();
+    let mut serializer = rmp_serde::Serializer::new(&mut bytes).with_struct_map();
+    value.serialize(&mut serializer).expect("snapshots and the log are encoded the same way");
+    sha256_u64(&bytes)
 }
 
 fn of(value: &impl Serialize) -> String {

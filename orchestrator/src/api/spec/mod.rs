@@ -75,7 +75,7 @@ pub(super) fn admit(
         return Err(errors::invalid(vec![errors::problem("project.services", &message, FEWER_PATTERNS)]));
     }
     let command = Command::PutProject { spec: Box::new(spec.for_version(state.version())), expected_release, prune };
-    let bytes = rmp_serde::to_vec_named(&command).map_err(|e| errors::unexpected(&e))?.len();
+    let bytes = crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))?;
     if bytes > PROJECT_MAX_BYTES {
         return Err(errors::too_large(&format!(
             "the project definition is {bytes} bytes, but the limit is {PROJECT_MAX_BYTES}; split it into smaller \

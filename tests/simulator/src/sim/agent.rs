@@ -5,6 +5,7 @@
 use agent::engine::Removal;
 use agent::engine::health::{CheckSchedule, Effective, Sample, effective};
 use agent::engine::{Action, Memory, Observed, diff, next_deadline, orphans, own_endpoints};
+use agent::ledger::Record;
 use agent::reporter::Outbox;
 use agent_dataplane::dns::zone::{OwnEndpoint, OwnView, Zone};
 use proto::assignment::{AssignmentSet, Desired};
@@ -14,8 +15,6 @@ use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::{Time, Wall};
 use proto::spec::HealthCheck;
 use proto::task_state::Phase;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -32,9 +31,9 @@ const WRITE_AFTER_MS: u64 = 100;
 const BEGIN_MS: u64 = 365 * 24 * 3_600_000;
 
 /// What a ledger gives back of what it was given: what is not kept is not there.
-fn read_again<T: Serialize + DeserializeOwned>(kept: &T) -> T {
-    let bytes = serde_json::to_vec(kept).expect("what a ledger keeps is writable");
-    serde_json::from_slice(&bytes).expect("what was written is readable")
+fn read_again<T: Record>(kept: &T) -> T {
+    let bytes = kept.to_json().expect("what a ledger keeps is writable");
+    T::from_json(&bytes).expect("what was written is readable")
 }
 
 /// What is on an agent's disk.

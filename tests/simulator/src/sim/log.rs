@@ -3,8 +3,8 @@
 //! Stands for Raft: entries that were committed are kept by every later leader, others may be lost. A new leader has
 //! nothing but the bytes.
 
-use orchestrator::engine::{Outcome, STATE_VERSION, Stamped, State, apply};
-use orchestrator::raft::{decode, encode};
+use orchestrator::engine::{Outcome, Stamped, State, apply};
+use orchestrator::raft::codec::{open_commands, open_state, seal_commands, seal_state};
 
 /// Entries after which a snapshot replaces them.
 const SNAPSHOT_EVERY: usize = 200;
@@ -25,15 +25,15 @@ impl Log {
 
     /// With nothing but a snapshot of this State.
     pub fn of(state: &State) -> Log {
-        let snapshot = encode(STATE_VERSION, state).expect("State is encodable");
+        let snapshot = seal_state(state).expect("State is encodable");
         Log { snapshot, entries: Vec::new() }
     }
 
     /// Appends a batch, and applies what a reader of the log will read: each command with State before it and what
     /// became of it, and State after it.
     pub fn commit(&mut self, state: &mut State, batch: &[Stamped]) -> Vec<(State, Stamped, Outcome, State)> {
-        let bytes = encode(STATE_VERSION, &batch).expect("commands are encodable");
-        let read: Vec<Stamped> = decode(&bytes).expect("what was encoded is decodable");
+        let bytes = seal_commands(batch).expect("commands are encodable");
+        let read = open_commands(&bytes).expect("what was encoded is decodable");
         self.entries.push(bytes);
         read.into_iter()
             .map(|stamped| {
@@ -53,9 +53,9 @@ impl Log {
 
     /// State as a server knows it that has only the log.
     pub fn replay(&self) -> State {
-        let mut state: State = decode(&self.snapshot).expect("a snapshot is decodable");
+        let mut state = open_state(&self.snapshot).expect("a snapshot is decodable");
         for entry in &self.entries {
-            let batch: Vec<Stamped> = decode(entry).expect("an entry is decodable");
+            let batch = open_commands(entry).expect("an entry is decodable");
             for stamped in &batch {
                 apply(&mut state, stamped);
             }

@@ -9,7 +9,7 @@ use openraft::{
     Vote,
 };
 use orchestrator::engine::State;
-use orchestrator::raft::{PreVote, RaftHandle, RaftOptions, Timing, encode};
+use orchestrator::raft::{PreVote, RaftHandle, RaftOptions, Timing, codec};
 use proto::id::ServerId;
 use serde_json::json;
 use tests::site::until;
@@ -91,7 +91,7 @@ async fn a_snapshot_undoes_a_membership_that_was_never_committed() {
     let file = server.receiver().begin_snapshot().await.unwrap();
     // The fields of a snapshot file, in their order. A log id is term, leader and index.
     let membership = ([[1, 2, 3]], BTreeMap::from([1, 2, 3].map(|id| (id, ""))));
-    file.append(&encode(1, &("2-9", [2, 2, 9], [1, 1, 0], membership, State::empty())).unwrap()).unwrap();
+    file.append(&codec::seal(1, &("2-9", [2, 2, 9], [1, 1, 0], membership, State::empty())).unwrap()).unwrap();
     server
         .receiver()
         .install_snapshot(Vote::new_committed(2, 2), Snapshot { meta, snapshot: Box::new(file) })

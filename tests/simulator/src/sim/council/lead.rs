@@ -4,10 +4,11 @@
 //! runtime, are restated.
 
 use orchestrator::engine::model::Asker;
-use orchestrator::engine::{Command, Outcome, STATE_VERSION, Stamped, State, apply};
+use orchestrator::engine::{Command, Outcome, Stamped, State, apply};
 use orchestrator::membership::ANSWERED_WITHIN;
 use orchestrator::membership::rules::{Member, MembershipStep, View, next, silence};
-use orchestrator::raft::{ForwardError, decode, encode};
+use orchestrator::raft::ForwardError;
+use orchestrator::raft::codec::{open_commands, seal_commands};
 use proto::id::ServerId;
 use proto::limits::BATCH_MAX_COMMANDS;
 use std::collections::BTreeSet;
@@ -86,7 +87,7 @@ impl Council {
     fn apply_first(&mut self, entry: &super::log::Entry) -> Applied {
         let mut state = self.committed.last().map_or(&self.empty, |last| &last.state).clone();
         let stamped: Vec<Stamped> = match &entry.content {
-            Content::Commands(bytes) => decode(bytes).expect("what was encoded is decodable"),
+            Content::Commands(bytes) => open_commands(bytes).expect("what was encoded is decodable"),
             _ => Vec::new(),
         };
         let commands = stamped.into_iter().map(|stamped| {
@@ -179,7 +180,7 @@ impl Council {
             command: p.ask.command.clone(),
         });
         let stamped: Vec<Stamped> = stamped.collect();
-        let bytes = encode(STATE_VERSION, &stamped).expect("commands are encodable");
+        let bytes = seal_commands(&stamped).expect("commands are encodable");
         let judged = proposals.iter().map(|p| p.judged).collect();
         let number = self.append(me, Content::Commands(bytes), None, judged);
         if let Some(lead) = self.servers[me].lead_mut() {

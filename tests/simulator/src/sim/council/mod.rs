@@ -25,9 +25,9 @@ pub mod server;
 mod troubles;
 
 use orchestrator::access::hears;
-use orchestrator::engine::{STATE_VERSION, Stamped, State};
+use orchestrator::engine::{Stamped, State};
 use orchestrator::raft::Timing;
-use orchestrator::raft::encode;
+use orchestrator::raft::codec::seal_commands;
 use proto::id::{RequestId, ServerId};
 use proto::revision::{Time, Wall};
 use std::collections::{BTreeMap, BTreeSet};
@@ -195,7 +195,7 @@ impl Council {
             .map(|command| Stamped { at: Time(0), wall: Wall(WALL_BEGIN_MS), request: None, by: None, command })
             .collect();
         let judged = vec![0; commands.len()];
-        let content = Content::Commands(encode(STATE_VERSION, &commands).expect("commands are encodable"));
+        let content = Content::Commands(seal_commands(&commands).expect("commands are encodable"));
         for (content, judged) in [(Content::Members, Vec::new()), (content, judged)] {
             self.made += 1;
             let entry = Entry { made: self.made, at: 0, term: 0, content, members: members.clone(), judged };

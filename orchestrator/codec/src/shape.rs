@@ -1,7 +1,7 @@
 //! Checks that the lengths declared in a MessagePack value fit the input, so that corrupt data cannot make the decoder
 //! allocate huge buffers.
 //!
-//! Pure; one pass, no allocation. Called by `codec` before decoding.
+//! Pure; one pass, no allocation. Called by `frame` before decoding.
 
 /// What is wrong with the first value of `bytes`, if anything.
 pub(super) fn problem(bytes: &[u8]) -> Option<&'static str> {

@@ -3,7 +3,6 @@
 //! `[format: 1 byte][State version: u32, little endian][MessagePack with named fields][CRC32: u32, little endian]`
 //!
 //! A frame that is damaged, newer than this binary, or holds anything unknown is an error; nothing is ever skipped.
-//! Called by `log_store`, `snapshot`, `state_machine`, and by tests that keep the committed fixtures readable.
 
 use orchestrator_engine::STATE_VERSION;
 use serde::Serialize;
@@ -15,6 +14,7 @@ use super::shape;
 pub const FORMAT: u8 = 1;
 const HEADER_BYTES: usize = 1 + 4;
 const TRAILER_BYTES: usize = 4;
+const BODY_BYTES_USUAL: usize = 128;
 
 /// Why a frame could not be encoded or decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -54,15 +54,14 @@ impl CodecError {
 pub fn seal<T: Serialize>(version: u32, body: &T) -> Result<Vec<u8>, CodecError> {
     let mut frame = vec![FORMAT];
     frame.extend_from_slice(&version.to_le_bytes());
-    let mut serializer = rmp_serde::Serializer::new(&mut frame).with_struct_map();
-    body.serialize(&mut serializer).map_err(|e| CodecError::Encode { cause: e.to_string() })?;
+    append(&mut frame, body)?;
     let checksum = crc32fast::hash(&frame);
     frame.extend_from_slice(&checksum.to_le_bytes());
     Ok(frame)
 }
 
 /// Verifies the checksum and returns the frame without it.
-pub(super) fn intact(frame: &[u8]) -> Result<&[u8], CodecError> {
+pub fn intact(frame: &[u8]) -> Result<&[u8], CodecError> {
     if frame.len() < HEADER_BYTES + TRAILER_BYTES {
         return Err(CodecError::Truncated { len: frame.len() });
     }
@@ -89,12 +88,20 @@ pub fn open<T: DeserializeOwned>(frame: &[u8]) -> Result<T, CodecError> {
 }
 
 /// Encodes a value that travels inside a frame, and so needs no frame of its own.
-pub(super) fn encode_body<T: Serialize>(body: &T) -> Result<Vec<u8>, CodecError> {
-    rmp_serde::to_vec_named(body).map_err(|e| CodecError::Encode { cause: e.to_string() })
+pub fn encode_body<T: Serialize>(body: &T) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::with_capacity(BODY_BYTES_USUAL);
+    append(&mut bytes, body)?;
+    Ok(bytes)
+}
+
+/// Every type of writer would compile the code for `T` once more, so there is only this one.
+fn append<T: Serialize>(bytes: &mut Vec<u8>, body: &T) -> Result<(), CodecError> {
+    let mut serializer = rmp_serde::Serializer::new(bytes).with_struct_map();
+    body.serialize(&mut serializer).map_err(|e| CodecError::Encode { cause: e.to_string() })
 }
 
 /// Decodes what `encode_body` wrote; bytes left over are refused.
-pub(super) fn decode_body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
+pub fn decode_body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CodecError> {
     if let Some(problem) = shape::problem(bytes) {
         return Err(CodecError::Unknown { cause: problem.to_owned() });
     }
