@@ -2,7 +2,7 @@
 //!
 //! The caller decides what a failure means. Called by the worker's steps and by `halt`.
 
-use proto::cause::POST_START;
+use proto::compat::causes::POST_START;
 use proto::limits::POST_START_MAX_MS;
 use proto::spec::Hook;
 use tokio::time::Instant;

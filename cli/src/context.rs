@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use proto::command;
+use proto::compat::causes::is_key_refused;
 use proto::join_token::JoinToken;
 use proto::peer::{
-    self, EnrolError, IdentityFileError, KEY_NOT_PROVED, KeyError, PrivateKey, Remote, StoredIdentity, usable_addresses,
+    self, EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, usable_addresses,
 };
 
 use crate::exit::{Exit, Failure};
@@ -90,7 +91,7 @@ impl Contexts {
             None => self.pending_key(&pending)?,
         };
         let mut enrolled = peer::enrol(servers.clone(), token, &key, "").await;
-        if earlier.is_none() && matches!(&enrolled, Err(EnrolError::Refused(why)) if why.starts_with(KEY_NOT_PROVED)) {
+        if earlier.is_none() && matches!(&enrolled, Err(EnrolError::Refused(why)) if is_key_refused(why)) {
             // A cluster with servers of the first release takes only Ed25519.
             enrolled = peer::enrol(servers, token, &self.save_key(&pending, PrivateKey::generate())?, "").await;
         }

@@ -13,7 +13,7 @@ use proto::endpoint::EndpointTable;
 use proto::export::Signal;
 use proto::gateway::{CONSOLE_SERVICE, ServiceRoute};
 use proto::id::ServiceKey;
-use proto::route::LabelRoutes;
+use proto::route::{CERTIFICATE_PROBLEM, LabelRoutes};
 use proto::spec::Protocol;
 
 use crate::demand::{Demand, WAKE_WITHIN};
@@ -74,7 +74,10 @@ impl Ingress {
         self.incomplete_since = missing.map(|_| self.incomplete_since.unwrap_or_else(Instant::now));
         let overdue = missing.filter(|_| self.incomplete_since.is_some_and(|since| since.elapsed() > FETCHED_WITHIN));
         problems.extend(overdue.map(|source| {
-            format!("certificate `{}` could not be fetched from a server; check this node's connection", source.name)
+            format!(
+                "{CERTIFICATE_PROBLEM}{}` could not be fetched from a server; check this node's connection",
+                source.name
+            )
         }));
         problems.extend(self.problems.iter().take(20).cloned());
         problems.join("\n")

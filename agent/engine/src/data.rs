@@ -4,8 +4,8 @@
 //! server answers. Called by the worker's steps and by the simulator.
 
 use proto_model::assignment::Assignment;
-use proto_model::cause::DATA_BLOCKED;
 use proto_model::command;
+use proto_model::compat::causes::DATA_BLOCKED;
 use proto_model::inventory::{DataCheck, Inventory, describe};
 
 use super::observed::VolumesByPath;
@@ -25,7 +25,8 @@ pub fn verify(checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
     problem.map_or(Ok(()), |problem| Err(format!("{DATA_BLOCKED}{problem}")))
 }
 
-fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
+/// The same for one check, without the phrase that marks a refused start.
+pub fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     let (what, title) = (describe(&check.name), &check.title);
     let promote = check
         .has_standby

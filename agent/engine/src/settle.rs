@@ -127,7 +127,8 @@ impl TaskMemory {
     }
 
     fn prepared(&mut self, container: String, image_check: ImageCheck, mut warnings: Vec<String>) {
-        let replaced = |drift| format!("{}. The copy {drift}, so Wherry replaced it", proto_model::cause::DRIFTED);
+        let replaced =
+            |drift| format!("{}. The copy {drift}, so Wherry replaced it", proto_model::compat::causes::DRIFTED);
         warnings.splice(..0, self.drift.take().map(replaced));
         self.image_check = Some(image_check);
         self.attempts = Default::default();

@@ -12,7 +12,8 @@ use http::{HeaderMap, HeaderValue};
 use ipnet::IpNet;
 use proto_route::rule::{Rule, RuleInput, host_name, is_one_host};
 use proto_route::{
-    FALLBACK_CERTIFICATE, FEWER_PATTERNS, Footprint, RouteScheme, address_ranges, states_of, wildcard_of,
+    CERTIFICATE_PROBLEM, FALLBACK_CERTIFICATE, FEWER_PATTERNS, Footprint, RouteScheme, SERVICE_PROBLEM, address_ranges,
+    states_of, wildcard_of,
 };
 use rustls::sign::CertifiedKey;
 
@@ -98,13 +99,13 @@ impl RouteTable {
             }
             match table.add_route(route, before) {
                 Err(why) => {
-                    table.problems.push(format!("cannot serve {}: {why}; upgrade the node", route.service));
+                    table.problems.push(format!("{SERVICE_PROBLEM}{}: {why}; upgrade the node", route.service));
                     unreadable.insert(&route.service);
                 }
                 // Servers refuse that, but those of an earlier version did not.
                 Ok(footprint) => {
                     if let Err(why) = footprints.entry(&route.project).or_default().add(footprint) {
-                        table.problems.push(format!("cannot serve {}: {why}; {FEWER_PATTERNS}", route.service));
+                        table.problems.push(format!("{SERVICE_PROBLEM}{}: {why}; {FEWER_PATTERNS}", route.service));
                         table.routes.retain(|_, served| served.config.project != route.project);
                         too_large.insert(&route.project);
                     }
@@ -206,7 +207,7 @@ impl RouteTable {
             if !before.problems.is_empty() || before.config.certificates.get(name) != Some(pem) {
                 match certified_key(pem) {
                     Ok(key) => loaded = Some(Arc::new(key)),
-                    Err(why) => self.problems.push(format!("certificate `{name}` cannot be used: {why}")),
+                    Err(why) => self.problems.push(format!("{CERTIFICATE_PROBLEM}{name}` cannot be used: {why}")),
                 }
             }
             self.certificates.extend(loaded.map(|key| (name.clone(), key)));

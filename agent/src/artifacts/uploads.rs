@@ -38,7 +38,7 @@ impl Artifacts {
             if !path.exists() {
                 let unpacked = self.unpack(&assignment.service.project, upload, dir).await;
                 let renamed = unpacked.and_then(|(_scratch, content)| Ok(fs::rename(content, &path)?));
-                renamed.map_err(|why| format!("`{}` {}: {why}", upload.name, proto::cause::NOT_SHIPPED))?;
+                renamed.map_err(|why| format!("`{}` {}: {why}", upload.name, proto::compat::causes::NOT_SHIPPED))?;
             }
             placed.insert(mount.target.clone(), path);
         }
@@ -124,7 +124,7 @@ impl Artifacts {
         let (_unpacked, content) = self
             .unpack(volume.project, volume.seed, scratch)
             .await
-            .map_err(|why| format!("the upload {}: {why}", proto::cause::NOT_SHIPPED))?;
+            .map_err(|why| format!("the upload {}: {why}", proto::compat::causes::NOT_SHIPPED))?;
         if !content.is_dir() {
             return Err("that path is not a directory, and only a directory can be copied into a volume".into());
         }

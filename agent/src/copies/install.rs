@@ -6,7 +6,7 @@
 //! If one volume fails, the others get their previous content back. Until all are new or all are old again, they are
 //! marked as `unfinished`. If no caller hears of the failure, the mark stays and tells of it.
 
-use proto::cause::PARTLY_INSTALLED;
+use proto::compat::causes::PARTLY_INSTALLED;
 use proto::id::NodeId;
 use proto::v1::{InstallStep, TargetVolume};
 use serde::{Deserialize, Serialize};

@@ -45,8 +45,9 @@ impl Sources {
             // Foreign writers are no obstacle, because they are paused too.
             let check =
                 DataCheck { name: name.clone(), title, must_exist, labelled, has_standby, ..DataCheck::default() };
-            crate::engine::data::verify(&[&check], &inventory)
-                .map_err(|why| problem(why.trim_start_matches(proto::cause::DATA_BLOCKED)))?;
+            if let Some(why) = crate::engine::data::problem(&check, &inventory) {
+                return Err(problem(why));
+            }
             let dir = context.runtime.find(&name).await?.ok_or_else(|| {
                 problem(format!(
                     "cannot copy Docker volume `{name}`: it does not exist on this node as a plain local volume. \

@@ -13,7 +13,7 @@ pub mod translate;
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::cause::NOT_PULLED;
+use proto::compat::causes::NOT_PULLED;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::inventory::Inventory;
 use proto::label::LabelsByName;

@@ -1,7 +1,7 @@
 //! Gets a task its images: from the engine, from other nodes, or from a registry.
 
 use proto::assignment::Assignment;
-use proto::cause::NOT_SHIPPED;
+use proto::compat::causes::NOT_SHIPPED;
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use super::step_failure::step_failure;
 use crate::artifacts::Artifacts;
 use crate::engine::StepFailure;
 use crate::files::BlobSource;
-use crate::images::{self, garbage_collection::OwnImages};
+use crate::images::garbage_collection::OwnImages;
+use crate::images::{self};
 use crate::runtime::translate::image_reference;
 use crate::runtime::{ContainerRuntime, ImageInfo, RuntimeError};
 use crate::turns::{Turn, Turns};

@@ -5,7 +5,7 @@
 use crate::engine::data;
 use crate::runtime::Scope;
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::cause::DATA_BLOCKED;
+use proto::compat::causes::DATA_BLOCKED;
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;

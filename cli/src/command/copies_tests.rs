@@ -83,7 +83,7 @@ async fn a_stream_without_a_result_is_an_unknown_outcome_and_is_not_repeated() {
 async fn a_move_takes_the_lock_itself_only_in_an_old_cluster() {
     let mut world = world();
     check(&mut world, "volume move data --to beta", 0, &[]).await;
-    assert!(world.out.text().ends_with("shop/data on alpha has moved to beta; the old copy is kept\n"));
+    assert!(world.out.text().ends_with("it is done\n"), "the result is the server's, and is not said again");
     world.copies.script().streams.push_back(vec![Err(Status::unimplemented(""))]);
     // The fake has no locks.
     check(&mut world, "volume move data --to beta", 1, &["older than this ctl"]).await;

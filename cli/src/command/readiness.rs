@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::cause::Cause;
+use proto::compat::causes::Cause;
 use proto::states::{NodeState, RolloutStatus, ServiceState, TaskState};
 use proto::v1;
 
@@ -84,6 +84,8 @@ pub struct Trouble {
     pub log: Vec<String>,
     /// Containers of the earlier generation that are ready.
     pub old_ready: usize,
+    /// The trouble is that the service's rollout is paused.
+    pub is_paused: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -219,7 +221,8 @@ impl Judge {
                 Some(RolloutStatus::Failed) => format!("its rollout failed: {}", rollout.cause),
                 _ => return None,
             };
-            Some(self.about(snapshot, service, words, rollout.log.clone()))
+            let is_paused = rollout.state() == Some(RolloutStatus::Paused);
+            Some(Trouble { is_paused, ..self.about(snapshot, service, words, rollout.log.clone()) })
         });
         stuck.collect()
     }
@@ -228,7 +231,7 @@ impl Judge {
         let name = service.key.as_ref().map(|k| k.service.clone()).unwrap_or_default();
         let old_ready =
             self.tasks(snapshot, &name).filter(|t| t.outdated && t.state() == Some(TaskState::Ready)).count();
-        Trouble { subject: format!("{}/{name}", self.goal.project), reason, log, old_ready }
+        Trouble { subject: format!("{}/{name}", self.goal.project), reason, log, old_ready, is_paused: false }
     }
 
     fn superseded(&self, snapshot: &v1::Snapshot) -> Option<String> {
@@ -358,6 +361,7 @@ impl Judge {
                 reason: reason.to_owned(),
                 log: Vec::new(),
                 old_ready,
+                is_paused: false,
             };
             for task in self.current(snapshot, name) {
                 found.extend(self.of_task(task, snapshot.at_unix_ms, now_ms, alone, old_ready));
@@ -393,8 +397,13 @@ impl Judge {
     ) -> Vec<(TroubleKind, Trouble)> {
         let status = task.status.clone().unwrap_or_default();
         let words = [task.reason.as_str(), status.message.as_str()].into_iter().find(|w| !w.is_empty()).unwrap_or("");
-        let trouble =
-            |reason: String| Trouble { subject: task_name(task), reason, log: status.last_log.clone(), old_ready };
+        let trouble = |reason: String| Trouble {
+            subject: task_name(task),
+            reason,
+            log: status.last_log.clone(),
+            old_ready,
+            is_paused: false,
+        };
         if self.holds(task, at_unix_ms, now_ms) {
             return Vec::new();
         }
@@ -493,5 +502,5 @@ fn no_node(snapshot: &v1::Snapshot) -> Option<Trouble> {
     let words = snapshot.nodes.iter().map(|n| if n.reason.is_empty() { problem(n) } else { n.reason.clone() });
     let first = words.into_iter().find(|w| !w.is_empty());
     let reason = first.map_or("no node is ready".to_owned(), |why| format!("no node is ready: {why}"));
-    Some(Trouble { subject: String::new(), reason, log: Vec::new(), old_ready: 0 })
+    Some(Trouble { subject: String::new(), reason, log: Vec::new(), old_ready: 0, is_paused: false })
 }

@@ -335,6 +335,7 @@ fn a_paused_rollout_is_not_waited_for() {
     let snapshot = shop(vec![paused], vec![task(1, "shop/web.1", "ready")]);
     let told = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(told[0].reason, "its rollout is paused: web.1: exit code 1");
+    assert!(told[0].is_paused);
 }
 
 #[test]

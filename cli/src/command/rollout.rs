@@ -4,9 +4,9 @@
 
 use std::collections::BTreeMap;
 
-use proto::command;
+use proto::compat::causes;
 use proto::states::{RolloutStatus, ServiceState, SlotState};
-use proto::v1;
+use proto::{command, v1};
 
 use super::readiness::WaitGoal;
 use super::report;
@@ -179,7 +179,7 @@ fn releases(answer: &v1::GetHistoryResponse) -> Table {
 /// The API reports `rolled-back` both for a failed release and for the release that has successfully reverted it.
 fn outcome(release: &v1::Release) -> &str {
     // Servers before 0.3.0 do not set the field.
-    let is_rollback = release.rollback_of != 0 || release.what.contains(" rolled back to ");
+    let is_rollback = release.rollback_of != 0 || causes::is_rollback(&release.what);
     if is_rollback && release.outcome == RolloutStatus::RolledBack.as_str() {
         RolloutStatus::Done.as_str()
     } else {

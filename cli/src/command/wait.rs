@@ -4,10 +4,9 @@
 
 use std::time::Duration;
 
-use proto::command;
 use proto::hint::CommandLine;
 use proto::states::{NodeState, VolumeState};
-use proto::v1;
+use proto::{command, v1};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
@@ -345,7 +344,7 @@ fn failed(ctl: &CommandLine, troubles: &[Trouble]) -> Failure {
         };
         failure = failure.lines([format!("{old} {words}")]);
     }
-    if first.reason.starts_with("its rollout is paused") {
+    if first.is_paused {
         let subject = &first.subject;
         let [resume, undo] = ["resume", "undo"].map(|verb| command!("{} rollout {} {}", ctl, verb, subject));
         failure = failure.hint(format!("{resume}, or {undo}"));

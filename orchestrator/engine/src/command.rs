@@ -18,16 +18,15 @@ use super::model::copies::CopyChange;
 use super::model::export::ExportChange;
 use super::model::gateway::GatewayChange;
 use super::model::job::JobStep;
-use super::model::{AlertChange, ArtifactChange, LoadStep, RecoveryStep, SettingsChange};
-use super::model::{Asker, AuditNote, Authority, Content, Grant, Ranges, SealedPart, ServerInfo, Token, VolumeKey};
-use super::model::{Grantee, LifecycleAction, RunOptions, as_bytes};
-use super::plan::Plan;
-use super::state::versions::{
-    ALERTS, CONSOLE, EXPORTS, POOLS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, UNDO_TO_SERVED,
+use super::model::{
+    AlertChange, ArtifactChange, Asker, AuditNote, Authority, Content, Grant, Grantee, LifecycleAction, LoadStep,
+    Ranges, RecoveryStep, RunOptions, SealedPart, ServerInfo, SettingsChange, Token, VolumeKey, as_bytes,
 };
-use super::state::versions::{
-    FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL,
-    PROGRAM_TOKENS, SLOT_VOLUMES, WIREGUARD,
+use super::plan::Plan;
+use proto_model::compat::versions::{
+    ALERTS, CONSOLE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION,
+    LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
+    UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.

@@ -9,8 +9,8 @@ use std::fmt;
 
 use super::model::{VolumeKey, is_default};
 use super::reason::Reason;
-use super::state::versions::FIRST_VERSION;
 use super::words::span;
+use proto_model::compat::versions::FIRST_VERSION;
 
 /// Changes proposed against one revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]

@@ -9,10 +9,10 @@ use std::fmt;
 use super::failover::BRAKE_MS;
 use super::model::StopFirst;
 use super::state::State;
-use super::state::versions::{
+use super::words::span;
+use proto_model::compat::versions::{
     ENGINE_LOSS, FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SCALING, SHUTDOWNS, SLOT_VOLUMES,
 };
-use super::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -1,6 +1,6 @@
 //! Formats durations, lists and exit statuses for users.
 
-use proto_model::cause::Cause;
+use proto_model::compat::causes::Cause;
 pub use proto_model::duration::span;
 use proto_model::revision::Wall;
 use proto_model::task_state::TaskStatus;

@@ -1,6 +1,6 @@
 //! Rollout handlers: progress, history, and what operators decide.
 
-use proto::cause::Cause;
+use proto::compat::causes::{Cause, ROLLED_BACK_TO};
 use proto::convert::{parsed, required};
 use proto::id::{ProjectName, ServiceKey, Slot};
 use proto::spec::{ServiceMode, ServiceSpec};
@@ -121,7 +121,7 @@ pub(super) fn origin_words(origin: &Origin) -> String {
         Origin::ServiceDeleted { service } => format!("{service} deleted"),
         Origin::Undone { service, to } => format!("{service} undone to release {to}"),
         Origin::ProjectUndone { to } => format!("undone to release {to}"),
-        Origin::RolledBack { of, to, .. } => format!("release {of} rolled back to {to}"),
+        Origin::RolledBack { of, to, .. } => format!("release {of}{ROLLED_BACK_TO}{to}"),
     }
 }
 

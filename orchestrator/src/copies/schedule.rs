@@ -3,6 +3,7 @@
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
+use proto::compat::causes::PROMOTION_FAILED;
 use proto::id::NodeId;
 use proto::node::FEATURE_COPIES;
 use proto::v1;
@@ -17,7 +18,7 @@ use super::claims::{Claim, Claims};
 use super::progress::Progress;
 use super::{Copier, NO_MIRROR};
 use crate::engine::State;
-use crate::engine::copies::{self, Group, Work, promotion};
+use crate::engine::copies::{self, Group, Work};
 use crate::engine::model::copies::{CopyChange, CopyKind};
 use crate::leading;
 
@@ -107,7 +108,7 @@ impl Copier {
             Work::DropStandby(group) => self.commit(CopyChange::DropStandby { set: group.set() }).await,
             Work::Promote(found) => {
                 let Err(status) = self.promote(&found, &Progress::default()).await else { return Ok(()) };
-                let failure = Status::aborted(format!("{}: {}", promotion::FAILED, status.message()));
+                let failure = Status::aborted(format!("{PROMOTION_FAILED}: {}", status.message()));
                 self.record(&found.group, CopyKind::Standby, Err(failure)).await.map(drop)
             }
         }

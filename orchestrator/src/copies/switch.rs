@@ -1,6 +1,6 @@
 //! Makes a mirror the content of volumes: stops their tasks, installs it, and records where they are now.
 
-use proto::cause::PARTLY_INSTALLED;
+use proto::compat::causes::is_partly_installed;
 use proto::id::NodeId;
 use proto::v1::mirror_action::Step;
 use proto::v1::{self, CaptureMode};
@@ -142,8 +142,7 @@ impl Copier {
         let is_in_use = |target: &v1::TargetVolume| {
             self.state().records_of(&target.docker_name).any(|v| v.key.node == mirror.node && v.is_live())
         };
-        let is_unfinished =
-            |status: &Status| status.code() == Code::Aborted || status.message().contains(PARTLY_INSTALLED);
+        let is_unfinished = |status: &Status| status.code() == Code::Aborted || is_partly_installed(status.message());
         let result = loop {
             match self.ask(mirror.node, &mirror.name, Step::Install(step.clone())).await {
                 Err(status) if is_unfinished(&status) && step.volumes.iter().any(is_in_use) => {

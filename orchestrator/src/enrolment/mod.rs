@@ -6,9 +6,10 @@
 mod attempts;
 mod offer;
 
+use proto::compat::causes::KEY_NOT_PROVED;
 use proto::id::{NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
-use proto::peer::{KEY_NOT_PROVED, proves_enrolment};
+use proto::peer::proves_enrolment;
 use proto::v1;
 use proto::v1::enrolment_server::Enrolment;
 use std::net::{IpAddr, SocketAddr};

@@ -6,8 +6,8 @@
 pub mod artifact;
 pub mod assignment;
 pub mod build;
-pub mod cause;
 pub mod chain;
+pub mod compat;
 pub mod digest;
 pub mod discovery;
 pub mod duration;

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::cause::{CHILD_KILLED, Cause, PROCESS_GONE};
+use crate::compat::causes::{self, Cause};
 use crate::revision::Wall;
 
 /// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
@@ -131,12 +131,12 @@ impl TaskStatus {
 
     /// Whether the kernel has shown that the process is gone, while Docker's last word is that it runs.
     pub fn has_lost_process(&self) -> bool {
-        self.phase == Phase::Running && self.message == PROCESS_GONE
+        self.phase == Phase::Running && self.cause() == Cause::ProcessGone
     }
 
     /// The warning that counts the container's child processes which were killed for lack of memory.
     pub fn child_kills(&self) -> Option<&String> {
-        self.warnings.iter().find(|warning| warning.starts_with(CHILD_KILLED))
+        self.warnings.iter().find(|warning| causes::child_kills(warning).is_some())
     }
 
     pub fn cause(&self) -> Cause<'_> {

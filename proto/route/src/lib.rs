@@ -27,6 +27,10 @@ pub const ROUTES_PER_SERVICE_MAX: usize = 100;
 pub const MIDDLEWARES_MAX: usize = 32;
 /// The name on the certificate that clients get when no other fits.
 pub const FALLBACK_CERTIFICATE: &str = "localhost";
+/// How a node begins a problem with one certificate, whose name follows. Servers recognise it, so it may never change.
+pub const CERTIFICATE_PROBLEM: &str = "certificate `";
+/// The same for a problem with one service.
+pub const SERVICE_PROBLEM: &str = "cannot serve ";
 
 /// Which requests lead to a service, and what is done to them on the way.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

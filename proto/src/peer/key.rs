@@ -16,8 +16,6 @@ use crate::id::ClusterId;
 const PURPOSE: &[u8] = b"wherry enrolment 1";
 /// Bytes of a P-256 public key. An Ed25519 key has 32.
 pub const P256_PUBLIC_BYTES: usize = 65;
-/// How every release begins its refusal of a key or proof. The first release says it of all P-256 keys.
-pub const KEY_NOT_PROVED: &str = "the caller did not prove";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum KeyError {

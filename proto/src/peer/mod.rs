@@ -15,7 +15,7 @@ pub use address::{usable_addresses, with_port};
 pub use dial::{Credentials, Remote, Trust, certificates_in, explain, explain_status};
 pub use enrol::{EnrolError, enrol, enrol_server, now_ms, renew, sleep_until};
 pub use identity_file::{IdentityFileError, Issued, StoredIdentity};
-pub use key::{KEY_NOT_PROVED, KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
+pub use key::{KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
 #[cfg(target_os = "linux")]
 pub use memory::keep_memory_to_itself;
 

@@ -3,7 +3,7 @@
 use orchestrator::engine::Command;
 use orchestrator::engine::explain::alerts::{Moment, conditions, state_of, steps};
 use orchestrator::engine::model::{AlertChange, AlertChannel, Content};
-use proto::cause::{CHILD_KILLED, PROCESS_GONE};
+use proto::compat::causes::{CHILD_KILLED, PROCESS_GONE};
 use proto::id::BlobDigest;
 use proto::node::{ClosedPort, NodeConditions};
 use proto::revision::Wall;

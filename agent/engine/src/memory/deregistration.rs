@@ -1,7 +1,7 @@
 //! Holds a task's drain back until every node has taken the task out of its load balancing.
 
 use proto_model::assignment::AssignmentSet;
-use proto_model::cause::{Cause, STILL_REGISTERED};
+use proto_model::compat::causes::{Cause, STILL_REGISTERED};
 use proto_model::endpoint::Deregistrations;
 use proto_model::limits::DEREGISTRATION_MAX_MS;
 use proto_model::revision::Time;

@@ -3,7 +3,7 @@
 //! Pure. `task_state` decides the next step. Called by `Memory::fold` for each task.
 
 use proto_model::assignment::{Assignment, AssignmentSet};
-use proto_model::cause::{Cause, EXITED_WITH, STOPPED_FROM_OUTSIDE};
+use proto_model::compat::causes::{Cause, EXITED_WITH, STOPPED_FROM_OUTSIDE};
 use proto_model::limits::RESTART_BACKOFF_RESET_MS;
 use proto_model::revision::{Time, Wall};
 use proto_model::spec::RestartPolicy;
@@ -11,10 +11,9 @@ use proto_model::task_state::{Health, Phase};
 
 use super::post_start::PostStart;
 use super::{Stopping, TaskMemory, shortened, stays_stopped, to_monotonic};
-use crate::backoff;
 use crate::health::{self, History};
 use crate::observed::{Container, ContainerState, Exit, Observed, current};
-use crate::volumes;
+use crate::{backoff, volumes};
 
 /// How many start times are remembered per task, to avoid counting a run twice.
 pub(super) const COUNTED_KEPT: usize = 2;

@@ -1,7 +1,7 @@
 //! Records what the kernel has done to a running container: ended its process, or killed one of its children.
 
 use proto_model::assignment::{AssignmentSet, Desired};
-use proto_model::cause::{CHILD_KILLED, PROCESS_GONE};
+use proto_model::compat::causes::{CHILD_KILLED, PROCESS_GONE, child_kills};
 use proto_model::id::TaskId;
 use proto_model::task_state::{Health, Phase};
 
@@ -65,13 +65,12 @@ impl TaskMemory {
     }
 
     fn count_child_kill(&mut self) {
-        let count = |warning: &String| warning.split(' ').find_map(|word| word.parse().ok()).unwrap_or(1_u32);
-        let warning = match self.status.child_kills().map(count) {
+        let warning = match self.status.child_kills().and_then(|warning| child_kills(warning)) {
             None => CHILD_KILLED.to_owned(),
             Some(before) => format!("{CHILD_KILLED}, {} times so far", before.saturating_add(1)),
         };
         self.change(|status| {
-            status.warnings.retain(|earlier| !earlier.starts_with(CHILD_KILLED));
+            status.warnings.retain(|earlier| child_kills(earlier).is_none());
             status.warnings.push(warning);
         });
     }

@@ -11,7 +11,7 @@ mod limit_tests;
 mod post_start;
 
 use proto_model::assignment::{Assignment, AssignmentSet, Desired};
-use proto_model::cause::CHECK_FAILED;
+use proto_model::compat::causes::CHECK_FAILED;
 use proto_model::id::TaskId;
 use proto_model::limits::{DEREGISTRATION_MAX_MS, RESTART_BACKOFF_RESET_MS};
 use proto_model::revision::{Epoch, Revision, Time, Wall};

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::{TaskMemory, shortened};
 
 /// The status message while hooks are running.
-/// Must begin with `proto_model::cause::POST_START`.
+/// Must begin with `proto_model::compat::causes::POST_START`.
 pub(super) const RUNNING: &str = "post_start has not finished yet";
 
 /// Progress of the `post_start` hooks.

@@ -227,7 +227,7 @@ async fn a_mix_that_something_else_has_changed_stays_blocked() {
             fill(&volumes.at("other"), "foreign");
             exchange(&volumes.at("a"), &volumes.at("other")).unwrap();
             let said = volumes.install(&mirror, ["a", "b"], GENERATION).await.unwrap_err().to_string();
-            assert!(said.contains(proto::cause::PARTLY_INSTALLED), "{said}");
+            assert!(said.contains(proto::compat::causes::PARTLY_INSTALLED), "{said}");
             assert_eq!(volumes.blocked(), [true, true, false]);
             break;
         }

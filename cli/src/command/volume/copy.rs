@@ -169,13 +169,8 @@ async fn move_directly(
     let volumes = chosen.iter().map(ChosenVolume::api_name).collect();
     let request =
         v1::MoveVolumesRequest { project: project.clone(), volumes, node: node.clone(), to_node: to.id.clone() };
-    let CopyEnd::Done(result) = copy_progress::attempt(session, client, CopyCall::Move(request)).await? else {
-        return Ok(None);
-    };
-    for line in chosen.iter().map(|one| has_moved(one, to)).filter(|_| !result.contains("has moved to")) {
-        session.terminal.line(&line)?;
-    }
-    Ok(Some(goals))
+    let end = copy_progress::attempt(session, client, CopyCall::Move(request)).await?;
+    Ok(matches!(end, CopyEnd::Done(_)).then_some(goals))
 }
 
 fn has_moved(one: &ChosenVolume, to: &v1::NodeInfo) -> String {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::command::Command;
 use crate::model::Asker;
 use crate::state::State;
-use crate::state::versions::CONSOLE;
+use proto_model::compat::versions::CONSOLE;
 
 /// The current release of the project in which the command may make a new one.
 pub(super) fn release_of(state: &State, command: &Command) -> Option<u64> {

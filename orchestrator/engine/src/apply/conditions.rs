@@ -6,11 +6,10 @@ use proto_model::pool::Pool;
 use std::sync::Arc;
 
 use super::done;
-use crate::model::EventSubject;
-use crate::model::SettingsChange;
+use crate::model::{EventSubject, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::state::versions::ENGINE_LOSS;
+use proto_model::compat::versions::ENGINE_LOSS;
 
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {

@@ -73,8 +73,8 @@ use crate::admission::pools;
 use crate::command::{Command, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
-use crate::state::versions::REQUESTS_BY_CALLER;
 use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
+use proto_model::compat::versions::REQUESTS_BY_CALLER;
 use std::sync::Arc;
 
 pub use alert_queue::QUEUE_MAX;
@@ -83,8 +83,7 @@ pub use console::TOKENS_MAX;
 pub use identity::EXPIRED_TOKEN_KEPT_MS;
 pub use jobs::{CAUSE_MAX_BYTES, CONTAINER_KEPT_MAX_MS, FIRED_RANGES_MAX, OVERLAPPING_MAX, RUNS_KEPT};
 pub use middlewares::NAMED_MAX;
-pub use recovery::COUNTER_MAX;
-pub use recovery::trust_nodes_since;
+pub use recovery::{COUNTER_MAX, trust_nodes_since};
 
 /// Why a change of a plan was not made.
 type Refused = &'static str;

@@ -13,9 +13,9 @@ use crate::copies::{restore, standby};
 use crate::model::{Brake, EventSubject, Node, Reachability, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::state::versions::UNIQUE_NODE_NAMES;
 use crate::words::{first_few, span};
 use crate::{admission, failover, moves};
+use proto_model::compat::versions::UNIQUE_NODE_NAMES;
 
 /// Registers a new node with a free subnet, or updates a known node's details.
 pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {

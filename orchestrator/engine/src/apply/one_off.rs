@@ -14,8 +14,8 @@ use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
 use crate::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
-use crate::state::versions::EXPORTS;
 use crate::state::{ISOLATION, State};
+use proto_model::compat::versions::EXPORTS;
 
 pub(super) fn run(state: &mut State, of: &ServiceKey, name: &ServiceName, options: &RunOptions) -> Outcome {
     let Some((_, original)) = release::present(state, of).filter(|(_, service)| !service.removing) else {

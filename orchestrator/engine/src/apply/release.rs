@@ -7,14 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::rollout_start;
-use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{Origin, Project, Release, Service, StopFirst, Task};
-use crate::networks;
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
-use crate::state::versions::{CONSTRAINTS_MOVE, HOST_PATHS, RESERVATIONS};
+use crate::{admission, networks};
+use proto_model::compat::versions::{CONSTRAINTS_MOVE, HOST_PATHS, RESERVATIONS};
 
 /// The inputs for a new release.
 pub(super) struct NewRelease {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::model::{Canary, CanaryPhase, Earlier, Rollout, RolloutState, Service, Task};
 use crate::state::State;
-use crate::state::versions::UNDO_TO_SERVED;
+use proto_model::compat::versions::UNDO_TO_SERVED;
 
 /// The service's rollout after an apply; `None` if a service being removed returns and has no outdated tasks.
 /// `replaces`: containers are replaced.

@@ -1,7 +1,7 @@
 //! Applies the task statuses that agents report, ignoring stale ones.
 
 use proto_model::assignment::Desired;
-use proto_model::cause::Cause;
+use proto_model::compat::causes::Cause;
 use proto_model::id::{NodeId, TaskId};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use super::{done, rollout};
 use crate::model::{EventSubject, Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::State;
-use crate::state::versions::{KILLS, SLOW_STARTS};
 use crate::words::{describe_exit, span};
+use proto_model::compat::versions::{KILLS, SLOW_STARTS};
 
 /// Consecutive failures to prepare or start before a task counts as failed; a single one may be a registry glitch.
 const PREPARES_TRIED: u32 = 3;
@@ -114,7 +114,11 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     if let Some(kills) = status.child_kills().filter(|kills| before.child_kills() != Some(kills)) {
         state.record(subject.clone(), "task-out-of-memory", kills.clone());
     } else if before.warnings != status.warnings && !status.warnings.is_empty() {
-        state.record(subject.clone(), "task-warned", proto_model::cause::attributed(&status.warnings.join("; ")));
+        state.record(
+            subject.clone(),
+            "task-warned",
+            proto_model::compat::causes::attributed(&status.warnings.join("; ")),
+        );
     }
     if moved {
         let (kind, message) = match status.phase {

@@ -9,7 +9,7 @@ use crate::model::service::volumes_used;
 use crate::model::{Origin, Project, Release, Service};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::state::versions::UNDO_TO_SERVED;
+use proto_model::compat::versions::UNDO_TO_SERVED;
 
 pub(super) fn service(state: &mut State, project: &Project, service: &Service, to: Option<u64>) -> Outcome {
     let (name, skips) = (&service.key.service, state.version >= UNDO_TO_SERVED);

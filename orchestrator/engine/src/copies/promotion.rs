@@ -11,8 +11,6 @@ use crate::model::{Brake, Reachability, Service, Volume};
 use crate::state::State;
 use crate::words::span;
 
-/// How the cause of a failed promotion begins in `Volume::standby`.
-pub const FAILED: &str = "the promotion has failed";
 const RETRY_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,11 +1,11 @@
 //! When a standby copy is renewed, and on which node it is kept.
 
 use proto_model::command;
+use proto_model::compat::causes::is_failed_promotion;
 use proto_model::id::NodeId;
 use proto_model::revision::{Time, Wall};
 
 use super::group::{Group, takes_copies};
-use super::promotion;
 use crate::model::Volume;
 use crate::model::copies::CopyLog;
 use crate::state::State;
@@ -19,7 +19,7 @@ pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option
     let must_move =
         |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));
     let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
-        (Some(failure), _) if failure.in_a_row == 1 || failure.cause.starts_with(promotion::FAILED) => {
+        (Some(failure), _) if failure.in_a_row == 1 || is_failed_promotion(&failure.cause) => {
             now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS)
         }
         (Some(failure), _) => now.since_ms(failure.at) >= every_ms,

@@ -1,6 +1,7 @@
 //! The state of a volume's standby copy and backups, for `ctl volume list`, `ctl why`, alerts and metrics.
 
 use proto_model::command;
+use proto_model::compat::causes::is_failed_promotion;
 use proto_model::revision::Wall;
 use proto_schedule::utc;
 
@@ -118,7 +119,7 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let doubt = if is_doubtful { " (an interrupted promotion or move may have left it unusable)" } else { "" };
     let copy = format!("the standby copy on {}, which was taken {when}{doubt}", state.node_name(found.mirror.node));
     let promote = match (promotion::automatic_at(state, &found), &volume.standby.failure) {
-        (Ok(_), Some(failure)) if failure.cause.starts_with(promotion::FAILED) => {
+        (Ok(_), Some(failure)) if is_failed_promotion(&failure.cause) => {
             format!("{}; the cluster keeps trying", failure.cause)
         }
         (Ok(_), _) => {

@@ -1,7 +1,7 @@
 //! Words for tasks whose data is in danger, or keeps them from running.
 
-use proto_model::cause::Cause;
 use proto_model::command;
+use proto_model::compat::causes::Cause;
 use proto_model::inventory::describe;
 use std::sync::Arc;
 

@@ -4,9 +4,8 @@
 
 use crate::placement::data::DataRules;
 use proto_model::assignment::Desired;
-use proto_model::cause::NO_SUCH_ADDRESS;
-use proto_model::cause::{Cause, WAITS_FOR_NODE};
 use proto_model::command;
+use proto_model::compat::causes::{self, Cause, WAITS_FOR_NODE};
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::node::ForwardStatus;
 use proto_model::spec::DependencyCondition;
@@ -424,7 +423,7 @@ pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
 
 /// The published ports of a node, without those on an address that another node has, or has not reported on yet.
 pub fn forwards_of<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a ForwardStatus> {
-    let lacks_address = |status: &ForwardStatus| status.problem.contains(NO_SUCH_ADDRESS);
+    let lacks_address = |status: &ForwardStatus| causes::lacks_address(&status.problem);
     let all_lack_it = move |wanted: &ForwardStatus| {
         let agrees = |f: &ForwardStatus| f.service == wanted.service && f.port == wanted.port && lacks_address(f);
         state.nodes().filter(|other| other.is_up()).all(|other| other.conditions.forwards.iter().any(agrees))

@@ -1,6 +1,7 @@
 //! The state of a route, for `ctl get routes` and `ctl why HOST`.
 
 use proto_model::command;
+use proto_model::compat::causes::GatewaySubject;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, wildcard_of};
@@ -214,11 +215,10 @@ fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
 fn of_nodes(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
     let names =
         Vec::from_iter(route.certificate_names().into_iter().chain(route.own_certificate(key.project.as_str())));
-    let concerns = |line: &&str| {
-        let about = line.strip_prefix("certificate `").and_then(|rest| rest.split_once('`'));
-        let project = line.strip_prefix("cannot serve ").and_then(|rest| rest.split_once('/'));
-        about.is_none_or(|(about, _)| names.iter().any(|name| name == about))
-            && project.is_none_or(|(project, _)| project == key.project.as_str())
+    let concerns = |line: &&str| match GatewaySubject::of(line) {
+        GatewaySubject::Certificate(about) => names.iter().any(|name| name == about),
+        GatewaySubject::Project(project) => project == key.project.as_str(),
+        GatewaySubject::AllRoutes => true,
     };
     state.nodes().filter(|node| node.is_up()).find_map(|node| {
         let cause =

@@ -2,8 +2,8 @@
 //!
 //! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
-use proto_model::cause::Cause;
 use proto_model::command;
+use proto_model::compat::causes::Cause;
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::limits::RESTART_BACKOFF_MAX_MS;
 use proto_model::revision::Wall;
@@ -240,7 +240,7 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
 
 /// The warnings about the task's container.
 fn warnings(of: &Task) -> impl Iterator<Item = String> {
-    of.status.warnings.iter().map(|warning| proto_model::cause::attributed(warning))
+    of.status.warnings.iter().map(|warning| proto_model::compat::causes::attributed(warning))
 }
 
 /// The task's current problem; for a healthy or starting task, how its previous run ended.

@@ -1,7 +1,7 @@
 //! A task: one replica placed on one node. It is restarted in place or replaced, but never moved.
 
 use proto_model::assignment::Desired;
-use proto_model::cause::Cause;
+use proto_model::compat::causes::Cause;
 use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{ContainerSpec, HealthSpec, PortSpec, Reservations, Upload, VolumeSpec};

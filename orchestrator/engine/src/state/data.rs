@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::State;
-use super::versions::INVENTORIES;
-use crate::model::data;
-use crate::model::{Need, Node, Service, Task, Tie, Volume, VolumeGrants, VolumeKey};
+use crate::model::{Need, Node, Service, Task, Tie, Volume, VolumeGrants, VolumeKey, data};
+use proto_model::compat::versions::INVENTORIES;
 
 impl State {
     /// Whether the rules of `INVENTORIES` apply.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use super::State;
 use super::history::{Eviction, History, Record};
-use super::versions::POOLS;
 use crate::model::{Event, EventSubject};
+use proto_model::compat::versions::POOLS;
 
 /// Before `POOLS`: the cluster's own events whose subjects have a slash, besides the kinds `server-*`.
 const OF_CLUSTER: [&str; 4] = ["alert-undelivered", "enrolled", "revoked", "state-mismatch"];

@@ -19,7 +19,6 @@ mod sealing;
 mod shipping;
 mod stored;
 mod stranded;
-pub(crate) mod versions;
 mod volumes;
 
 use imbl::ordmap::DiffItem;
@@ -36,16 +35,15 @@ use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::job::JobRecord;
-use super::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
 use super::model::{
-    Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
-    Token, Usage, Volume, VolumeGrants, VolumeKey,
+    Alerts, Artifact, ArtifactKey, Authority, Blob, ClusterSettings, Event, Identity, Node, Project, ProjectSettings,
+    Queue, Ranges, Recovery, Sealing, Server, Service, Task, Token, Usage, Volume, VolumeGrants, VolumeKey,
 };
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use history::History;
-use versions::FIRST_VERSION;
-pub use versions::{
+use proto_model::compat::versions::FIRST_VERSION;
+pub use proto_model::compat::versions::{
     ALERTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, P256_KEYS,
     POOLS, PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
 };

@@ -6,8 +6,8 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::ops::RangeInclusive;
 
-use proto::cause::NO_SUCH_ADDRESS;
 use proto::command;
+use proto::compat::causes::NO_SUCH_ADDRESS;
 use proto::id::ServiceKey;
 use proto::spec::{PortRange, PortSpec, Protocol};
 use socket2::{Domain, Socket, Type};

@@ -14,7 +14,7 @@ use super::{routes, service, take_statuses};
 use crate::adoption;
 use crate::model::{EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
 use crate::state::State;
-use crate::state::versions::ROUTE_CLASHES;
+use proto_model::compat::versions::ROUTE_CLASHES;
 
 /// Task ids that an adoption skips: missing nodes may have them.
 const TASK_GAP: u64 = 1_000_000;

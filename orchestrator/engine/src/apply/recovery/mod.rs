@@ -18,8 +18,7 @@ use proto_model::id::{NodeId, ServerId, TaskId};
 use proto_model::identity::Subject;
 use proto_model::revision::{Epoch, Revision};
 
-use super::done;
-use super::{node, server, status};
+use super::{done, node, server, status};
 use crate::command::Command;
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
@@ -28,7 +27,7 @@ use crate::model::{
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use crate::state::versions::RECOVERY;
+use proto_model::compat::versions::RECOVERY;
 
 /// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
 const REVISION_GAP: u64 = 1_000_000_000;

@@ -19,7 +19,7 @@ use crate::networks;
 use crate::routes::Obstacles;
 use crate::slot_set::slot_of;
 use crate::state::State;
-use crate::state::versions::ROUTE_CLASHES;
+use proto_model::compat::versions::ROUTE_CLASHES;
 
 pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
     let spec = ServiceSpec {

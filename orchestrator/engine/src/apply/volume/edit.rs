@@ -1,7 +1,7 @@
 //! The small changes to a record that the other modules here are made of, with their events.
 
 use proto_model::assignment::Desired;
-use proto_model::cause::Cause;
+use proto_model::compat::causes::Cause;
 use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;

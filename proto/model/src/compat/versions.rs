@@ -3,45 +3,45 @@
 /// The newest version of State that this program understands.
 pub const STATE_VERSION: u32 = 12;
 /// The version of an empty State. Every log begins with `Bootstrap` and a raise to `FIRST_RELEASE` or later.
-pub(crate) const FIRST_VERSION: u32 = 1;
+pub const FIRST_VERSION: u32 = 1;
 /// The oldest version that was released. Versions below it have no rules of their own.
 pub const FIRST_RELEASE: u32 = 9;
 /// State tracks each slot's anonymous volumes.
 pub const SLOT_VOLUMES: u32 = 10;
 /// A writable host path can be given as the reason for a stop-first update.
-pub(crate) const HOST_PATHS: u32 = 10;
+pub const HOST_PATHS: u32 = 10;
 /// Nodes can be removed.
 pub const NODE_REMOVAL: u32 = 10;
 /// Drains, rebalancing, the brake, fences, and the settings of the cluster.
 pub const FAILOVER: u32 = 10;
 /// Restores, adoption, and the comparison of State between servers.
-pub(crate) const RECOVERY: u32 = 10;
+pub const RECOVERY: u32 = 10;
 /// Wall time follows the leader's current clock instead of the highest time seen so far.
 pub const PRESENT_WALL: u32 = 10;
 /// A failing health check does not fail a never-ready task before its start deadline.
-pub(crate) const SLOW_STARTS: u32 = 10;
+pub const SLOW_STARTS: u32 = 10;
 /// An event is recorded when a task is killed after its stop grace period.
-pub(crate) const KILLS: u32 = 10;
+pub const KILLS: u32 = 10;
 /// Node conditions include DNS problems.
 pub const NETWORK_CONDITIONS: u32 = 10;
 /// A node's facts include its WireGuard key.
 pub const WIREGUARD: u32 = 10;
 /// Changing a service's reservations replaces its tasks.
-pub(crate) const RESERVATIONS: u32 = 10;
+pub const RESERVATIONS: u32 = 10;
 /// Services can be stopped, started, restarted and run once.
-pub(crate) const LIFECYCLE: u32 = 10;
+pub const LIFECYCLE: u32 = 10;
 /// Programs have tokens.
-pub(crate) const PROGRAM_TOKENS: u32 = 10;
+pub const PROGRAM_TOKENS: u32 = 10;
 /// Request ids belong to their caller, carry no time, and are compared with the request's content.
-pub(crate) const REQUESTS_BY_CALLER: u32 = 10;
+pub const REQUESTS_BY_CALLER: u32 = 10;
 /// Every server reads operator certificates with a P-256 key.
 pub const P256_KEYS: u32 = 10;
 /// The gateway has settings and certificates.
-pub(crate) const GATEWAY: u32 = 10;
+pub const GATEWAY: u32 = 10;
 /// Releases pin their images.
 pub const IMAGES: u32 = 10;
 /// The version that gives a node a suffix if its name is taken.
-pub(crate) const UNIQUE_NODE_NAMES: u32 = 10;
+pub const UNIQUE_NODE_NAMES: u32 = 10;
 /// Nodes report inventories, and data is identified by its name on a node instead of by its key in the manifest.
 pub const INVENTORIES: u32 = 11;
 /// Artifacts, the settings of projects, the routes of nodes, `node.role`, and fixed addresses outside the cluster's range.
@@ -49,25 +49,25 @@ pub const SHIPPING: u32 = 11;
 /// Nodes report that their host shuts down.
 pub const SHUTDOWNS: u32 = 11;
 /// Tasks that do not run while their node's Docker Engine is down are replaced.
-pub(crate) const ENGINE_LOSS: u32 = 11;
+pub const ENGINE_LOSS: u32 = 11;
 /// An undo skips releases that never served, and can be for a whole project.
-pub(crate) const UNDO_TO_SERVED: u32 = 11;
+pub const UNDO_TO_SERVED: u32 = 11;
 /// A new constraint that a running task breaks starts an update.
-pub(crate) const CONSTRAINTS_MOVE: u32 = 11;
+pub const CONSTRAINTS_MOVE: u32 = 11;
 /// An adoption drops routes for hosts that another service serves.
-pub(crate) const ROUTE_CLASHES: u32 = 11;
+pub const ROUTE_CLASHES: u32 = 11;
 /// Alerts, the conditions that they need from nodes, and the nodes' health URL.
 pub const ALERTS: u32 = 11;
 /// Exports, and what clients of discovery APIs register.
-pub(crate) const EXPORTS: u32 = 11;
+pub const EXPORTS: u32 = 11;
 /// Rules that keep projects apart, the dates of names on shared networks, and all addresses of a node.
 pub const ISOLATION: u32 = 11;
 
 /// Jobs, standby copies and backups.
 pub const SCHEDULES: u32 = 11;
 /// The published console with its sessions, and who made a release.
-pub(crate) const CONSOLE: u32 = 11;
+pub const CONSOLE: u32 = 11;
 /// Autoscaling, canary updates, affinities and quotas.
-pub(crate) const SCALING: u32 = 11;
+pub const SCALING: u32 = 11;
 /// Each project has a share of the pools, the events, the audit and the alert queues. Events name their project.
 pub const POOLS: u32 = 12;
