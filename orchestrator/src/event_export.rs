@@ -1,4 +1,4 @@
-//! Sends the cluster's events to each export while this server leads. `engine/exports` says which.
+//! Sends the cluster's events to each export while this server leads. `engine/projection/exports` says which.
 //!
 //! Delivery is in order and at least once: the position is committed after the receiver's answer, so the next leader may
 //! repeat one batch. `log.record.uid` is the same both times. A receiver that is down delays no other.
@@ -14,9 +14,9 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::engine::exports::{next_events, note_loss, note_missed};
 use crate::engine::model::Event;
 use crate::engine::model::export::{ExportChange, StoredExport};
+use crate::engine::projection::exports::{next_events, note_loss, note_missed};
 use crate::engine::{Command, State};
 use crate::leading;
 use crate::pki::sealer::Sealer;

@@ -1,6 +1,6 @@
 //! Asks nodes which port an image exposes, for routes that name none. Active only on the leader.
 //!
-//! `engine::gateway::unknown_ports` selects the tasks to ask about.
+//! `projection::gateway::unknown_ports` selects the tasks to ask about.
 
 use std::time::Duration;
 
@@ -9,9 +9,9 @@ use proto::v1;
 use tokio_util::sync::CancellationToken;
 
 use crate::engine::Command;
-use crate::engine::gateway::unknown_ports;
 use crate::engine::model::Task;
 use crate::engine::model::gateway::{GatewayChange, ImagePort};
+use crate::engine::projection::gateway::unknown_ports;
 use crate::raft::RaftHandle;
 use crate::switchboard::Switchboard;
 

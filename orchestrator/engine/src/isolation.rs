@@ -9,9 +9,10 @@ use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::outcome::FieldProblem;
+use crate::projection::gateway;
 use crate::routes::{Obstacles, publishes, routes};
 use crate::state::State;
-use crate::{admission, gateway, networks};
+use crate::{admission, networks};
 
 /// A pattern that matches this is meant for any host.
 const UNLIKELY_HOST: &str = "zq7.xj3.invalid";

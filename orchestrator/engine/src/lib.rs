@@ -10,47 +10,37 @@
 //!
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
-//! 3. Rules, which answer questions about a State: `placement`, `admission`, `lease`, `failover`, `moves`, `rebalance`,
-//!    `slot_set`, `networks`, `routes`, `certificates`, `local_hosts`, `console`, `gateway`, `isolation`, `images`,
-//!    `adoption`,
-//!    `dependency`, `jobs`, `copies`, `pools` and `load`.
-//! 4. `apply`, which writes State; `reconcile`, which plans; and the projections for nodes: `assignment`,
-//!    `data_assignment`, `endpoint`, `overlay` and `affected_nodes`.
-//! 5. Views for operators: `explain` and `preview`.
+//! 3. Rules, which answer questions about a State: `placement`, `lease`, `failover`, `moves`, `rebalance`, `shutdown`,
+//!    `slot_set`, `networks`, `routes`, `certificates`, `images`, `dependency`, `jobs`, `copies` and `load`.
+//! 4. `projection`, which computes what nodes are told.
+//! 5. What State may accept: `admission`, `isolation`, `artifacts`, `pools` and `adoption`.
+//! 6. `apply`, which writes State, and `reconcile`, which plans.
+//! 7. Views for operators: `explain` and `preview`.
 
 pub mod admission;
 pub mod adoption;
-pub mod affected_nodes;
 pub mod apply;
 pub mod artifacts;
-pub mod assignment;
 pub mod certificates;
 pub mod command;
-pub mod console;
 pub mod copies;
-mod data_assignment;
 mod dependency;
-pub mod discovery;
-pub mod endpoint;
 pub mod explain;
-pub mod exports;
 pub mod failover;
-pub mod gateway;
 pub mod images;
 pub mod isolation;
 pub mod jobs;
 pub mod lease;
 pub mod load;
-mod local_hosts;
 pub mod model;
 pub mod moves;
 pub mod networks;
 pub mod outcome;
-pub mod overlay;
 pub mod placement;
 pub mod plan;
 pub mod pools;
 pub mod preview;
+pub mod projection;
 pub mod reason;
 pub mod rebalance;
 pub mod reconcile;
@@ -61,12 +51,12 @@ pub mod state;
 pub mod words;
 
 pub use apply::apply;
-pub use assignment::{AssignmentProjection, assignments};
 pub use command::{Command, Stamped, Steer};
-pub use endpoint::{EndpointProjection, endpoints};
 pub use lease::Leases;
 pub use outcome::{Outcome, Rejection};
 pub use plan::Plan;
+pub use projection::assignment::{AssignmentProjection, assignments};
+pub use projection::endpoint::{EndpointProjection, endpoints};
 pub use reason::Reason;
 pub use reconcile::{next_deadline, reconcile};
 pub use state::{

@@ -4,8 +4,9 @@ use proto_model::id::ProjectName;
 use proto_model::pool::Pool;
 
 use crate::admission::pools::{files_used, mounted_secrets_used};
+use crate::admission::registrations;
+use crate::artifacts;
 use crate::state::State;
-use crate::{artifacts, discovery};
 
 /// In bytes.
 pub fn used(state: &State, project: &ProjectName, pool: Pool) -> u64 {
@@ -13,7 +14,7 @@ pub fn used(state: &State, project: &ProjectName, pool: Pool) -> u64 {
         Pool::Files => files_used(state, Some(project)),
         Pool::MountedSecrets => mounted_secrets_used(state, project),
         Pool::Images => artifacts::used(state, project),
-        Pool::Registrations => discovery::used(state, project),
+        Pool::Registrations => registrations::used(state, project),
     }
 }
 

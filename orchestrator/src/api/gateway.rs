@@ -14,7 +14,7 @@ use crate::access::CallContext;
 use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
 use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
-use crate::engine::gateway::port;
+use crate::engine::projection::gateway::port;
 use crate::engine::routes::{routes, users_of};
 use crate::pki::salt::salted;
 

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::engine::certificates::{CertificateStep, next_step, wanted};
-use crate::engine::gateway::may_differ;
+use crate::engine::projection::gateway::may_differ;
 use crate::http_client::Failure;
 use acme::AcmeClient;
 pub use acme::eab_key;

@@ -3,8 +3,7 @@
 use crate::engine::INVENTORIES;
 use proto::convert::required;
 use proto::endpoint::EndpointTable;
-use proto::hello::VOLUMES;
-use proto::hello::{ENDPOINT_CHANGES, has_feature};
+use proto::hello::{ENDPOINT_CHANGES, VOLUMES, has_feature};
 use proto::id::{NodeId, SessionId, TaskId};
 use proto::inventory::Inventory;
 use proto::limits::{LEASE_MS, NODE_ADDRESSES_MAX, NODE_ROUTES_MAX};
@@ -17,8 +16,7 @@ use proto::v1::server_message::Message as ToAgent;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use tokio::sync::watch;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::{Stream, StreamExt};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
@@ -464,7 +462,7 @@ impl Session {
             conditions.dataplane_failed = false;
         }
         conditions.exports.retain(|name, _| self.dispatcher.state.borrow().export(name).is_some());
-        crate::engine::discovery::retain_admissible(
+        crate::engine::admission::registrations::retain_admissible(
             &self.dispatcher.state.borrow(),
             self.node,
             &mut conditions.registrations,
@@ -472,7 +470,7 @@ impl Session {
         conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
         let state = self.dispatcher.state.borrow().clone();
         conditions.unlisted_tasks.clear();
-        crate::engine::discovery::withhold_excess(&state, self.node, &mut conditions);
+        crate::engine::admission::registrations::withhold_excess(&state, self.node, &mut conditions);
         let is_known = is_repeated && state.node(self.node).is_some_and(|node| node.conditions == conditions);
         drop(state);
         if is_known || self.propose(Command::ReportConditions { node: self.node, conditions }).await {

@@ -19,8 +19,9 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Mutex, Semaphore};
 use url::{Host, Url};
 
+use crate::engine::State;
 use crate::engine::model::console::OpenIdProvider;
-use crate::engine::{State, console};
+use crate::engine::projection::console;
 use crate::http_client;
 use claims::Claims;
 

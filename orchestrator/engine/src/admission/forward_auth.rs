@@ -5,9 +5,9 @@ use proto_model::spec::ProjectSpec;
 use std::collections::BTreeSet;
 
 use super::problem;
-use crate::gateway::{auth_candidates, is_ambiguous};
 use crate::networks;
 use crate::outcome::FieldProblem;
+use crate::projection::gateway::{auth_candidates, is_ambiguous};
 use crate::routes::routes;
 use crate::state::{ISOLATION, State};
 

@@ -11,6 +11,7 @@ pub mod labels;
 pub mod pools;
 pub mod quota;
 pub(crate) mod recovered_volumes;
+pub mod registrations;
 mod reserved_ports;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;

@@ -140,7 +140,7 @@ fn taken_port(state: &State, spec: &ProjectSpec) -> Option<FieldProblem> {
 
 /// For a project that was just applied.
 pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTreeSet<String> {
-    if routes_of(spec).next().is_none() && !crate::gateway::may_differ(before, after) {
+    if routes_of(spec).next().is_none() && !crate::projection::gateway::may_differ(before, after) {
         return BTreeSet::new();
     }
     let (earlier, now) = (Obstacles::of(before), Obstacles::of(after));

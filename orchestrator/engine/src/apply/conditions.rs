@@ -16,7 +16,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     let Some(known) = state.nodes.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoNode(id)) };
     // Reports of several nodes may have found room at the same time.
     let conditions = &mut conditions.clone();
-    crate::discovery::withhold_excess(state, id, conditions);
+    crate::admission::registrations::withhold_excess(state, id, conditions);
     if known.conditions == *conditions {
         return done(state, false);
     }
@@ -88,7 +88,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
 
 /// When the pools begin, gives the projects that have registered more than the default a share that holds it.
 pub(super) fn make_room_for_registrations(state: &mut State) {
-    for (project, bytes) in crate::discovery::inherited_limits(state) {
+    for (project, bytes) in crate::admission::registrations::inherited_limits(state) {
         let change = SettingsChange::Limit { pool: Pool::Registrations, bytes: Some(bytes) };
         super::project_settings::change(state, project.as_ref(), &change);
     }

@@ -87,7 +87,7 @@ fn check_publishable(state: &State, host: &str, service: &ServiceKey) -> Result<
             "the gateway does not serve HTTPS: {why}; give the gateway a free port with `ctl gateway settings \
              https-port=PORT`"
         ))
-    } else if crate::console::servers(state).is_none() {
+    } else if crate::projection::console::servers(state).is_none() {
         Err("this cluster's server has no TCP port open, so the console cannot be published; run `ctl console` \
              without `publish` to open it on this machine"
             .to_owned())
@@ -102,7 +102,7 @@ fn sign_in(state: &mut State, session: &Token, proof: SignInProof) -> Result<boo
     match proof {
         SignInProof::Link(id) => {
             let link = state.token(id).filter(|link| matches!(link.grant, Grant::ConsoleLink(_)));
-            link.filter(|link| state.wall < link.expires).ok_or(crate::console::LINK_IS_OVER)?;
+            link.filter(|link| state.wall < link.expires).ok_or(crate::projection::console::LINK_IS_OVER)?;
             state.tokens.remove(&id);
         }
         SignInProof::Provider(revision) => {
@@ -118,7 +118,7 @@ fn sign_in(state: &mut State, session: &Token, proof: SignInProof) -> Result<boo
 }
 
 fn add_token(state: &mut State, token: &Token) -> Result<bool, String> {
-    state.gateway.console.as_ref().ok_or(crate::console::NOT_PUBLISHED)?;
+    state.gateway.console.as_ref().ok_or(crate::projection::console::NOT_PUBLISHED)?;
     let now = state.wall;
     remove_tokens(state, |token| token.expires <= now);
     if state.tokens().filter(|token| token.grant.console_user().is_some()).count() >= TOKENS_MAX {

@@ -9,7 +9,8 @@ use super::world::World;
 use crate::command::Enrolling;
 use crate::model::console::{ConsoleChange, SignInProof};
 use crate::model::{ConsoleUser, Grant, ServerInfo, Token};
-use crate::{Command, Outcome, gateway};
+use crate::projection::gateway;
+use crate::{Command, Outcome};
 
 fn publish(host: &str) -> Command {
     Command::from(ConsoleChange::Publish { host: host.to_owned(), provider: None })

@@ -9,9 +9,9 @@ use proto_model::spec::BlobKind;
 
 use super::world::World;
 use crate::Command;
-use crate::exports::{for_nodes, next_events};
 use crate::model::export::ExportChange;
 use crate::model::{Content, EventSubject};
+use crate::projection::exports::{for_nodes, next_events};
 
 fn settings() -> Export {
     let (project, excluded, sample_ppm, since) = Default::default();

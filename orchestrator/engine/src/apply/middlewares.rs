@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::done;
-use crate::gateway::services_named;
 use crate::model::gateway::{GatewayState, NamedMiddleware};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
+use crate::projection::gateway::services_named;
 use crate::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
 use crate::state::State;
 

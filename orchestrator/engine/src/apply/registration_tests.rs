@@ -8,7 +8,7 @@ use proto_model::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
 use std::sync::Arc;
 
 use super::world::World;
-use crate::discovery::{retain_admissible, unlisted, used};
+use crate::admission::registrations::{retain_admissible, unlisted, used};
 use crate::model::SettingsChange;
 use crate::outcome::Outcome;
 use crate::plan::{Change, Planned};

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use super::Explanation;
 use crate::model::Service;
 use crate::networks;
-use crate::overlay::overlay_nodes;
+use crate::projection::overlay::overlay_nodes;
 use crate::state::State;
 
 /// `None` if either service does not exist.

@@ -139,7 +139,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
                 Some(verdict("unavailable", &cause, next))
             };
         }
-        let (cause, next) = match crate::gateway::auth_candidates(state, key, auth)[..] {
+        let (cause, next) = match crate::projection::gateway::auth_candidates(state, key, auth)[..] {
             [] => (
                 "the forward-auth URL does not point to a service in this project or on a shared network".to_owned(),
                 "requests get 503 until the URL points to such a service; check the URL and the services' networks",
@@ -181,7 +181,7 @@ fn is_asleep(state: &State, key: &ServiceKey) -> bool {
 }
 
 fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
-    let closed = super::ports::closed_in(state, key, Some(crate::gateway::port(state, key, route)));
+    let closed = super::ports::closed_in(state, key, Some(crate::projection::gateway::port(state, key, route)));
     let word = if closed.len() < ready_tasks(state, key) { "degraded" } else { "unavailable" };
     Some(verdict(word, closed.first()?, super::ports::REMEDY))
 }

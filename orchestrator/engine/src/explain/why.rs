@@ -34,7 +34,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
     };
     explained.detail.extend(crate::artifacts::at_risk(state, service));
-    explained.detail.extend(crate::discovery::unlisted(state, service));
+    explained.detail.extend(crate::admission::registrations::unlisted(state, service));
     super::copies::add_to(&mut explained, state, service, wall);
     super::scaling::add_to(&mut explained, service, wall);
     Some(match unusable_engine(state, service, slot) {

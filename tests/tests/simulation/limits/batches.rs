@@ -2,12 +2,12 @@
 
 use orchestrator::engine::Command;
 use orchestrator::engine::explain::alerts::{self, Condition, Conditions, Moment};
-use orchestrator::engine::exports::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_SPAN_MAX_MS, next_events};
 use orchestrator::engine::load::{self, Observer};
 use orchestrator::engine::model::export::EventProgress;
 use orchestrator::engine::model::node::CLOSED_GRACE_MS;
 use orchestrator::engine::model::{AlertChange, Service};
 use orchestrator::engine::preview::{IDLE_WAITS_MAX, PLANS_MAX, Preview, TASKS_LOOKED_AT_MAX, preview};
+use orchestrator::engine::projection::exports::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_SPAN_MAX_MS, next_events};
 use orchestrator::engine::rebalance::{self, MOVES_MAX};
 use orchestrator::engine::reconcile::PLAN_MAX_CHANGES;
 use proto::id::NodeId;

@@ -1,5 +1,6 @@
 //! Limits on single values: what is admitted, what is believed of a node, and how much an explanation lists.
 
+use orchestrator::engine::admission::registrations::retain_admissible;
 use orchestrator::engine::apply::COUNTER_MAX;
 use orchestrator::engine::explain::alerts::{
     AFFECTED_MAX, Conditions, Moment, TEXT_MAX_CHARS, UNGROUPED_MAX, conditions,
@@ -12,7 +13,7 @@ use orchestrator::engine::model::{CanaryStep, LoadStep, RecoveryStep};
 use orchestrator::engine::networks::LISTED_MAX;
 use orchestrator::engine::placement::filter::Cpus;
 use orchestrator::engine::words::span;
-use orchestrator::engine::{Command, Outcome, adoption, assignments, discovery, endpoints};
+use orchestrator::engine::{Command, Outcome, adoption, assignments, endpoints};
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::discovery::{
     DiscoveryApi, REGISTRATION_BYTES_PER_NODE_MAX, REGISTRATION_BYTES_PER_PROJECT_MAX, REGISTRATION_BYTES_PER_TASK_MAX,
@@ -92,7 +93,7 @@ fn the_registrations_on_a_node() {
         cluster.accept(put(project(&format!("p{projects}"), [("web", web.clone())])));
         cluster.start();
         let mut reported = Registrations::from_iter(cluster.state.tasks().map(|task| (task.id, vec![largest.clone()])));
-        discovery::retain_admissible(&cluster.state, NodeId(1), &mut reported);
+        retain_admissible(&cluster.state, NodeId(1), &mut reported);
         assert_eq!(reported.len(), of_node.min(projects * of_project));
     }
 }

@@ -4,10 +4,11 @@ use orchestrator::engine::explain::alerts::{self, Moment};
 use orchestrator::engine::explain::route::{AllRoutes, route_verdict};
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::copies::CopyKind;
+use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::{
     AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, explain,
-    exports, gateway, images, jobs, pools, preview, rebalance, routes, shutdown,
+    images, jobs, pools, preview, rebalance, routes, shutdown,
 };
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;

@@ -5,8 +5,8 @@ use proto_model::overlay::{OverlayNode, is_private};
 use proto_model::ranges::only_v4;
 use std::net::Ipv4Addr;
 
-use super::model::Node;
-use super::state::State;
+use crate::model::Node;
+use crate::state::State;
 
 /// In the order of `State::nodes`.
 pub fn overlay_nodes(state: &State) -> Vec<OverlayNode> {

@@ -9,8 +9,8 @@ use proto_model::route::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::console;
-use crate::local_hosts::local_hosts;
+use super::console;
+use super::local_hosts::local_hosts;
 use crate::model::{Service, Task};
 use crate::networks::{self, aliases};
 use crate::routes::{Obstacles, publishes, routes};

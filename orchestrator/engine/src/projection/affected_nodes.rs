@@ -8,8 +8,8 @@ use proto_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::model::Service;
-use super::state::State;
+use crate::model::Service;
+use crate::state::State;
 
 /// The nodes whose assignment sets may have changed.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,10 +10,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use super::model::{Service, Task};
 use super::overlay::overlay_nodes;
-use super::state::State;
-use super::{discovery, exports, gateway, networks};
+use super::{discovery, exports, gateway};
+use crate::model::{Service, Task};
+use crate::networks;
+use crate::state::State;
 
 /// Failures in a row after which clients of a service address are refused, instead of waiting for the next start.
 const CRASH_LOOP_FAILURES: u32 = 3;

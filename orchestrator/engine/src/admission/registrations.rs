@@ -1,16 +1,14 @@
-//! What the endpoint table tells clients of Consul, Eureka and Cloud Map, and which registrations State takes.
+//! Which registrations by clients of Consul and Eureka State takes, within the share of each project.
 
 use proto_model::discovery::{
-    REGISTRATION_BYTES_PER_NODE_MAX, REGISTRATION_BYTES_PER_PROJECT_MAX, Registration, Registrations, ServiceDiscovery,
-    is_within_limits,
+    REGISTRATION_BYTES_PER_NODE_MAX, REGISTRATION_BYTES_PER_PROJECT_MAX, Registration, Registrations, is_within_limits,
 };
 use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot, TaskId};
 use proto_model::node::NodeConditions;
 use proto_model::pool::Pool;
-use proto_model::spec::Protocol;
 use std::collections::BTreeMap;
 
-use crate::admission::pools::raise;
+use super::pools::raise;
 use crate::model::{Service, Task};
 use crate::placement::filter::Bytes;
 use crate::state::{POOLS, State};
@@ -18,29 +16,6 @@ use crate::state::{POOLS, State};
 /// Tasks that are listed may exceed a limit by one part in this many. A change of status can make a registration
 /// longer, and must still reach the clients.
 const HEADROOM_PARTS: u64 = 8;
-
-pub(crate) fn of_service(service: &Service) -> Option<ServiceDiscovery> {
-    let spec = Some(&service.spec).filter(|spec| !spec.discovery.is_empty())?;
-    let exposed = spec.expose.iter().map(|exposed| (exposed.port, exposed.protocol));
-    let published = spec.ports.iter().map(|published| (published.target, published.protocol));
-    let routed = spec.routes.iter().map(|route| (route.port, Protocol::Tcp));
-    let mut ports = exposed.chain(published).chain(routed);
-    // A one-off task must not get the clients that find its original by a tag.
-    let labels = spec.discovery_labels().filter(|_| !service.is_one_off());
-    Some(ServiceDiscovery {
-        apis: spec.discovery.clone(),
-        one_off: service.is_one_off(),
-        labels: labels.map(|(key, value)| (key.clone(), value.clone())).collect(),
-        port: ports.find(|(port, protocol)| *port != 0 && *protocol == Protocol::Tcp).map(|(port, _)| port),
-    })
-}
-
-/// What the task's node has reported for the APIs that its service still has.
-pub(crate) fn registrations_of(state: &State, task: &Task) -> Vec<Registration> {
-    let reported = state.node(task.node).and_then(|node| node.conditions.registrations.get(&task.id));
-    let is_on = |api| state.service(&task.service).is_some_and(|service| service.spec.discovery.contains(api));
-    reported.into_iter().flatten().filter(|registration| is_on(&registration.api)).cloned().collect()
-}
 
 /// Keeps out of the log what a node may not report: other nodes' tasks, and more than the limits allow.
 pub fn retain_admissible(state: &State, node: NodeId, reported: &mut Registrations) {
@@ -99,10 +74,6 @@ pub fn withhold_excess(state: &State, node: NodeId, reported: &mut NodeCondition
 /// The bytes that the project's tasks have registered on all nodes.
 pub fn used(state: &State, project: &ProjectName) -> u64 {
     Tally::of_cluster(state).used(project)
-}
-
-pub fn used_in_all(state: &State) -> u64 {
-    Tally::of_cluster(state).total
 }
 
 /// For `ctl why`: that other nodes do not see what some of the service's tasks have registered.

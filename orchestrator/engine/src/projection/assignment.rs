@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use super::affected_nodes::{AffectedNodes, affected_nodes};
 use super::data_assignment::{self, DataProjection};
-use super::model::Task;
-use super::state::State;
+use crate::model::Task;
+use crate::state::State;
 
 /// What the node should run, those to stop included; `None` when State does not know it.
 pub fn assignments(state: &State, node: NodeId, session: SessionId) -> Option<AssignmentSet> {

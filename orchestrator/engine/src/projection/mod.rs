@@ -1,0 +1,15 @@
+//! Projections of State: what nodes are told.
+//!
+//! Each node gets its own `assignment` set, with the part about data from `data_assignment`; `affected_nodes` says whose
+//! set a change can touch. All nodes get the same `endpoint` table, to which the other modules contribute.
+
+pub mod affected_nodes;
+pub mod assignment;
+pub mod console;
+mod data_assignment;
+pub(crate) mod discovery;
+pub mod endpoint;
+pub mod exports;
+pub mod gateway;
+mod local_hosts;
+pub mod overlay;
