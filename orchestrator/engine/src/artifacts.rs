@@ -19,10 +19,9 @@ use proto_model::spec::{ContainerSpec, ProjectSpec, Upload};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::admission::pools::raise;
+use super::admission::pools;
 use super::model::{Artifact, ArtifactKey, Node, Service};
 use super::outcome::FieldProblem;
-use super::placement::filter::Bytes;
 use super::state::{POOLS, SHIPPING, State};
 
 /// How long an artifact outlasts the last release that used it. A new one is not part of a release yet, either.
@@ -138,7 +137,7 @@ pub fn used(state: &State, project: &ProjectName) -> u64 {
 
 /// What counts towards the limit on the sum, also of projects that have only uploaded so far. A project counts with at
 /// most its share, or its renewals could take the room of all others.
-fn counted_in_all(state: &State) -> u64 {
+pub(crate) fn counted_in_all(state: &State) -> u64 {
     let projects = BTreeSet::from_iter(state.artifacts().map(|(key, _)| &key.project));
     sum(projects.into_iter().map(|project| used(state, project).min(state.share(project, Pool::Images))))
 }
@@ -206,17 +205,8 @@ pub fn no_room(state: &State, project: &ProjectName) -> String {
 }
 
 fn tighter_limit(state: &State, project: &ProjectName) -> (String, String) {
-    let (share, limit) = (state.share(project, Pool::Images), state.pool_limit(Pool::Images));
-    let is_share = share.saturating_sub(used(state, project)) <= limit.saturating_sub(counted_in_all(state));
-    let what = match is_share {
-        true => format!("its share of {}", Bytes(share)),
-        false => format!("the limit of {} for all projects", Bytes(limit)),
-    };
-    let remedy = format!(
-        "those that no kept release uses are removed after an hour; make them smaller, or {}",
-        raise(is_share.then_some(project), Pool::Images)
-    );
-    (what, remedy)
+    let (what, raise) = pools::tighter_limit(state, project, Pool::Images, used(state, project), counted_in_all(state));
+    (what, format!("those that no kept release uses are removed after an hour; make them smaller, or {raise}"))
 }
 
 /// A project that is over a limit may not apply a release with more bytes than any that it keeps.

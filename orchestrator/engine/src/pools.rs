@@ -18,7 +18,11 @@ pub fn used(state: &State, project: &ProjectName, pool: Pool) -> u64 {
     }
 }
 
+/// What admission compares with the limit for all projects.
 pub fn used_by_all(state: &State, pool: Pool) -> u64 {
+    if pool == Pool::Images {
+        return artifacts::counted_in_all(state);
+    }
     let shared = if pool == Pool::Files { files_used(state, None) } else { 0 };
     state.project_names().into_iter().map(|project| used(state, project, pool)).fold(shared, u64::saturating_add)
 }

@@ -63,9 +63,12 @@ async fn an_upload_is_stopped_at_the_share_of_its_project_whatever_size_it_claim
     set_share(3 * MIB).await;
     assert_eq!(upload(&deployer, "shop", 1, 2 * MIB, 1).await, "");
     let honest = upload(&deployer, "shop", 2, 2 * MIB, 2 * MIB).await;
-    assert!(honest.starts_with("before the transfer") && honest.contains("its share of 3.0 MiB"), "{honest}");
+    assert!(honest.starts_with("before the transfer") && honest.contains("the project's share of 3.0 MiB"), "{honest}");
     let false_claim = upload(&deployer, "shop", 2, 2 * MIB, 1).await;
-    assert!(false_claim.starts_with("node ") && false_claim.contains("its share of 3.0 MiB"), "{false_claim}");
+    assert!(
+        false_claim.starts_with("node ") && false_claim.contains("the project's share of 3.0 MiB"),
+        "{false_claim}"
+    );
     let stored = fs::read_dir(site.dir.path().join("node/artifacts/shop")).expect("the node has a store");
     assert_eq!(stored.count(), 2, "only the layer and the manifest of the first upload");
     assert_eq!(upload(&admin, "blog", 2, 2 * MIB, 1).await, "");

@@ -133,6 +133,22 @@ pub fn raise(project: Option<&ProjectName>, pool: Pool) -> String {
     format!("ask an admin to raise the limit with `{command}`")
 }
 
+/// Names the limit that leaves less room, the project's share or that for all, and says how it is raised.
+pub(crate) fn tighter_limit(
+    state: &State,
+    project: &ProjectName,
+    pool: Pool,
+    used: u64,
+    by_all: u64,
+) -> (String, String) {
+    let (share, limit) = (state.share(project, pool), state.pool_limit(pool));
+    if share.saturating_sub(used) <= limit.saturating_sub(by_all) {
+        (format!("the project's share of {}", Bytes(share)), raise(Some(project), pool))
+    } else {
+        (format!("the limit of {} for all projects", Bytes(limit)), raise(None, pool))
+    }
+}
+
 fn admit_growth(
     state: &State,
     project: Option<&ProjectName>,

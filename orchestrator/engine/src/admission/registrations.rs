@@ -8,9 +8,8 @@ use proto_model::node::NodeConditions;
 use proto_model::pool::Pool;
 use std::collections::BTreeMap;
 
-use super::pools::raise;
+use super::pools::tighter_limit;
 use crate::model::{Service, Task};
-use crate::placement::filter::Bytes;
 use crate::state::{POOLS, State};
 
 /// Tasks that are listed may exceed a limit by one part in this many. A change of status can make a registration
@@ -81,17 +80,11 @@ pub(crate) fn unlisted(state: &State, service: &Service) -> Option<String> {
     let is_unlisted = |id, node| state.node(node).is_some_and(|node| node.conditions.unlisted_tasks.contains(&id));
     let count = state.tasks_of(&service.key).filter(|task| is_unlisted(task.id, task.node)).count();
     let tally = (count > 0).then(|| Tally::of_cluster(state))?;
-    let (project, pool) = (&service.key.project, Pool::Registrations);
-    let (share, limit) = (state.share(project, pool), state.pool_limit(pool));
-    let is_share = share.saturating_sub(tally.used(project)) <= limit.saturating_sub(tally.total);
-    let what = match is_share {
-        true => format!("the project's share of {}", Bytes(share)),
-        false => format!("the limit of {} for all projects", Bytes(limit)),
-    };
+    let project = &service.key.project;
+    let (what, raise) = tighter_limit(state, project, Pool::Registrations, tally.used(project), tally.total);
     Some(format!(
         "clients on other nodes do not see the latest registrations of {count} of its tasks, which would exceed \
-         {what}; use fewer tags and less metadata, or {}",
-        raise(is_share.then_some(project), pool)
+         {what}; use fewer tags and less metadata, or {raise}"
     ))
 }
 

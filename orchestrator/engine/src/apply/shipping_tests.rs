@@ -81,7 +81,7 @@ fn images_have_a_share_and_a_sum_in_which_a_shared_layer_counts_once() {
     world.done(measured("shop", 'a', '1', share, 1));
     world.done(measured("shop", 'b', '1', share, 1));
     assert_eq!(used(&world.0, &project("shop")), share);
-    assert!(world.refused(measured("shop", 'c', '2', 1, 1)).to_string().contains("its share of 200.0 GiB"));
+    assert!(world.refused(measured("shop", 'c', '2', 1, 1)).to_string().contains("the project's share of 200.0 GiB"));
     for other in 1..Pool::Images.default_limit() / share {
         world.done(measured(&format!("p{other}"), 'a', '1', share, 1));
     }
