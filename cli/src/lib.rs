@@ -1,6 +1,6 @@
 //! ctl, the command line client that runs Compose files on a cluster.
 //!
-//! `args` defines the command line, `command/` has one file per command, `client` calls the API, `output/` formats, and
+//! `args` defines the command line, `command/` has one module per command, `client` calls the API, `output/` formats, and
 //! `complete/` does tab completion. The crate `compose` turns Compose files into a spec. Only `dev/`, the one-node
 //! cluster, imports the server and the agent, and it exists on Linux only.
 
@@ -31,10 +31,12 @@ pub mod process;
 mod remote;
 pub mod session;
 pub mod ship;
+mod stored;
 pub mod time;
 pub mod token_text;
 mod tty;
 mod unknown;
+pub mod wait;
 
 use std::ffi::OsString;
 use std::io::{self, Write};
@@ -112,7 +114,7 @@ fn with_grouped_help(words: &[OsString], error: clap::Error) -> clap::Error {
 pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     let ended = run(session, command).await;
     ended.unwrap_or_else(|failure| {
-        command::report::failure(&mut session.terminal, command, &failure);
+        wait::report::failure(&mut session.terminal, command, &failure);
         report(&mut session.terminal, &failure);
         failure.exit
     })
@@ -165,14 +167,14 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             OperatorCommand::Revoke(revoke) => command::operator::revoke(session, &revoke.name).await,
         },
         Command::Server(args) => match &args.command {
-            ServerCommand::Backup(backup) => Box::pin(command::backup::run(session, backup)).await,
+            ServerCommand::Backup(backup) => Box::pin(command::server::backup::run(session, backup)).await,
             #[cfg(target_os = "linux")]
             ServerCommand::Restore(args) => {
-                Box::pin(command::restore::run(session, Some(&args.file), &[], &args.recovery)).await
+                Box::pin(command::cluster::restore::run(session, Some(&args.file), &[], &args.recovery)).await
             }
             #[cfg(target_os = "linux")]
             ServerCommand::Recover(args) => {
-                Box::pin(command::restore::run(session, None, &args.skip_entry, &args.recovery)).await
+                Box::pin(command::cluster::restore::run(session, None, &args.skip_entry, &args.recovery)).await
             }
             #[cfg(not(target_os = "linux"))]
             ServerCommand::Restore(_) | ServerCommand::Recover(_) => Err(Failure::needs_linux()),
@@ -180,34 +182,36 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             ServerCommand::Remove(one) => command::server::remove(session, &one.server).await,
         },
         Command::Node(args) => match &args.command {
-            NodeCommand::Drain(drain) => Box::pin(command::drain::run(session, drain)).await,
-            NodeCommand::Activate(names) => command::drain::activate(session, &names.nodes).await,
+            NodeCommand::Drain(drain) => Box::pin(command::node::drain::run(session, drain)).await,
+            NodeCommand::Activate(names) => command::node::drain::activate(session, &names.nodes).await,
             NodeCommand::ConfirmLost(names) => command::node::confirm_lost(session, &names.nodes).await,
             NodeCommand::Label(label) => command::node::label(session, label).await,
             NodeCommand::Revoke(revoke) => command::node::revoke(session, &revoke.node).await,
             NodeCommand::Remove(remove) => command::node::remove(session, remove).await,
         },
         Command::Gateway(args) => Box::pin(command::gateway::run(session, &args.command)).await,
-        Command::Rebalance(args) => command::drain::rebalance(session, args).await,
+        Command::Rebalance(args) => command::node::drain::rebalance(session, args).await,
         Command::Volume(args) => Box::pin(command::volume::run(session, &args.command)).await,
-        Command::Backup(args) => Box::pin(command::backups::run(session, &args.command)).await,
+        Command::Backup(args) => Box::pin(command::backup::run(session, &args.command)).await,
         Command::HandBack(args) => Box::pin(command::take_over::hand_back(session, args)).await,
         Command::Hosts(args) => match &args.command {
             ClusterCommand::Init(init) if let Some(destination) = &init.destination => {
-                Box::pin(command::set_up::init(session, destination, init)).await
+                Box::pin(command::cluster::set_up::init(session, destination, init)).await
             }
-            ClusterCommand::Add(add) => Box::pin(command::set_up::add(session, add)).await,
-            ClusterCommand::Upgrade(upgrade) => Box::pin(command::upgrade::run(session, upgrade)).await,
+            ClusterCommand::Add(add) => Box::pin(command::cluster::set_up::add(session, add)).await,
+            ClusterCommand::Upgrade(upgrade) => Box::pin(command::cluster::upgrade::run(session, upgrade)).await,
             #[cfg(target_os = "linux")]
-            ClusterCommand::Install(install) => command::install::install(session, install),
+            ClusterCommand::Install(install) => command::cluster::install::install(session, install),
             #[cfg(target_os = "linux")]
-            ClusterCommand::Uninstall(install) => Box::pin(command::install::uninstall(session, install)).await,
+            ClusterCommand::Uninstall(install) => {
+                Box::pin(command::cluster::install::uninstall(session, install)).await
+            }
             #[cfg(target_os = "linux")]
-            ClusterCommand::Init(init) => Box::pin(command::cluster::init(session, init)).await,
+            ClusterCommand::Init(init) => Box::pin(command::cluster::local::init(session, init)).await,
             #[cfg(target_os = "linux")]
-            ClusterCommand::Join(join) => Box::pin(command::cluster::join(session, join)).await,
+            ClusterCommand::Join(join) => Box::pin(command::cluster::local::join(session, join)).await,
             #[cfg(target_os = "linux")]
-            ClusterCommand::Leave(leave) => Box::pin(command::leave::run(session, leave)).await,
+            ClusterCommand::Leave(leave) => Box::pin(command::cluster::leave::run(session, leave)).await,
             #[cfg(not(target_os = "linux"))]
             ClusterCommand::Init(_) => {
                 let hint = "to set up a Linux host over SSH, run `ctl cluster init USER@HOST`";
@@ -218,9 +222,9 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
             | ClusterCommand::Leave(_)
             | ClusterCommand::Install(_)
             | ClusterCommand::Uninstall(_) => Err(Failure::needs_linux()),
-            ClusterCommand::Adopt(adopt) => Box::pin(command::adopt::run(session, adopt)).await,
-            ClusterCommand::Settings(settings) => command::settings::run(session, settings).await,
-            ClusterCommand::RotateKey(rotate) => command::rotate_key::run(session, rotate).await,
+            ClusterCommand::Adopt(adopt) => Box::pin(command::cluster::adopt::run(session, adopt)).await,
+            ClusterCommand::Settings(settings) => command::cluster::settings::run(session, settings).await,
+            ClusterCommand::RotateKey(rotate) => command::cluster::rotate_key::run(session, rotate).await,
         },
         Command::Doctor(args) => Box::pin(command::doctor::run(session, args)).await,
         Command::Context(args) => match &args.command {

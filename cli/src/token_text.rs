@@ -83,7 +83,7 @@ fn unreadable(shown: &str, error: &io::Error) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::fake::session;
+    use crate::command::tests::fake::session;
 
     fn message(given: Result<Option<TokenText>, Failure>) -> String {
         match given {

@@ -1,19 +1,17 @@
 //! `ctl alert`: channels and silences.
 
-use proto::command;
 use proto::limits::CHANNEL_URL_MAX_BYTES;
-use proto::v1;
+use proto::{command, v1};
 use serde_json::json;
 
-use super::stored;
 use crate::args::{AlertAddArgs, AlertCommand, Format, SettingsListArgs, SilenceArgs};
 use crate::exit::{Exit, Failure};
-use crate::name;
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::{age, age_since, rfc3339};
+use crate::{name, stored};
 
 pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, Failure> {
     match command {

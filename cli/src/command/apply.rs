@@ -6,15 +6,11 @@ use super::take_over;
 use std::collections::BTreeSet;
 
 use compose::Loaded;
-use proto::command;
 use proto::id::ServiceName;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
 use proto::states::{ServiceChange, VolumeState};
-use proto::v1;
+use proto::{command, v1};
 
-use super::readiness::WaitGoal;
-use super::wait::{self, WaitOutcome};
-use super::{report, submit};
 use crate::args::{ApplyArgs, DataFormat, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -22,7 +18,9 @@ use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::{jobs, views};
 use crate::session::Session;
-use crate::ship::Purpose;
+use crate::ship::{Purpose, submit};
+use crate::wait::readiness::WaitGoal;
+use crate::wait::{self, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
     if args.dry_run {
@@ -120,7 +118,7 @@ async fn await_release(
     let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(spec, answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
-        let routed = Box::pin(super::routes::urls(session, client, spec)).await;
+        let routed = Box::pin(super::get::routes::urls(session, client, spec)).await;
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
         say_anonymous_volumes(session, spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);

@@ -7,7 +7,6 @@ use proto::states::VolumeState;
 
 use proto::v1;
 
-use super::wait::{self, WaitOutcome};
 use crate::args::{Deletable, DeleteArgs, ManifestArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -16,6 +15,7 @@ use crate::name::{self, ResolvedName, full, plural, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::volumes::title;
 use crate::session::Session;
+use crate::wait::{self, WaitOutcome};
 
 pub async fn run(session: &mut Session, args: &DeleteArgs) -> Result<Exit, Failure> {
     match (args.kind, &args.name, &args.file) {

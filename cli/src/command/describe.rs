@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 
 use clap::ValueEnum;
-use proto::command;
 use proto::hint::CommandLine;
 use proto::states::SlotState;
-use proto::v1;
+use proto::{command, v1};
 use serde_json::{Value, json};
 
 use crate::args::{DescribeArgs, Kind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::name::object::Object;
 use crate::name::runs::Run;
-use crate::name::thing::Thing;
 use crate::name::{self, Scope, full};
 use crate::output::port_runs::runs;
 use crate::output::size::bytes;
@@ -76,10 +75,10 @@ fn kind_and_name<'a>(
         };
         return Ok((kind.map_err(unknown)?, name));
     }
-    let kind = match Thing::any(first, scope, snapshot) {
-        Ok((Thing::Service(_), _)) => Kind::Services,
-        Ok((Thing::Project(_), _)) => Kind::Projects,
-        Ok((Thing::Node { .. }, _)) => Kind::Nodes,
+    let kind = match Object::any(first, scope, snapshot) {
+        Ok((Object::Service(_), _)) => Kind::Services,
+        Ok((Object::Project(_), _)) => Kind::Projects,
+        Ok((Object::Node { .. }, _)) => Kind::Nodes,
         Err(_) if volume(first, scope, snapshot).is_ok() => Kind::Volumes,
         Err(_) if server(first, snapshot).is_ok() => Kind::Servers,
         Err(_) if service_or_task(first, Kind::Tasks, scope, snapshot).is_ok() => Kind::Tasks,
@@ -183,7 +182,7 @@ impl Page {
 }
 
 fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
-    let project = name::thing::project(name, snapshot)?;
+    let project = name::object::project(name, snapshot)?;
     let mut page = Page::of("Project", json::Project::from(project));
     page.title("Project", &project.name, "");
     page.state(&project.state);
@@ -356,7 +355,7 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
 }
 
 fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
-    let node = name::thing::node(name, snapshot)?;
+    let node = name::object::node(name, snapshot)?;
     let info = node.info.clone().unwrap_or_default();
     let (conditions, reserved) = (node.conditions.clone().unwrap_or_default(), node.reserved.unwrap_or_default());
     let mut page = Page::of("Node", json::Node::from(node));

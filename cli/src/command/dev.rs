@@ -17,7 +17,6 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::apply::{self, After, ApplyOptions};
 use super::delete;
 use super::logs::{LogFormat, Printer};
-use super::wait::{self, WaitOutcome};
 use crate::args::{DevArgs, DevCommand, DevDownArgs, DevPlace, ManifestArgs, Waiting};
 use crate::client::logs::Logs;
 use crate::client::{CallError, Client};
@@ -26,12 +25,12 @@ use crate::dev::daemon::Build;
 use crate::dev::home::Home;
 use crate::dev::{checks, daemon};
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
-use crate::name;
 use crate::output::style::{BOLD, DIM, paint};
 use crate::paths::{self, DEFAULT_DEV};
 use crate::session::Session;
 use crate::time::now_ms;
+use crate::wait::{self, WaitOutcome};
+use crate::{manifest_loader, name};
 
 const OPTIONS: ApplyOptions = ApplyOptions {
     waiting: Waiting { no_wait: false, timeout: Duration::from_secs(300) },

@@ -351,7 +351,7 @@ mod tests {
         });
         let name = Name::from_str("web.shop.svc.cluster.local.").expect("a name");
         let message = ask(server, &name, RecordType::A).await.expect("an answer");
-        let (mut session, out, err) = crate::command::fake::session("/".into(), None);
+        let (mut session, out, err) = crate::command::tests::fake::session("/".into(), None);
         let exit = show(&mut session, &message, &name, RecordType::A, "alpha").expect("has records");
         assert_eq!(exit, Exit::Done);
         let want = "\

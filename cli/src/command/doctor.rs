@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::command;
 use proto::finding::{Finding, Level};
 use proto::states::NodeState;
-use proto::v1;
+use proto::{command, v1};
 use serde::Serialize;
 
 use crate::args::{DoctorArgs, Format};
@@ -60,7 +59,7 @@ pub async fn run(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failu
 #[cfg(target_os = "linux")]
 async fn local(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failure> {
     crate::dev::checks::root("a host's agent", "run this command again with sudo, or as root")?;
-    let host = super::host_programs::supervisor(session, args.host.dir.as_deref()).with_configured_dirs()?;
+    let host = super::cluster::host_programs::supervisor(session, args.host.dir.as_deref()).with_configured_dirs()?;
     let report = Box::pin(crate::host::survey::report(&host, &args.host)).await?;
     let format = if args.output.format == Format::Table { Format::Wide } else { args.output.format };
     print(session, format, &report, &Vec::from_iter(report.findings.iter().map(|finding| ("", finding))))

@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use proto::states::ServiceChange;
 use proto::v1::{self, LifecycleAction};
 
-use super::readiness::WaitGoal;
-use super::report;
-use super::wait::{self, WaitOutcome};
 use crate::args::LifecycleArgs;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
+use crate::wait::readiness::WaitGoal;
+use crate::wait::{self, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleAction) -> Result<Exit, Failure> {
     let scope = manifest_loader::scope(session, &args.scope);

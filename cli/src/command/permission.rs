@@ -3,10 +3,10 @@
 use proto::needs::{Grants, words};
 use proto::v1;
 
-use super::stored::{self, Item};
 use crate::args::PermissionCommand;
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+use crate::stored::{self, Item};
 
 pub async fn run(session: &mut Session, command: &PermissionCommand) -> Result<Exit, Failure> {
     let (args, is_grant) = match command {

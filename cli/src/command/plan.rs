@@ -2,13 +2,11 @@
 //!
 //! Changes nothing, and any server can answer. The server simulates the apply on a copy of its state.
 
-use proto::command;
 use proto::hint::CommandLine;
 use proto::spec::{DirectoryMode, ProjectSpec};
 use proto::states::ServiceChange;
-use proto::v1;
+use proto::{command, v1};
 
-use super::submit::{self, Prepared};
 use crate::args::{Format, PlanArgs};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -19,6 +17,7 @@ use crate::output::{timetable, volumes};
 use crate::session::Session;
 use crate::ship::Purpose;
 use crate::ship::paths::PathReport;
+use crate::ship::submit::{self, Prepared};
 
 /// The JSON and YAML output.
 #[derive(serde::Serialize)]

@@ -3,10 +3,10 @@
 use proto::limits::PASSWORD_MAX_BYTES;
 use proto::v1;
 
-use super::stored::{self, Item, for_whom};
 use crate::args::{LoginArgs, RegistryCommand};
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+use crate::stored::{self, Item, for_whom};
 
 pub async fn run(session: &mut Session, command: &RegistryCommand) -> Result<Exit, Failure> {
     match command {

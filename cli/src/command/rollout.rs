@@ -8,9 +8,6 @@ use proto::compat::causes;
 use proto::states::{RolloutStatus, ServiceState, SlotState};
 use proto::{command, v1};
 
-use super::readiness::WaitGoal;
-use super::report;
-use super::wait::{self, WaitOutcome};
 use crate::args::{Format, InProject, RolloutArgs, RolloutCommand, RolloutShowArgs, RolloutSteerArgs, RolloutUndoArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -22,6 +19,8 @@ use crate::output::table::{Cell, Table, one_line};
 use crate::output::views;
 use crate::session::Session;
 use crate::time::age_since;
+use crate::wait::readiness::WaitGoal;
+use crate::wait::{self, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Failure> {
     match &args.command {

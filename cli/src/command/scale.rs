@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::readiness::WaitGoal;
-use super::wait::{self, WaitOutcome};
 use crate::args::ScaleArgs;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, ResolvedName, full, plural};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
+use crate::wait::readiness::WaitGoal;
+use crate::wait::{self, WaitOutcome};
 
 pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failure> {
     let typed = args.changes.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>()?;

@@ -6,10 +6,10 @@ use std::process::{Command, Stdio};
 use proto::limits::BLOB_MAX_BYTES;
 use proto::v1;
 
-use super::stored::{self, Item, for_whom};
 use crate::args::{ForProjects, SecretCommand, SecretCreateArgs};
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+use crate::stored::{self, Item, for_whom};
 use crate::time::rfc3339;
 
 pub async fn run(session: &mut Session, command: &SecretCommand) -> Result<Exit, Failure> {

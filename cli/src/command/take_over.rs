@@ -14,15 +14,14 @@ use proto::spec::ProjectSpec;
 use proto::v1::{self, TakeOverStep};
 
 use super::delete::confirm;
-use super::submit;
-use super::wait::{self, WaitOutcome};
 use crate::args::{HandBackArgs, ShipArgs};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::name;
 use crate::output::volumes;
 use crate::session::Session;
-use crate::ship::Purpose;
+use crate::ship::{Purpose, submit};
+use crate::wait::{self, WaitOutcome};
 use compose::Loaded;
 
 /// How long the node may take to report that Compose's containers have stopped.

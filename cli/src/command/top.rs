@@ -8,7 +8,7 @@ use crate::args::{Format, TopArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::{self, Scope, thing};
+use crate::name::{self, Scope, object};
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::table::cut;
 use crate::output::usage::{self, UsageRow};
@@ -81,10 +81,10 @@ async fn measure(
         }
     };
     let named = only.filter(|_| !nodes_only).map(|text| name::find(text, scope, &snapshot)).transpose()?;
-    let node = only.filter(|_| nodes_only).map(|text| thing::node(text, &snapshot)).transpose()?;
+    let node = only.filter(|_| nodes_only).map(|text| object::node(text, &snapshot)).transpose()?;
     let project = match (&named, &scope.asked) {
         (Some(named), _) => named.key.project.clone(),
-        (None, Some(project)) => thing::project(project, &snapshot)?.name.clone(),
+        (None, Some(project)) => object::project(project, &snapshot)?.name.clone(),
         (None, None) => String::new(),
     };
     let (span_ms, whole) = (args.since.unwrap_or(HISTORY).as_millis() as u64, args.since.is_some());

@@ -2,15 +2,14 @@
 //!
 //! The server writes the explanation; this resolves the name and formats the output.
 
-use proto::command;
 use proto::hint::CommandLine;
-use proto::v1;
+use proto::{command, v1};
 
-use super::routes;
+use super::get::routes;
 use crate::args::{WhyArgs, WhyKind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::thing::Thing;
+use crate::name::object::Object;
 use crate::name::{self, Scope, full, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{one_line, wrap};
@@ -28,7 +27,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let is_caller = |word: &&str| ["job", "run"].contains(word) && name::find(word, &scope, &snapshot).is_ok();
     let caller = args.words.first().map(String::as_str).filter(is_caller).filter(|word| *word != name);
     let kind = caller.map(WhyKind::Reach).or(kind);
-    let (thing, others) = match meant(kind, name, &scope, &snapshot) {
+    let (object, others) = match meant(kind, name, &scope, &snapshot) {
         found
             if kind == Some(WhyKind::Route)
                 || name.contains("://")
@@ -39,7 +38,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         }
         found => found?,
     };
-    let (mut request, mut title) = (question(&thing), thing.to_string());
+    let (mut request, mut title) = (question(&object), object.to_string());
     if let Some(WhyKind::Reach(caller)) = kind {
         // The first word may as well be a mistyped kind.
         let hint = "to ask about one thing, use `ctl why [service|project|node] NAME`. With two names, `ctl \
@@ -60,7 +59,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
             command!("{} why {}", ctl, other.arguments())
         ));
     }
-    let more = more(&thing, &snapshot);
+    let more = more(&object, &snapshot);
     session.terminal.say(&format!("\n{} {}", paint(DIM, "more:"), command!("{} {}", ctl, more)));
     Ok(Exit::Done)
 }
@@ -78,23 +77,23 @@ fn meant(
     name: &str,
     scope: &Scope,
     snapshot: &v1::Snapshot,
-) -> Result<(Thing, Vec<Thing>), Failure> {
-    let thing = match kind {
-        None | Some(WhyKind::Route) => return Thing::any(name, scope, snapshot),
-        Some(WhyKind::Service | WhyKind::Reach(_)) => Thing::Service(name::find(name, scope, snapshot)?),
-        Some(WhyKind::Project) => Thing::project(name, snapshot)?,
-        Some(WhyKind::Node) => Thing::node(name, snapshot)?,
+) -> Result<(Object, Vec<Object>), Failure> {
+    let object = match kind {
+        None | Some(WhyKind::Route) => return Object::any(name, scope, snapshot),
+        Some(WhyKind::Service | WhyKind::Reach(_)) => Object::Service(name::find(name, scope, snapshot)?),
+        Some(WhyKind::Project) => Object::project(name, snapshot)?,
+        Some(WhyKind::Node) => Object::node(name, snapshot)?,
     };
-    Ok((thing, Vec::new()))
+    Ok((object, Vec::new()))
 }
 
-fn question(thing: &Thing) -> v1::WhyRequest {
-    match thing {
-        Thing::Service(found) => {
+fn question(object: &Object) -> v1::WhyRequest {
+    match object {
+        Object::Service(found) => {
             v1::WhyRequest { service: Some(found.key.clone()), slot: found.slot, ..Default::default() }
         }
-        Thing::Project(name) => v1::WhyRequest { project: name.clone(), ..Default::default() },
-        Thing::Node { id, .. } => v1::WhyRequest { node: id.clone(), ..Default::default() },
+        Object::Project(name) => v1::WhyRequest { project: name.clone(), ..Default::default() },
+        Object::Node { id, .. } => v1::WhyRequest { node: id.clone(), ..Default::default() },
     }
 }
 
@@ -131,15 +130,15 @@ fn detail(line: &str, width: Option<usize>) -> Vec<String> {
 }
 
 /// The most useful follow-up command to suggest.
-fn more(thing: &Thing, snapshot: &v1::Snapshot) -> CommandLine {
-    match thing {
-        Thing::Project(name) => command!("ps -p {}", name),
-        Thing::Node { host, .. } => command!("describe node {}", host),
-        Thing::Service(found) if runs::job(snapshot, &found.key).is_some() => command!("get runs {}", found),
-        Thing::Service(found) if runs::find(snapshot, &found.key).is_some_and(|run| run.had_container()) => {
+fn more(object: &Object, snapshot: &v1::Snapshot) -> CommandLine {
+    match object {
+        Object::Project(name) => command!("ps -p {}", name),
+        Object::Node { host, .. } => command!("describe node {}", host),
+        Object::Service(found) if runs::job(snapshot, &found.key).is_some() => command!("get runs {}", found),
+        Object::Service(found) if runs::find(snapshot, &found.key).is_some_and(|run| run.had_container()) => {
             command!("logs --tail 50 {}", found)
         }
-        Thing::Service(found) => {
+        Object::Service(found) => {
             let is_it =
                 |t: &&v1::Task| t.service.as_ref() == Some(&found.key) && found.slot.is_none_or(|slot| t.slot == slot);
             let mut tasks = snapshot.tasks.iter().filter(is_it).peekable();

@@ -8,7 +8,7 @@ use super::ask::{ClusterNames, value};
 use super::names::offered;
 use super::{answer, script};
 use crate::args::Shell;
-use crate::command::fake::{service, shop, task};
+use crate::command::tests::fake::{service, shop, task};
 use crate::name::Scope;
 use crate::name::kind::NameKind;
 

@@ -143,7 +143,7 @@ pub async fn stop(home: &Home) -> Result<(), Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::command::fake::{World, service, shop};
+    use crate::command::tests::fake::{World, service, shop};
     use std::collections::BTreeMap;
 
     fn config(dir: &std::path::Path) -> (Home, DevConfig) {

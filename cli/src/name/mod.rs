@@ -3,12 +3,11 @@
 //! Pure. An ambiguous name is an error that lists the candidates.
 
 pub mod kind;
+pub mod object;
 pub mod runs;
-pub mod thing;
 
-use proto::command;
 use proto::names::TypedName;
-use proto::v1;
+use proto::{command, v1};
 
 use crate::exit::{Exit, Failure};
 

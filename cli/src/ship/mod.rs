@@ -2,7 +2,7 @@
 //!
 //! `cluster` is what the cluster has said about the project. `paths/` decides and uploads files and directories; `images`
 //! chooses where each image comes from, `builds` builds, `node_engine` on a node, and `upload` sends layers.
-//! `permissions` and `logins` ask for what the project lacks. `command::submit` puts them in order.
+//! `permissions` and `logins` ask for what the project lacks. `submit` puts them in order.
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
 pub mod builds;
@@ -13,6 +13,7 @@ mod logins;
 mod node_engine;
 pub mod paths;
 pub mod permissions;
+pub(crate) mod submit;
 mod upload;
 
 use crate::args::ShipArgs;

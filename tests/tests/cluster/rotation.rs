@@ -5,17 +5,18 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent::runtime::fake::FakeRuntime;
 use cli::args::{Args, Target};
 use cli::client::Client;
-use cli::command::wait::Watch;
 use cli::output::{Buffer, Terminal};
 use cli::paths::Places;
 use cli::session::Session;
+use cli::wait::Watch;
 use proto::peer::{StoredIdentity, explain};
 use proto::revision::Wall;
 use proto::v1;

@@ -7,10 +7,10 @@ use proto::v1;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{LinkArgs, PublishArgs};
-use crate::command::stored;
 use crate::exit::{Failure, cannot};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
+use crate::stored;
 use crate::time::age;
 
 const FILE_MAX_BYTES: usize = 24 << 10;

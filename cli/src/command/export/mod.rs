@@ -7,12 +7,12 @@ use proto::export::Signal;
 use proto::v1;
 use serde_json::json;
 
-use super::stored;
 use crate::args::{ExportAddArgs, ExportCommand, Format, SettingsListArgs};
 use crate::exit::{Exit, Failure};
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
+use crate::stored;
 use crate::time::rfc3339;
 
 pub async fn run(session: &mut Session, command: &ExportCommand) -> Result<Exit, Failure> {

@@ -9,8 +9,8 @@ use proto::id::ServiceKey;
 use proto::v1;
 
 use crate::args::ExportAddArgs;
-use crate::command::stored;
 use crate::exit::Failure;
+use crate::stored;
 
 pub(super) fn of(args: &ExportAddArgs) -> Result<v1::PutExportRequest, Failure> {
     if args.name.contains("://") {

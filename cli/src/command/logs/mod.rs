@@ -9,10 +9,9 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use anstyle::Style;
-use proto::command;
 use proto::id::TaskId;
 use proto::log_lines::Line;
-use proto::v1;
+use proto::{command, v1};
 use regex_automata::dfa::{Automaton, dense};
 use regex_automata::nfa::thompson;
 use regex_automata::util::syntax;
@@ -22,7 +21,7 @@ use crate::client::logs::Logs;
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
-use crate::name::{self, Scope, runs, thing};
+use crate::name::{self, Scope, object, runs};
 use crate::output::Terminal;
 use crate::output::style::{DIM, PALETTE, PLAIN, paint};
 use crate::session::Session;
@@ -159,11 +158,11 @@ fn conclude(session: &mut Session, missing: Vec<LogGap>) -> Result<Exit, Failure
 pub(super) fn targets(names: &[String], scope: &Scope, snapshot: &v1::Snapshot) -> Result<Vec<v1::LogTarget>, Failure> {
     let whole = |project: &str| v1::LogTarget { project: project.to_owned(), ..v1::LogTarget::default() };
     if let (true, Some(project)) = (names.is_empty(), scope.project()) {
-        return Ok(vec![whole(&thing::project(project, snapshot)?.name)]);
+        return Ok(vec![whole(&object::project(project, snapshot)?.name)]);
     }
     let target = |text: &String| match name::find(text, scope, snapshot) {
         Ok(found) => Ok(v1::LogTarget { project: found.key.project, service: found.key.service, slot: found.slot }),
-        Err(_) if scope.asked.is_none() && thing::project(text, snapshot).is_ok() => Ok(whole(text)),
+        Err(_) if scope.asked.is_none() && object::project(text, snapshot).is_ok() => Ok(whole(text)),
         Err(failure) => Err(failure),
     };
     names.iter().map(target).collect()

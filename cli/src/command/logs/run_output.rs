@@ -2,18 +2,17 @@
 
 use std::time::Duration;
 
-use proto::command;
-use proto::v1;
+use proto::{command, v1};
 use tokio::time::{Instant, sleep};
 
 use super::{Printer, previous};
 use crate::args::LogsArgs;
 use crate::client::Client;
-use crate::command::wait::Watch;
 use crate::exit::{Exit, Failure};
 use crate::name::full;
 use crate::name::runs::{self, Run};
 use crate::session::Session;
+use crate::wait::Watch;
 
 /// While a container is being removed, its output may be in neither place.
 const KEPT_WITHIN: Duration = Duration::from_secs(10);

@@ -1,14 +1,13 @@
 //! Finds the copy of a volume that a command line means.
 
-use proto::command;
 use proto::inventory::is_path;
 use proto::states::{NodeState, VolumeState};
-use proto::v1;
+use proto::{command, v1};
 
 use crate::args::VolumeChoice;
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::name::thing;
+use crate::name::object;
 use crate::output::volumes::{describe_copy, host, title};
 use crate::session::Session;
 
@@ -30,7 +29,7 @@ impl ChosenVolume {
 
 /// The node that a volume is to go to.
 pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, Failure> {
-    let node = thing::node(name, snapshot)?;
+    let node = object::node(name, snapshot)?;
     let info = node.info.clone().unwrap_or_default();
     match node.state() {
         Some(NodeState::Ready) => Ok(info),
@@ -39,7 +38,7 @@ pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, F
 }
 
 pub(super) fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
-    thing::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
+    object::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
 }
 
 /// The cluster, with all volumes that its nodes have.
@@ -95,7 +94,7 @@ pub(super) async fn choose(
     let client = session.client().await?;
     let (snapshot, _) = inventory(&client, "", false).await?;
     let node =
-        choice.node.as_deref().map(|name| thing::node(name, &snapshot)).transpose()?.and_then(|n| n.info.as_ref());
+        choice.node.as_deref().map(|name| object::node(name, &snapshot)).transpose()?.and_then(|n| n.info.as_ref());
     let mut found = copies(&snapshot, &choice.volume);
     found.retain(|v| node.is_none_or(|node| node.id == v.node));
     let is_current = |v: &&v1::Volume| !matches!(v.state(), Some(VolumeState::Abandoned | VolumeState::Unmanaged));

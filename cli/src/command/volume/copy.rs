@@ -18,20 +18,20 @@ use tokio::time::sleep;
 use tokio_util::io::ReaderStream;
 
 use super::choice::{ChosenVolume, choose, inventory, is_lost, ready_node, say_still_awaited};
+use super::copy_progress::{self, say_previous};
 use super::users::{running_services, until_running};
 use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs, VolumeRestoreArgs};
 use crate::client::Client;
 use crate::client::copies::{CopyCall, CopyEnd};
 use crate::client::streams::TaskStream;
-use crate::command::copy_progress::{self, say_previous};
 use crate::command::delete::agree;
-use crate::command::readiness::WaitGoal;
 use crate::exit::{Exit, Failure};
 use crate::output::volumes;
 use crate::platform::files;
 use crate::session::Session;
 use crate::time::now_ms;
 use crate::tty::{self, EndSignals};
+use crate::wait::readiness::WaitGoal;
 
 const PROLONG_EVERY: Duration = Duration::from_secs(8);
 /// A lock that was not prolonged for so long may have expired; the cluster keeps it for 30 s.

@@ -10,7 +10,7 @@ use super::choice::{ChosenVolume, choose, copies, inventory, project_of, say_sti
 use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
-use crate::name::thing;
+use crate::name::object;
 use crate::output::volumes::{describe_copy, host, size};
 use crate::session::Session;
 
@@ -45,7 +45,7 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
     // With a node, there need not be a copy to choose from.
     let (volume, title) = match &args.choice.node {
         Some(node) => {
-            let info = thing::node(node, &snapshot)?.info.clone().unwrap_or_default();
+            let info = object::node(node, &snapshot)?.info.clone().unwrap_or_default();
             let (project, name) = (project_of(typed, &copies(&snapshot, typed))?.to_owned(), split(typed).1.to_owned());
             (v1::Volume { project, name, node: info.id, ..Default::default() }, format!("{typed} on {}", info.hostname))
         }

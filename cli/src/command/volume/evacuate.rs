@@ -5,10 +5,10 @@ use proto::states::VolumeState;
 use proto::v1;
 
 use super::choice::ChosenVolume;
+use super::copy_progress;
 use super::users::{running_services, until_running};
 use crate::client::Client;
 use crate::client::copies::CopyCall;
-use crate::command::copy_progress;
 use crate::exit::{Exit, Failure};
 use crate::name::full;
 use crate::output::volumes::title;

@@ -3,6 +3,7 @@
 
 mod choice;
 mod copy;
+pub(super) mod copy_progress;
 mod decide;
 pub(super) mod evacuate;
 mod promote;

@@ -1,13 +1,12 @@
 //! `ctl volume promote`: continues on the standby copy of a volume that is lost or missing.
 
-use proto::command;
-use proto::v1;
+use proto::{command, v1};
 
 use super::choice::{ChosenVolume, choose};
+use super::copy_progress;
 use super::users::until_users_run;
 use crate::args::VolumeChoice;
 use crate::client::copies::CopyCall;
-use crate::command::copy_progress;
 use crate::command::delete::agree;
 use crate::exit::{Exit, Failure};
 use crate::session::Session;

@@ -7,11 +7,11 @@ use proto::v1;
 
 use super::choice::{ChosenVolume, is_lost};
 use crate::client::Client;
-use crate::command::readiness::WaitGoal;
-use crate::command::wait::{self, WaitOutcome};
 use crate::exit::{Exit, Failure};
 use crate::output::volumes::describe_copy;
 use crate::session::Session;
+use crate::wait::readiness::WaitGoal;
+use crate::wait::{self, WaitOutcome};
 
 const RUNNING_WITHIN: Duration = Duration::from_secs(300);
 

@@ -1,0 +1,107 @@
+//! `ctl backup list` and `ctl backup target list`. Their JSON is stable: fields may only be added.
+
+use proto::v1;
+use serde_json::{Value, json};
+
+use crate::args::{BackupListArgs, Format};
+use crate::command::volume::copy_progress::too_old;
+use crate::exit::{Exit, Failure};
+use crate::output::jobs::cron_text;
+use crate::output::json::{CopyStatus, Cron, List, to_json, to_yaml};
+use crate::output::size::with_unit;
+use crate::output::table::{Table, one_line};
+use crate::session::Session;
+use crate::time::{age_since, ago, now_ms, rfc3339};
+
+pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> Result<Exit, Failure> {
+    let (subject, format) = (args.subject.clone().unwrap_or_default(), args.output.format);
+    let client = session.client().await?;
+    let revision = client.snapshot("", 0).await?.revision;
+    let mut listed = client.backups(&subject.project, args.target.as_deref()).await?;
+    listed.backups.retain(|backup| subject.is_in(backup));
+    let item = |b: &v1::BackupSnapshot| {
+        json!({
+            "name": b.id, "target": b.target, "taken_at": rfc3339(b.at_unix_ms), "project": b.project,
+            "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster, "before_empty_start": b.before_empty_start,
+        })
+    };
+    let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
+    print(session, format, &list, &table(&listed.backups, format == Format::Wide))?;
+    if !listed.problems.is_empty() {
+        return Err(
+            Failure::refused("the list is incomplete: a backup target could not be read").lines(listed.problems)
+        );
+    }
+    if listed.backups.is_empty() {
+        session.terminal.say("there are no backups");
+    }
+    Ok(Exit::Done)
+}
+
+/// As restic shows it.
+pub(super) fn short_id(backup: &v1::BackupSnapshot) -> String {
+    format!("{:.8}", backup.id)
+}
+
+pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
+    let mut table = Table::new(&["SNAPSHOT", "TARGET", "TIME", "AGE", "SIZE", "CLUSTER", "CONTENT"]);
+    let shows_cluster = wide || backups.iter().any(|backup| backup.cluster != backups[0].cluster);
+    for backup in backups {
+        let mark = |key: &str| if backup.before_empty_start.contains_key(key) { " (started empty)" } else { "" };
+        let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}{}", backup.project, mark(key))));
+        table.row(vec![
+            if wide { backup.id.clone() } else { short_id(backup) }.into(),
+            backup.target.as_str().into(),
+            rfc3339(backup.at_unix_ms).map(|time| format!("{time:.19}Z")).unwrap_or_default().into(),
+            age_since(now_ms(), backup.at_unix_ms).into(),
+            with_unit(backup.bytes).into(),
+            if shows_cluster { backup.cluster.as_str() } else { "" }.into(),
+            if backup.project.is_empty() { "the cluster's state".into() } else { volumes.join(", ").into() },
+        ]);
+    }
+    table
+}
+
+pub(super) async fn targets(session: &mut Session, format: Format) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    let v1::Snapshot { revision, at_unix_ms, .. } = client.snapshot("", 0).await?;
+    let targets = client.backup_targets().await?.ok_or_else(too_old)?;
+    let mut table = Table::new(&["NAME", "LOCATION", "PROJECTS", "STATE SCHEDULE", "STATE BACKUP", "PROBLEM"]);
+    let mut list = List { kind: "BackupTargetList", revision, items: Vec::new() };
+    for v1::BackupTarget { name, location, projects, state_schedule, state_backup } in targets {
+        list.items.push(json!({
+            "name": name, "location": location, "projects": projects,
+            "state_schedule": state_schedule.as_ref().map(Cron::from),
+            "state_backup": state_backup.as_ref().map(CopyStatus::from),
+        }));
+        let last = state_backup.unwrap_or_default();
+        let none = if state_schedule.is_some() { "none yet" } else { "" };
+        table.row(vec![
+            name.into(),
+            location.into(),
+            if projects.is_empty() { "all".into() } else { projects.join(", ").into() },
+            state_schedule.as_ref().map(cron_text).unwrap_or_default().into(),
+            last.taken_at_unix_ms.map_or(none.into(), |at| ago(at_unix_ms, at).into()),
+            last.problem.into(),
+        ]);
+    }
+    if table.is_empty() {
+        session.terminal.say(&format!(
+            "there are no backup targets; add one with `{} backup target add NAME LOCATION`",
+            session.ctl()
+        ));
+    }
+    print(session, format, &list, &table).map(|()| Exit::Done)
+}
+
+fn print(session: &mut Session, format: Format, list: &List<Value>, table: &Table) -> Result<(), Failure> {
+    let text = match format {
+        Format::Json => to_json(list),
+        Format::Yaml => to_yaml(list),
+        Format::Name => list.items.iter().filter_map(|item| Some(one_line(item["name"].as_str()?) + "\n")).collect(),
+        _ if table.is_empty() => String::new(),
+        Format::Table => table.render(session.terminal.width),
+        Format::Wide => table.render(None),
+    };
+    Ok(session.terminal.print(&text)?)
+}

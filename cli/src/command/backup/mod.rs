@@ -1,0 +1,57 @@
+//! `ctl backup`: backups of volumes in restic repositories. `ctl server backup` is in `command/server/backup`.
+
+mod keys;
+mod list;
+mod restore;
+mod target;
+
+use proto::v1;
+
+use super::volume::copy_progress::{follow, too_old};
+use crate::args::{BackupCommand, BackupSubject, TargetCommand};
+use crate::client::copies::CopyCall;
+use crate::exit::{Exit, Failure};
+use crate::session::Session;
+
+pub async fn run(session: &mut Session, command: &BackupCommand) -> Result<Exit, Failure> {
+    match command {
+        BackupCommand::Target(TargetCommand::Add(args)) => target::add(session, args).await,
+        BackupCommand::Target(TargetCommand::List(args)) => list::targets(session, args.output.format).await,
+        BackupCommand::Target(TargetCommand::Remove { name }) => target::remove(session, name).await,
+        BackupCommand::List(args) => list::snapshots(session, args).await,
+        BackupCommand::Restore(args) => Box::pin(restore::run(session, args)).await,
+        BackupCommand::Verify { target, quick } => verify(session, target.as_deref(), *quick).await,
+        BackupCommand::Run { subject } => {
+            let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
+            let client = session.client().await?;
+            follow(session, &client, CopyCall::Backup(v1::RunBackupRequest { project, volume })).await
+        }
+    }
+}
+
+/// A damaged target does not keep the others from being checked.
+async fn verify(session: &mut Session, only: Option<&str>, quick: bool) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    let call = |target: &str| CopyCall::Verify(v1::VerifyBackupsRequest { target: target.to_owned(), quick });
+    if let Some(target) = only {
+        return follow(session, &client, call(target)).await;
+    }
+    let targets = client.backup_targets().await?.ok_or_else(too_old)?;
+    if targets.is_empty() {
+        return Err(Failure::refused("there is no backup target")
+            .hint("add a backup target with `ctl backup target add NAME LOCATION`"));
+    }
+    let mut failed = Vec::new();
+    for target in targets {
+        match follow(session, &client, call(&target.name)).await {
+            Ok(_) => {}
+            Err(failure) if failure.exit == Exit::Refused => failed.push(format!("{}: {failure}", target.name)),
+            Err(failure) => return Err(failure.lines(failed)),
+        }
+    }
+    if failed.is_empty() {
+        Ok(Exit::Done)
+    } else {
+        Err(Failure::refused("some backup targets could not be verified").lines(failed))
+    }
+}

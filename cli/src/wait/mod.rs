@@ -1,0 +1,366 @@
+//! Waits for a change to take effect and shows progress, until success, failure, timeout or Ctrl-C.
+//!
+//! Read-only: the cluster continues if the wait ends early. Called by `apply`, `scale`, `delete` and `dev`.
+
+pub mod readiness;
+#[cfg(test)]
+mod readiness_tests;
+pub mod report;
+
+use std::time::Duration;
+
+use proto::hint::CommandLine;
+use proto::states::{NodeState, VolumeState};
+use proto::{command, v1};
+use tokio::sync::mpsc;
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+use self::readiness::{Judge, Rollback, Trouble, Verdict, WaitGoal};
+use crate::client::{CallError, Client};
+use crate::exit::{Exit, Failure};
+use crate::output::Terminal;
+use crate::output::progress::{Line, Progress};
+use crate::output::style::{DIM, paint};
+use crate::session::Session;
+
+/// How often progress is redrawn and timeouts are checked.
+const TICK: Duration = Duration::from_millis(200);
+/// Events searched for containers that had to be killed.
+const EVENTS_READ: u32 = 100;
+const WATCHING: &str = "watching the cluster's state";
+const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
+
+#[derive(Debug)]
+pub enum WaitOutcome {
+    Done(Box<v1::Snapshot>),
+    Failed(Vec<Trouble>),
+    RolledBack(Rollback),
+    /// Somebody else changed the project meanwhile.
+    Superseded(String),
+    /// The wait timed out with these items unfinished.
+    TimedOut(Vec<Line>),
+    Interrupted,
+}
+
+/// A stream of snapshots that reconnects by itself. Its background task is aborted on drop.
+#[derive(Debug)]
+pub struct Watch {
+    snapshots: mpsc::Receiver<Result<v1::Snapshot, CallError>>,
+    _reader: AbortOnDropHandle<()>,
+}
+
+impl Watch {
+    /// Watches one project, or all if `project` is empty.
+    pub fn new(client: &Client, project: &str, events: u32) -> Watch {
+        let (sender, snapshots) = mpsc::channel(1);
+        let reader = tokio::spawn(read(client.clone(), project.to_owned(), events, sender));
+        Watch { snapshots, _reader: AbortOnDropHandle::new(reader) }
+    }
+
+    /// The next snapshot. Fails if no server is reachable for the read timeout. Cancel-safe.
+    pub async fn next(&mut self) -> Result<v1::Snapshot, CallError> {
+        let ended = CallError::Failed { what: WATCHING, message: "ctl stopped receiving status updates".to_owned() };
+        self.snapshots.recv().await.unwrap_or(Err(ended))
+    }
+}
+
+async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender<Result<v1::Snapshot, CallError>>) {
+    let mut lost_since: Option<Instant> = None;
+    loop {
+        let problem = match client.watch(&project, events).await {
+            Ok(mut stream) => loop {
+                match stream.message().await {
+                    Ok(Some(snapshot)) => {
+                        lost_since = None;
+                        client.learn(&snapshot);
+                        if sender.send(Ok(snapshot)).await.is_err() {
+                            return;
+                        }
+                    }
+                    Ok(None) => break stream_ended(&client),
+                    Err(status) => break client.stream_error(WATCHING, &status),
+                }
+            },
+            Err(problem) => problem,
+        };
+        let since = *lost_since.get_or_insert_with(Instant::now);
+        let passes = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
+        if !passes || since.elapsed() >= client.read_deadline {
+            let _ = sender.send(Err(problem)).await;
+            return;
+        }
+        tokio::time::sleep(RECONNECT_PAUSE).await;
+    }
+}
+
+fn stream_ended(client: &Client) -> CallError {
+    client.stream_ended()
+}
+
+pub async fn until(
+    terminal: &mut Terminal,
+    client: &Client,
+    goal: WaitGoal,
+    timeout: Duration,
+) -> Result<WaitOutcome, Failure> {
+    let started = Instant::now();
+    let mut watch = Watch::new(client, &goal.project, EVENTS_READ);
+    let since_revision = goal.revision;
+    let mut assess = Judge::new(goal);
+    let mut progress = Progress::default();
+    let mut latest: Option<v1::Snapshot> = None;
+    let mut ticks = interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let interrupt = tokio::signal::ctrl_c();
+    tokio::pin!(interrupt);
+    let ended = loop {
+        tokio::select! {
+            snapshot = watch.next() => match snapshot {
+                Ok(snapshot) => latest = Some(snapshot),
+                Err(error) => { progress.clear(terminal); return Err(error.into()); }
+            },
+            _ = ticks.tick() => {}
+            _ = sleep_until(started + timeout) => {
+                let now_ms = elapsed_ms(started);
+                let lines = latest.as_ref().map(|s| assess.lines(s, now_ms)).unwrap_or_default();
+                break WaitOutcome::TimedOut(lines.into_iter().filter(|line| !line.settled).collect());
+            }
+            _ = &mut interrupt => break WaitOutcome::Interrupted,
+        }
+        let Some(snapshot) = &latest else { continue };
+        let now_ms = elapsed_ms(started);
+        let verdict = assess.assess(snapshot, now_ms);
+        progress.show(terminal, &assess.lines(snapshot, now_ms), now_ms);
+        match verdict {
+            Verdict::Wait => {}
+            Verdict::Done => break WaitOutcome::Done(Box::new(snapshot.clone())),
+            Verdict::Failed(troubles) => break WaitOutcome::Failed(troubles),
+            Verdict::RolledBack(taken) => break WaitOutcome::RolledBack(taken),
+            Verdict::Superseded(words) => break WaitOutcome::Superseded(words),
+        }
+    };
+    progress.clear(terminal);
+    latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
+    if let WaitOutcome::Done(snapshot) = &ended {
+        say_canaries(terminal, snapshot, since_revision);
+    }
+    Ok(ended)
+}
+
+/// Says how the canary steps of this change were judged, and which of them wait for an operator.
+fn say_canaries(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision: u64) {
+    for service in &snapshot.services {
+        let Some((key, rollout)) = service.key.as_ref().zip(service.rollout.as_ref()) else { continue };
+        let name = crate::name::full(key);
+        let is_new = service.modified > since_revision && rollout.failed_release == 0;
+        terminal.notes(rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")));
+        if rollout.awaits_promotion {
+            terminal.notes([format!(
+                "{name} is waiting for you to run `{}` or `{}`",
+                command!("ctl rollout promote {}", name),
+                command!("ctl rollout abort {}", name)
+            )]);
+        }
+    }
+}
+
+/// Reports nodes whose containers cannot reach DNS, since that may be the cause of other failures.
+fn say_network_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
+    for node in &snapshot.nodes {
+        let problem = node.conditions.as_ref().map_or("", |conditions| conditions.network_problem.as_str());
+        if !problem.is_empty() {
+            let host = node.info.as_ref().map_or("", |info| info.hostname.as_str());
+            terminal.notes([format!("{host}: {problem}")]);
+        }
+    }
+}
+
+/// Waits until nothing of a project, or of one of its services, is left.
+pub async fn until_gone(
+    terminal: &mut Terminal,
+    client: &Client,
+    project: &str,
+    service: Option<&str>,
+    timeout: Duration,
+) -> Result<WaitOutcome, Failure> {
+    let started = Instant::now();
+    let mut watch = Watch::new(client, project, EVENTS_READ);
+    let mut progress = Progress::default();
+    let mut latest: Option<v1::Snapshot> = None;
+    let mut ticks = interval(TICK);
+    let interrupt = tokio::signal::ctrl_c();
+    tokio::pin!(interrupt);
+    let ended = loop {
+        tokio::select! {
+            snapshot = watch.next() => match snapshot {
+                Ok(snapshot) => latest = Some(snapshot),
+                Err(error) => { progress.clear(terminal); return Err(error.into()); }
+            },
+            _ = ticks.tick() => {}
+            _ = sleep_until(started + timeout) => {
+                let lines = latest.as_ref().map(|s| leftovers(s, project, service)).unwrap_or_default();
+                break WaitOutcome::TimedOut(lines);
+            }
+            _ = &mut interrupt => break WaitOutcome::Interrupted,
+        }
+        let Some(snapshot) = &latest else { continue };
+        let lines = leftovers(snapshot, project, service);
+        let project_there = service.is_none() && snapshot.projects.iter().any(|p| p.name == project);
+        if lines.is_empty() && !project_there {
+            break WaitOutcome::Done(Box::new(snapshot.clone()));
+        }
+        progress.show(terminal, &lines, elapsed_ms(started));
+    };
+    progress.clear(terminal);
+    Ok(ended)
+}
+
+/// One progress line per service that is not fully removed yet.
+fn leftovers(snapshot: &v1::Snapshot, project: &str, only: Option<&str>) -> Vec<Line> {
+    let concerns = |key: &v1::ServiceKey| key.project == project && only.is_none_or(|service| service == key.service);
+    let mut left: std::collections::BTreeMap<&str, usize> = std::collections::BTreeMap::new();
+    for key in snapshot.services.iter().filter_map(|s| s.key.as_ref()).filter(|k| concerns(k)) {
+        left.insert(&key.service, 0);
+    }
+    for key in snapshot.tasks.iter().filter_map(|t| t.service.as_ref()).filter(|k| concerns(k)) {
+        *left.entry(&key.service).or_default() += 1;
+    }
+    let line = |name: &str, count: usize, waits_for: Option<&str>| Line {
+        name: name.to_owned(),
+        state: if waits_for.is_some() { "waiting" } else { "stopping" }.to_owned(),
+        count: if count == 0 { String::new() } else { format!("{count} left") },
+        reason: waits_for.map(lost_words).unwrap_or_default(),
+        settled: false,
+    };
+    let of_service = |name: &str| {
+        let mut its =
+            snapshot.tasks.iter().filter(|t| t.service.as_ref().is_some_and(|k| concerns(k) && k.service == name));
+        its.find_map(|task| lost_node(snapshot, &task.node))
+    };
+    let mut lines: Vec<Line> = left.into_iter().map(|(name, count)| line(name, count, of_service(name))).collect();
+    let mut volumes =
+        snapshot.volumes.iter().filter(|v| v.project == project && v.state() == Some(VolumeState::Removing));
+    if only.is_none()
+        && let Some(node) = volumes.find_map(|volume| lost_node(snapshot, &volume.node))
+    {
+        lines.push(line("volumes", 0, Some(node)));
+    }
+    lines
+}
+
+/// The name of a node, if it is lost.
+fn lost_node<'a>(snapshot: &'a v1::Snapshot, id: &str) -> Option<&'a str> {
+    let lost = snapshot
+        .nodes
+        .iter()
+        .filter(|node| node.state() == Some(NodeState::Down))
+        .filter_map(|node| node.info.as_ref());
+    lost.into_iter().find(|info| info.id == id).map(|info| info.hostname.as_str())
+}
+
+/// The message for a wait that is blocked by a lost node, with the command that unblocks it.
+fn lost_words(node: &str) -> String {
+    format!("node {node} is lost; if it does not come back, run `{}`", command!("ctl node remove {}", node))
+}
+
+/// Says which containers had to be killed since a revision, and what to do about it.
+pub fn say_killed(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision: u64) {
+    let mut by_cause: std::collections::BTreeMap<&str, Vec<&str>> = std::collections::BTreeMap::new();
+    for event in snapshot.events.iter().filter(|e| e.kind == "task-killed" && e.revision > since_revision) {
+        by_cause.entry(&event.message).or_default().push(&event.subject);
+    }
+    for (cause, mut names) in by_cause {
+        names.sort_unstable();
+        names.dedup();
+        terminal.say(&format!("{} had to be killed: {cause}", names.join(", ")));
+    }
+}
+
+fn elapsed_ms(started: Instant) -> u64 {
+    u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Converts the outcome of a wait to an exit code or a failure.
+pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, what: &str) -> Result<Exit, Failure> {
+    let ctl = session.ctl();
+    match ended {
+        WaitOutcome::Done(_) => Ok(Exit::Done),
+        WaitOutcome::Interrupted => {
+            session.terminal.say("");
+            session.terminal.say(&paint(
+                DIM,
+                &format!("stopped waiting; the operation continues in the background. See `{ctl} ps`"),
+            ));
+            Ok(Exit::Interrupted)
+        }
+        WaitOutcome::Superseded(words) => Err(Failure::refused(words).hint(format!("see `{ctl} get events`"))),
+        WaitOutcome::TimedOut(lines) => {
+            let seconds = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+            let message = format!("timed out: {what} is not done after {}", crate::time::age(seconds));
+            let detail = lines.iter().map(|l| match l.reason.as_str() {
+                "" => format!("{}: {} {}", l.name, l.state, l.count),
+                reason => format!("{}: {} {}: {reason}", l.name, l.state, l.count),
+            });
+            // `what` is "KIND NAME", as `ctl why` takes it, except for a deletion.
+            let see = match what.split_once(' ') {
+                Some((kind @ ("project" | "service"), name)) => command!("{} why {} {}", ctl, kind, name),
+                _ => command!("{} ps", ctl),
+            };
+            Err(Failure::new(Exit::TimedOut, message).lines(detail).hint(format!(
+                "the operation continues in the background; see `{see}`, or use --timeout to wait longer"
+            )))
+        }
+        WaitOutcome::Failed(troubles) => Err(failed(&ctl, &troubles)),
+        WaitOutcome::RolledBack(taken) => Err(rolled_back(&ctl, &taken)),
+    }
+}
+
+fn rolled_back(ctl: &CommandLine, taken: &Rollback) -> Failure {
+    let Rollback { release, to, trouble } = taken;
+    let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
+    Failure::new(Exit::RolledBack, message)
+        .lines(log_lines(trouble))
+        .hint("fix the error above, and apply again")
+        .hint(format!("to list the releases, run `{}`", command!("{} rollout history {}", ctl, trouble.subject)))
+}
+
+/// Limits on the problems printed, and on the log lines of each.
+const TROUBLES_SHOWN: usize = 3;
+const LOG_SHOWN: usize = 10;
+
+fn failed(ctl: &CommandLine, troubles: &[Trouble]) -> Failure {
+    let Some(first) = troubles.first() else { return Failure::refused("it failed") };
+    let named =
+        |t: &Trouble| if t.subject.is_empty() { t.reason.clone() } else { format!("{}: {}", t.subject, t.reason) };
+    let mut failure = Failure::refused(named(first)).lines(log_lines(first));
+    for trouble in troubles.iter().skip(1).take(TROUBLES_SHOWN - 1) {
+        failure = failure.lines([named(trouble)]).lines(log_lines(trouble));
+    }
+    if troubles.len() > TROUBLES_SHOWN {
+        failure = failure.lines([format!("and {} more", troubles.len() - TROUBLES_SHOWN)]);
+    }
+    let old: usize = troubles.iter().map(|t| t.old_ready).max().unwrap_or(0);
+    if old > 0 {
+        let words = if old == 1 {
+            "container of the previous version is still serving"
+        } else {
+            "containers of the previous version are still serving"
+        };
+        failure = failure.lines([format!("{old} {words}")]);
+    }
+    if first.is_paused {
+        let subject = &first.subject;
+        let [resume, undo] = ["resume", "undo"].map(|verb| command!("{} rollout {} {}", ctl, verb, subject));
+        failure = failure.hint(format!("{resume}, or {undo}"));
+    }
+    match first.subject.as_str() {
+        "" => failure.hint(format!("see `{ctl} get nodes`")),
+        subject => failure.hint(command!("{} why {}", ctl, subject)),
+    }
+}
+
+fn log_lines(trouble: &Trouble) -> Vec<String> {
+    let skip = trouble.log.len().saturating_sub(LOG_SHOWN);
+    trouble.log.iter().skip(skip).map(|line| format!("  | {}", crate::output::table::one_line(line))).collect()
+}

@@ -1,0 +1,116 @@
+//! The one document that `apply`, `plan` and `rollout` print with `-o json` or `-o yaml`, also when they fail.
+
+use proto::v1;
+use serde_json::{Value, json};
+
+use super::WaitOutcome;
+use super::readiness::{Trouble, WaitGoal};
+use crate::args::{Command, DataFormat, Format, RolloutCommand, Waiting};
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::output::Terminal;
+use crate::output::json::Task;
+use crate::session::Session;
+use crate::wait;
+
+/// The document of a change that the cluster has accepted.
+pub fn accepted(project: &str, answer: &v1::ApplyProjectResponse) -> Value {
+    let items = answer.services.iter().map(|s| json!({"name": format!("{project}/{}", s.service), "state": s.change}));
+    json!({
+        "kind": "Apply", "name": project, "state": "accepted", "reason": "", "release": answer.release,
+        "changed": answer.changed, "items": items.collect::<Value>(), "notices": answer.notices,
+    })
+}
+
+/// Waits for an accepted change, and prints how it ended.
+pub async fn after_waiting(
+    session: &mut Session,
+    client: &Client,
+    goal: WaitGoal,
+    answer: &v1::ApplyProjectResponse,
+    waiting: Waiting,
+    format: DataFormat,
+) -> Result<Exit, Failure> {
+    let (mut document, what) = (accepted(&goal.project, answer), format!("project {}", goal.project));
+    let mut result = Ok(Exit::Done);
+    if !waiting.no_wait {
+        result = wait::until(&mut session.terminal, client, goal, waiting.timeout).await.and_then(|ended| {
+            add_outcome(&mut document, &ended);
+            wait::conclude(session, ended, waiting.timeout, &what)
+        });
+    }
+    if let Err(failure) = &result {
+        document["reason"] = json!(failure.message);
+        document["hints"] = json!(failure.hints);
+    }
+    session.terminal.print(&format.render(&document))?;
+    result
+}
+
+fn add_outcome(document: &mut Value, ended: &WaitOutcome) {
+    let trouble = |t: &Trouble| json!({"name": t.subject, "reason": t.reason, "log": t.log});
+    let (state, failures) = match ended {
+        WaitOutcome::Done(snapshot) => {
+            document["tasks"] = snapshot.tasks.iter().map(|task| json!(Task::from(task))).collect();
+            let waits = snapshot.services.iter().flat_map(|s| &s.rollout).any(|rollout| rollout.awaits_promotion);
+            (if waits { "awaits-promotion" } else { "done" }, Vec::new())
+        }
+        WaitOutcome::RolledBack(rollback) => {
+            document["restored_release"] = rollback.to.into();
+            ("rolled-back", vec![trouble(&rollback.trouble)])
+        }
+        WaitOutcome::Failed(troubles) => ("failed", troubles.iter().map(trouble).collect()),
+        WaitOutcome::TimedOut(lines) => {
+            document["pending"] =
+                lines.iter().map(|l| json!({"name": l.name, "state": l.state, "reason": l.reason})).collect();
+            ("accepted", Vec::new())
+        }
+        WaitOutcome::Superseded(_) => ("superseded", Vec::new()),
+        WaitOutcome::Interrupted => ("accepted", Vec::new()),
+    };
+    document["state"] = state.into();
+    document["failures"] = failures.into();
+}
+
+/// Prints a failure as a document, if one was asked for and none was printed.
+pub fn failure(terminal: &mut Terminal, command: &Command, failure: &Failure) {
+    let Some(format) = format_of(command).filter(|_| !terminal.has_printed) else { return };
+    let state = match failure.exit {
+        Exit::Unreachable => "unreachable",
+        Exit::TimedOut => "unknown",
+        _ => "refused",
+    };
+    let problems = failure
+        .problems
+        .iter()
+        .map(|p| json!({"file": p.path, "line": p.line, "column": p.col, "message": p.message, "hint": p.hint}));
+    let document = json!({
+        "kind": "Error", "state": state, "reason": failure.message, "problems": problems.collect::<Value>(),
+        "detail": failure.detail, "hints": failure.hints,
+    });
+    // Stderr and the exit code tell of the failure in any case.
+    let _ = terminal.print(&format.render(&document));
+}
+
+fn format_of(command: &Command) -> Option<DataFormat> {
+    let data = |format| match format {
+        Format::Json => Some(DataFormat::Json),
+        Format::Yaml => Some(DataFormat::Yaml),
+        _ => None,
+    };
+    match command {
+        Command::Apply(args) => args.output.format,
+        Command::Restart(args) | Command::Stop(args) | Command::Start(args) => args.output.format,
+        Command::Plan(args) => data(args.output.format),
+        Command::Rollout(args) => match &args.command {
+            RolloutCommand::Status(args) | RolloutCommand::History(args) => data(args.output.format),
+            RolloutCommand::Promote(args) => args.steer.output.format,
+            RolloutCommand::Abort(args) | RolloutCommand::Pause(args) | RolloutCommand::Resume(args) => {
+                args.output.format
+            }
+            RolloutCommand::Undo(args) => args.output.format,
+            RolloutCommand::Restart(args) => args.output.format,
+        },
+        _ => None,
+    }
+}
