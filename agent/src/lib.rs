@@ -5,6 +5,7 @@
 pub mod args;
 pub mod artifacts;
 pub mod clock;
+mod concurrency;
 mod conditions;
 mod config;
 mod copies;
@@ -37,7 +38,6 @@ pub mod self_test;
 pub mod session;
 pub mod shutdown;
 pub mod streams;
-mod turns;
 pub mod view;
 pub mod watchdog;
 pub mod worker;

@@ -51,7 +51,7 @@ impl LogSender {
             runtime.block_on(async {
                 tokio::select! {
                     biased;
-                    () = maintain(&backlog, sources, &mut requested) => {}
+                    () = follow_sources(&backlog, sources, &mut requested) => {}
                     () = send(&backlog, destination, &stop) => {}
                     () = async { stop.cancelled().await; sleep(STOP_GRACE).await } => {}
                 }
@@ -78,7 +78,8 @@ impl LogSender {
     }
 }
 
-async fn maintain(
+/// Keeps the backlog up to date with the containers' log files, spools those about to be removed, and saves positions.
+async fn follow_sources(
     backlog: &RefCell<Backlog>,
     sources: watch::Receiver<Sources>,
     removals: &mut mpsc::UnboundedReceiver<Removal>,

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 use super::hooks;
-use super::seats::{End, Pass, Seats};
+use super::pass_limits::{End, Pass, PassLimits};
 use super::step::{CopyError, LeaderStream, Result, StepContext, blocking, problem, unless_cancelled};
 use super::storage::Mirror;
 use super::transport::Transport;
@@ -19,7 +19,7 @@ use super::writers::{ContainerWriters, Sources};
 
 pub async fn capture(
     context: &StepContext,
-    seats: &Seats,
+    limits: &PassLimits,
     mirror: &Mirror,
     step: &CaptureStep,
 ) -> Result<MirrorResult> {
@@ -29,10 +29,10 @@ pub async fn capture(
     // Before the hooks: one may lock the application, which must not stay locked while the pass waits.
     let _seats = match step.before.is_empty() && step.after.is_empty() {
         true => vec![
-            seats.take(End::Sender, pass, waiting_project(step), &context.cancel).await?,
-            seats.take(End::Receiver, pass, waiting_project(step), &context.cancel).await?,
+            limits.take(End::Sender, pass, waiting_project(step), &context.cancel).await?,
+            limits.take(End::Receiver, pass, waiting_project(step), &context.cancel).await?,
         ],
-        false => vec![seats.take(End::Hooked, pass, waiting_project(step), &context.cancel).await?],
+        false => vec![limits.take(End::Hooked, pass, waiting_project(step), &context.cancel).await?],
     };
     let copy = async {
         let (near, far) = UnixStream::pair()?;
@@ -46,7 +46,7 @@ pub async fn capture(
 
 pub async fn send(
     context: &StepContext,
-    seats: &Seats,
+    limits: &PassLimits,
     mirror: &Mirror,
     step: v1::SendStep,
     leader: LeaderStream,
@@ -55,7 +55,7 @@ pub async fn send(
     let (sources, mut relayed) = (Sources::find(context, &step.volumes).await?, false);
     let copy = async {
         let pass = pass_of(mirror, &step, &sources).await?;
-        let _seat = seats.take(End::Sender, pass, waiting_project(&step), &context.cancel).await?;
+        let _permit = limits.take(End::Sender, pass, waiting_project(&step), &context.cancel).await?;
         let transport =
             unless_cancelled(&context.cancel, Box::pin(Transport::connect(&to, pass.size, leader))).await??;
         relayed = transport.is_relayed();
@@ -67,7 +67,7 @@ pub async fn send(
 
 pub async fn receive(
     context: &StepContext,
-    seats: &Seats,
+    limits: &PassLimits,
     mirror: &Mirror,
     project: &str,
     leader: LeaderStream,
@@ -79,7 +79,7 @@ pub async fn receive(
     let saved = blocking(move || Ok(Size::of_saved(&root))).await?;
     let pass = Pass { size: saved.max(announced).unwrap_or(Size::Large), is_first: saved.is_none() };
     // Until the receiver has answered, the sender sends only its greeting, so the connection does not stall.
-    let _seat = seats.take(End::Receiver, pass, project, &context.cancel).await?;
+    let _permit = limits.take(End::Receiver, pass, project, &context.cancel).await?;
     transport.carry(&context.cancel, |link| run_receiver(context, mirror, link)).await?;
     Ok(MirrorResult { relayed, ..MirrorResult::default() })
 }

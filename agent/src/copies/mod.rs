@@ -9,8 +9,8 @@ pub mod features;
 mod freezer;
 mod hooks;
 mod install;
+mod pass_limits;
 pub mod restic;
-mod seats;
 mod step;
 mod storage;
 pub mod swap;
@@ -31,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::runtime::ContainerRuntime;
 pub use freezer::thaw_leftovers;
-use seats::Seats;
+use pass_limits::PassLimits;
 pub(crate) use step::AGENT_TOO_OLD;
 pub use step::{CopyError, LeaderStream, StepContext};
 use step::{Result, blocking, problem};
@@ -43,7 +43,7 @@ const RESUME_AGAIN_AFTER: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default)]
 pub struct Copies {
     turns: Turns,
-    seats: Seats,
+    limits: PassLimits,
     install_failed: Arc<Notify>,
 }
 
@@ -72,10 +72,10 @@ impl Copies {
             mirror.claim(&owner).await.map(|()| mirror)
         };
         match step.ok_or_else(|| problem(AGENT_TOO_OLD))? {
-            Step::Capture(step) => capture::capture(&context, &self.seats, &claim().await?, &step).await,
-            Step::Send(step) => capture::send(&context, &self.seats, &claim().await?, step, leader).await,
+            Step::Capture(step) => capture::capture(&context, &self.limits, &claim().await?, &step).await,
+            Step::Send(step) => capture::send(&context, &self.limits, &claim().await?, step, leader).await,
             Step::Receive(step) => {
-                capture::receive(&context, &self.seats, &claim().await?, &step.project, leader).await
+                capture::receive(&context, &self.limits, &claim().await?, &step.project, leader).await
             }
             Step::Install(step) => {
                 let mirror = storage.open(&name, Purpose::Install, cancel).await?;
@@ -96,7 +96,7 @@ impl Copies {
     /// Like `perform`, for a capture that is needed only once.
     pub async fn capture_temporarily(self, context: StepContext, step: CaptureStep) -> Result<TemporaryCopy> {
         let mirror = self.storage(&*context.runtime, context.identity.node).await?.temporary().await?;
-        for warning in capture::capture(&context, &self.seats, &mirror, &step).await?.warnings {
+        for warning in capture::capture(&context, &self.limits, &mirror, &step).await?.warnings {
             tracing::warn!("{warning}");
         }
         Ok(TemporaryCopy { dir: mirror.whole_copy(step.generation).await?.dir, _mirror: mirror })

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::step_failure::step_failure;
 use crate::artifacts::Artifacts;
+use crate::concurrency::{ConcurrencyLimit, Permit};
 use crate::engine::StepFailure;
 use crate::files::BlobSource;
 use crate::images::garbage_collection::OwnImages;
 use crate::images::{self};
 use crate::runtime::translate::image_reference;
 use crate::runtime::{ContainerRuntime, ImageInfo, RuntimeError};
-use crate::turns::{Turn, Turns};
 
 /// Images pulled or loaded at once. A project gets fewer, so that its slow registry holds up no other project.
 const AT_ONCE: usize = 4;
@@ -25,7 +25,7 @@ pub struct ImageSource {
     cluster: Arc<dyn BlobSource>,
     artifacts: Artifacts,
     own: OwnImages,
-    turns: Turns<()>,
+    limit: ConcurrencyLimit<()>,
 }
 
 impl ImageSource {
@@ -35,11 +35,11 @@ impl ImageSource {
         artifacts: Artifacts,
         own: OwnImages,
     ) -> ImageSource {
-        ImageSource { runtime, cluster, artifacts, own, turns: Turns::default() }
+        ImageSource { runtime, cluster, artifacts, own, limit: ConcurrencyLimit::default() }
     }
 
-    async fn turn(&self, task: &Assignment) -> Turn {
-        self.turns.take((), task.service.project.as_str(), AT_ONCE_PER_PROJECT, AT_ONCE).await
+    async fn permit(&self, task: &Assignment) -> Permit {
+        self.limit.take((), task.service.project.as_str(), AT_ONCE_PER_PROJECT, AT_ONCE).await
     }
 
     /// The task's own image. Those that it mounts are in the engine afterwards, too. It is safe to abandon.
@@ -68,7 +68,7 @@ impl ImageSource {
         if spec.image_id.is_empty() {
             self.pull(task, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
         } else {
-            let _turn = self.turn(task).await;
+            let _permit = self.permit(task).await;
             let remedy = "to upload the image again, run `ctl apply` on a machine that has the image";
             let lacking = |why| StepFailure::Fetch(format!("image `{}` {NOT_SHIPPED}: {why}; {remedy}", spec.image));
             self.artifacts.load_image(project, &spec.image_id).await.map_err(lacking)?;
@@ -110,7 +110,7 @@ impl ImageSource {
         platform: Option<&str>,
     ) -> Result<(), RuntimeError> {
         let before = self.runtime.images().await;
-        let _turn = self.turn(task).await;
+        let _permit = self.permit(task).await;
         let access = self.cluster.registry_access(&task.service.project, name).await;
         self.runtime.pull(reference, platform, &access).await?;
         if let Some(image) = self.runtime.image(reference).await? {

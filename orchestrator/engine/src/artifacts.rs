@@ -75,7 +75,10 @@ pub fn used_by<'a>(state: &'a State, project: &'a ProjectName) -> BTreeMap<&'a s
         earlier.chain([&*service.spec])
     });
     let containers = specs().flat_map(|spec| spec.services.values()).chain(of_services).map(|spec| &*spec.container);
-    containers.flat_map(of_container).chain(specs().flat_map(|spec| spec.seeds()).filter_map(of_upload)).collect()
+    containers
+        .flat_map(of_container)
+        .chain(specs().flat_map(|spec| spec.initial_contents()).filter_map(of_upload))
+        .collect()
 }
 
 fn of_container(container: &ContainerSpec) -> impl Iterator<Item = (&str, &str)> {
@@ -152,7 +155,7 @@ fn sum(sizes: impl Iterator<Item = u64>) -> u64 {
 
 fn ids_of(spec: &ProjectSpec) -> BTreeSet<&str> {
     let of_containers = spec.services.values().flat_map(|service| of_container(&service.container));
-    of_containers.chain(spec.seeds().filter_map(of_upload)).map(|(id, _)| id).collect()
+    of_containers.chain(spec.initial_contents().filter_map(of_upload)).map(|(id, _)| id).collect()
 }
 
 fn bytes_of(state: &State, project: &ProjectName, ids: &BTreeSet<&str>) -> u64 {

@@ -46,6 +46,7 @@ mod proposer;
 mod recent;
 mod record;
 mod replay;
+mod round_trip;
 mod snapshot;
 mod snapshot_file;
 mod state_machine;
@@ -54,7 +55,6 @@ mod sync_marker;
 mod test_crash;
 mod transport;
 mod type_config;
-mod understand;
 mod wire;
 
 #[cfg(test)]
@@ -74,9 +74,9 @@ pub use peer::Peer;
 pub use peer_receiver::{PeerError, PeerReceiver};
 pub use peers::{PeerIdentity, Peers};
 pub use replay::{Replay, Replayed};
+pub use round_trip::{Stored, round_trip};
 pub use snapshot_file::SnapshotFile;
 pub use state_machine::Checkpoints;
 pub use transport::{NoPeers, Transport, TransportError};
 pub use type_config::{Applied, Batch, Encoded, TypeConfig};
-pub use understand::{Stored, understand};
 pub use wire::{ForwardError, ForwardedCommand, ForwardedCommands, ForwardedOutcomes, PreVote, Requester};

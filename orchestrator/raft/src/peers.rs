@@ -144,7 +144,7 @@ impl Peers {
     {
         let client = self.client(to, what)?;
         let packed = pack(to.id, question).map_err(|e| unreadable(to.id, &e))?;
-        let answer = in_time(to.id, timeout, call(client, packed)).await?;
+        let answer = call_with_timeout(to.id, timeout, call(client, packed)).await?;
         unpack(to.id, &answer).map_err(|e| unreadable(to.id, &e))
     }
 }
@@ -164,7 +164,7 @@ fn unreadable(to: ServerId, error: &WireError) -> TransportError {
     unreachable(to, error.to_string())
 }
 
-async fn in_time<T>(
+async fn call_with_timeout<T>(
     to: ServerId,
     timeout: Duration,
     call: impl Future<Output = Result<Response<T>, Status>>,
@@ -242,19 +242,19 @@ impl Transport for Peers {
         let mut client = self.client(to, Use::Bulk)?;
         let described = pack(to.id, &Described { vote, meta: snapshot.meta }).map_err(|e| unreadable(to.id, &e))?;
         let parts = parts(described, *snapshot.snapshot);
-        let answer = in_time(to.id, timeout, client.install_snapshot(parts)).await?;
+        let answer = call_with_timeout(to.id, timeout, client.install_snapshot(parts)).await?;
         unpack(to.id, &answer).map_err(|e| unreadable(to.id, &e))
     }
 
     async fn canvass(&self, to: &Peer, question: PreVote, timeout: Duration) -> Result<bool, TransportError> {
         let mut client = self.client(to, Use::Log)?;
         let packed = pack(to.id, &question).map_err(|e| unreadable(to.id, &e))?;
-        Ok(in_time(to.id, timeout, client.canvass(packed)).await?.would_vote)
+        Ok(call_with_timeout(to.id, timeout, client.canvass(packed)).await?.would_vote)
     }
 
     async fn take_lead(&self, to: &Peer, timeout: Duration) -> Result<(), TransportError> {
         let mut client = self.client(to, Use::Log)?;
-        in_time(to.id, timeout, client.take_lead(v1::TakeLeadRequest { server: to.id.0 })).await?;
+        call_with_timeout(to.id, timeout, client.take_lead(v1::TakeLeadRequest { server: to.id.0 })).await?;
         Ok(())
     }
 

@@ -68,7 +68,8 @@ impl<'a> Delivery<'a> {
     pub async fn add_mirror(&mut self, sizes: BTreeMap<String, u64>, room: v1::ArtifactRoom) {
         let second = artifacts::second_holder(&self.artifacts.state(), self.project, self.manifest, self.node);
         if let Some(node) = second.filter(|_| !self.wanted.is_empty()) {
-            let mirror = in_time(Delivery::begin(self.artifacts, self.project, self.manifest, node, sizes, room)).await;
+            let mirror =
+                mirror_step(Delivery::begin(self.artifacts, self.project, self.manifest, node, sizes, room)).await;
             self.mirror = mirror.filter(|mirror| mirror.wanted == self.wanted).map(Box::new);
         }
     }
@@ -96,7 +97,7 @@ impl<'a> Delivery<'a> {
     pub async fn send(&mut self, input: Input) -> Result<(), Status> {
         let is_last = matches!(input, Input::Eof(_));
         if let Some(mirror) = &mut self.mirror
-            && in_time(mirror.call.send(input.clone())).await.is_none()
+            && mirror_step(mirror.call.send(input.clone())).await.is_none()
         {
             self.mirror = None;
         }
@@ -104,7 +105,7 @@ impl<'a> Delivery<'a> {
         if is_last {
             self.call.next(DISK_WITHIN).await?;
             if let Some(mirror) = &mut self.mirror
-                && in_time(mirror.call.next(DISK_WITHIN)).await.is_none()
+                && mirror_step(mirror.call.next(DISK_WITHIN)).await.is_none()
             {
                 self.mirror = None;
             }
@@ -160,7 +161,7 @@ impl<'a> Delivery<'a> {
     /// Records the node as a holder, once it says that it has everything.
     pub async fn finish(mut self) -> Result<(), Status> {
         let mirror = self.mirror.take();
-        let mirrored = async { in_time(mirror?.record_holder()).await };
+        let mirrored = async { mirror_step(mirror?.record_holder()).await };
         tokio::join!(self.record_holder(), mirrored).0
     }
 
@@ -191,6 +192,7 @@ impl<'a> Delivery<'a> {
     }
 }
 
-async fn in_time<T>(step: impl Future<Output = Result<T, Status>>) -> Option<T> {
+/// `None` if the step fails or times out.
+async fn mirror_step<T>(step: impl Future<Output = Result<T, Status>>) -> Option<T> {
     tokio::time::timeout(MIRROR_WITHIN, step).await.ok()?.ok()
 }

@@ -94,10 +94,10 @@ impl Copier {
     }
 
     fn turn(&self, group: &Group, kind: CopyKind) -> Option<Vec<Claim>> {
-        let seat = |number| {
-            self.claims.try_claim(&format!("seat-{}-{}-{}-{number}", kind.as_str(), group.node(), group.project()))
+        let permit = |number| {
+            self.claims.try_claim(&format!("permit-{}-{}-{}-{number}", kind.as_str(), group.node(), group.project()))
         };
-        Some(vec![self.claims.try_claim(&group.mirror_name(kind.as_str()))?, (0..AT_ONCE).find_map(seat)?])
+        Some(vec![self.claims.try_claim(&group.mirror_name(kind.as_str()))?, (0..AT_ONCE).find_map(permit)?])
     }
 
     async fn perform(&self, work: Work) -> Result<(), Status> {

@@ -95,7 +95,7 @@ pub(super) async fn open(
         (INVENTORIES, has_feature(hello.hello.as_ref(), VOLUMES)),
     ];
     let awaited = offers.into_iter().find(|(needed, offered)| *offered && version < *needed);
-    let node = greet(&dispatcher, caller, hello).await?;
+    let node = accept_hello(&dispatcher, caller, hello).await?;
     let (id, Line { fence, news }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
     dispatcher.switchboard.plug(node, id, sender.clone());
@@ -133,7 +133,7 @@ pub(super) async fn open(
     Ok(super::outgoing(receiver, fence))
 }
 
-async fn greet(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
+async fn accept_hello(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
     let state = dispatcher.state.borrow().clone();
     let mine = proto::hello::hello(state.cluster(), state.epoch());
     let theirs = hello.hello.ok_or_else(|| Status::invalid_argument("the `hello` field is missing"))?;

@@ -117,7 +117,7 @@ fn begin(
     let slot = ConnectionSlot::new(table.clone(), ticket);
     let conns = conns.clone();
     tokio::spawn(async move {
-        if let Some(conn) = greet(socket, address, config, slot, ended).await {
+        if let Some(conn) = handshake(socket, address, config, slot, ended).await {
             // Sending fails only when the server is shutting down.
             let _ = conns.send(conn).await;
         }
@@ -137,7 +137,7 @@ fn prepare(socket: &TcpStream) {
 }
 
 /// Runs the TLS handshake until it completes, fails, or the guard evicts the connection.
-async fn greet(
+async fn handshake(
     socket: TcpStream,
     address: SocketAddr,
     config: Arc<ServerConfig>,
@@ -169,7 +169,7 @@ async fn greet(
         return None;
     }
     let certificate = session.peer_certificates().and_then(|chain| chain.first()).map(|leaf| leaf.to_vec());
-    if !slot.table().greet(slot.ticket(), certificate.is_some()) {
+    if !slot.table().finish_handshake(slot.ticket(), certificate.is_some()) {
         return None;
     }
     let _ = sockopt::set_socket_linger(socket, None);

@@ -60,7 +60,7 @@ impl TlsPeer {
     pub fn promote(&self) {
         let anonymous = self.anonymous.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some((table, ticket)) = anonymous {
-            table.greet(ticket, true);
+            table.finish_handshake(ticket, true);
         }
     }
 }

@@ -75,11 +75,11 @@ impl ConnectionTable {
     }
 
     /// Registers a completed handshake. Returns false if the connection must be closed.
-    pub(super) fn greet(&self, ticket: Ticket, is_known: bool) -> bool {
+    pub(super) fn finish_handshake(&self, ticket: Ticket, is_known: bool) -> bool {
         let now = self.now();
         let mut state = self.lock();
-        let greeted = state.guard.greet(ticket, is_known, now);
-        match &greeted {
+        let admitted = state.guard.finish_handshake(ticket, is_known, now);
+        match &admitted {
             Admitted::Stays(evicted) => {
                 state.counts.known += u64::from(is_known);
                 state.counts.unauthenticated += u64::from(!is_known);
@@ -94,7 +94,7 @@ impl ConnectionTable {
         if !is_known {
             self.changed.notify_one();
         }
-        matches!(greeted, Admitted::Stays(_))
+        matches!(admitted, Admitted::Stays(_))
     }
 
     /// Resets an anonymous connection's idle timer.

@@ -7,7 +7,7 @@ use super::super::RuntimeError;
 use super::DockerRuntime;
 use super::failure::Object;
 use crate::runtime::translate::seen::Inspected;
-use crate::runtime::translate::when;
+use crate::runtime::translate::timestamp;
 use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
@@ -42,7 +42,7 @@ impl DockerRuntime {
         if let Some(known) = known {
             return Ok(known);
         }
-        let (Some(began), Some(ended)) = (when::parse(&seen.state.started_at), when::parse(&key.1)) else {
+        let (Some(began), Some(ended)) = (timestamp::parse(&seen.state.started_at), timestamp::parse(&key.1)) else {
             return Ok(None);
         };
         let own = seen.config.stop_signal.as_deref().unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Reads container logs from Docker.
 
-use super::super::translate::{seen, when};
+use super::super::translate::{seen, timestamp};
 use super::super::{ContainerState, LogChunk, LogQuery, RuntimeError};
 use super::failure::Object;
 use super::{DockerRuntime, deadline};
@@ -148,7 +148,7 @@ fn chunk(output: &LogOutput) -> LogChunk {
     let bytes: &[u8] = output.as_ref();
     let cut = bytes.iter().take(64).position(|b| *b == b' ');
     let stamp = cut.and_then(|cut| std::str::from_utf8(&bytes[..cut]).ok()).unwrap_or_default();
-    let at_unix_ns = when::nanoseconds(stamp);
+    let at_unix_ns = timestamp::nanoseconds(stamp);
     let words = if at_unix_ns.is_some() { &bytes[stamp.len() + 1..] } else { bytes };
     LogChunk { stderr, at_unix_ns, bytes: words.to_vec() }
 }

@@ -1,7 +1,7 @@
 //! Parses image references and image metadata (health check, ports, platform). Never contacts a registry.
 
 use super::super::ImageInfo;
-use super::when;
+use super::timestamp;
 use bollard::models::{HealthConfig, ImageInspect};
 use proto::image_name::{architecture, split_tag};
 use proto::spec::{ExposedPort, HealthCheck, Probe, Protocol};
@@ -40,7 +40,7 @@ pub fn info(inspected: ImageInspect) -> ImageInfo {
         id: inspected.id.unwrap_or_default(),
         names: inspected.repo_tags.unwrap_or_default(),
         digests: inspected.repo_digests.unwrap_or_default(),
-        created: inspected.created.as_deref().and_then(when::parse),
+        created: inspected.created.as_deref().and_then(timestamp::parse),
         health: config.healthcheck.as_ref().and_then(|h| health(h, config.shell.as_deref())),
         exposed: ports(config.exposed_ports.as_deref().unwrap_or_default()),
         volumes: config.volumes.unwrap_or_default(),

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::Identity;
 use super::seen::Listed;
-use super::{compose, when};
+use super::{compose, timestamp};
 
 /// The file systems of the `local` driver that are on another machine.
 const REMOTE_TYPES: [&str; 7] = ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs"];
@@ -75,7 +75,7 @@ fn found(identity: &Identity, volume: &Volume, users: Vec<ForeignUser>) -> Found
         project: if is_ours { label(label::PROJECT) } else { String::new() },
         compose_project: if is_ours { String::new() } else { label(compose::PROJECT) },
         labelled: !volume.labels.is_empty(),
-        created_at: volume.created_at.as_ref().and_then(|at| when::parse(&at.to_string())),
+        created_at: volume.created_at.as_ref().and_then(|at| timestamp::parse(&at.to_string())),
         is_empty: false,
         directory_id: 0,
         is_remote: volume.driver != "local" || is_network,

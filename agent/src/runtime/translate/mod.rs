@@ -10,7 +10,7 @@ mod isolation;
 mod kernel;
 mod mounts;
 pub mod seen;
-pub mod when;
+pub mod timestamp;
 
 pub use mounts::{WantedVolume, made_otherwise, slot_volume_body, volume_body, wanted_volumes};
 
@@ -21,12 +21,11 @@ use bollard::models::{
     RestartPolicyNameEnum,
 };
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::command;
 use proto::id::ProjectName;
 use proto::image_name::repository;
-use proto::label;
 use proto::spec::{ContainerSpec, Hook, HostEntry, Logging, Namespace};
 use proto::template::TemplateValues;
+use proto::{command, label};
 use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap};
 use std::net::IpAddr;

@@ -4,7 +4,7 @@
 //! containers look gone.
 
 use super::super::{Container, ContainerState, Exit};
-use super::when;
+use super::timestamp;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
 use proto::id::{ServiceKey, Slot, TaskId};
 use proto::inventory::is_generated_name;
@@ -261,13 +261,13 @@ fn parse_labels(
 pub fn state(state: &State) -> ContainerState {
     match state.status.as_str() {
         "created" => ContainerState::Created,
-        "running" => match when::parse(&state.started_at) {
+        "running" => match timestamp::parse(&state.started_at) {
             Some(started_at) => ContainerState::Running { started_at, pid: state.pid },
             None => ContainerState::Transitional(format!("invalid container start time `{}`", state.started_at)),
         },
         "exited" => ContainerState::Exited(Exit {
-            started_at: when::parse(&state.started_at),
-            finished_at: when::parse(&state.finished_at),
+            started_at: timestamp::parse(&state.started_at),
+            finished_at: timestamp::parse(&state.finished_at),
             code: Some(i32::try_from(state.exit_code).unwrap_or(i32::MAX)),
             oom_killed: state.oom_killed,
             error: state.error.clone(),

@@ -195,7 +195,7 @@ fn size_of(state: &State, spec: Option<&ProjectSpec>, settings: Option<&ProjectS
 
 fn digests(spec: &ProjectSpec) -> impl Iterator<Item = BlobDigest> {
     let of_services = spec.services.values().flat_map(ServiceSpec::blobs).map(|(_, _, digest)| digest);
-    of_services.chain(spec.seeds().filter_map(Upload::blob))
+    of_services.chain(spec.initial_contents().filter_map(Upload::blob))
 }
 
 fn counted(size: usize) -> u64 {

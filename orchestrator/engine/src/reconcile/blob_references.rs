@@ -28,8 +28,8 @@ impl BlobReferences {
             task.container.files.iter().map(|file| file.digest.clone()).chain(task.uploads().filter_map(Upload::blob))
         });
         self.recount(State::projects_changed(before, after), |project: &Project| {
-            let seeds = project.releases.iter().flat_map(|r| r.spec.seeds()).filter_map(Upload::blob);
-            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests).chain(seeds)
+            let initial = project.releases.iter().flat_map(|r| r.spec.initial_contents()).filter_map(Upload::blob);
+            project.releases.iter().flat_map(|r| r.spec.services.values()).flat_map(digests).chain(initial)
         });
         self.recount(State::services_changed(before, after), |service: &Service| {
             service.rollout.iter().flat_map(|rollout| &rollout.from).flat_map(|from| digests(&from.spec))

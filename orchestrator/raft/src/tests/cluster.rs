@@ -8,7 +8,7 @@ use proto::id::ServerId;
 use proto::v1;
 use tempfile::TempDir;
 
-use super::{in_time, leading, sample, until};
+use super::{leading, sample, until, with_timeout};
 use crate::memory::MemoryNetwork;
 use crate::type_config::{SnapshotMeta, Vote};
 use crate::wire::{Described, pack, unpack};
@@ -40,10 +40,10 @@ impl Cluster {
         cluster.servers[0].bootstrap("one").await.unwrap();
         leading(&cluster.servers[0]).await;
         for (server, address) in cluster.servers[1..].iter().zip(["two", "three"]) {
-            in_time("learning", cluster.servers[0].add_learner(server.id(), address)).await.unwrap();
+            with_timeout("learning", cluster.servers[0].add_learner(server.id(), address)).await.unwrap();
         }
         let all: BTreeSet<ServerId> = cluster.servers.iter().map(RaftHandle::id).collect();
-        in_time("voting", cluster.servers[0].set_voters(all)).await.unwrap();
+        with_timeout("voting", cluster.servers[0].set_voters(all)).await.unwrap();
         cluster
     }
 

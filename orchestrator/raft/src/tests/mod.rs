@@ -29,7 +29,7 @@ use super::{RaftError, RaftHandle, RaftOptions, RaftTerm};
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Resolves with the value, or fails the test when it hangs.
-async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
+async fn with_timeout<T>(what: &str, future: impl Future<Output = T>) -> T {
     match tokio::time::timeout(DEADLINE, future).await {
         Ok(value) => value,
         Err(_) => panic!("{what}: not within {DEADLINE:?}"),
@@ -38,7 +38,7 @@ async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
 
 /// Polls until the condition holds, or fails the test when it never does.
 async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    in_time(what, async {
+    with_timeout(what, async {
         while !condition() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -48,7 +48,7 @@ async fn until(what: &str, mut condition: impl FnMut() -> bool) {
 
 async fn leading(raft: &RaftHandle) -> RaftTerm {
     let mut leadership = raft.leadership();
-    let led = in_time("leading", leadership.wait_for(|l| l.leading().is_some())).await.expect("is open");
+    let led = with_timeout("leading", leadership.wait_for(|l| l.leading().is_some())).await.expect("is open");
     *led.leading().expect("leads")
 }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use orchestrator_engine::{Command, Outcome, Rejection};
 use proto::revision::{Time, Wall};
 
-use super::{in_time, leading, open_leading, refusal, sample, until};
+use super::{leading, open_leading, refusal, sample, until, with_timeout};
 use crate::{Clock, ProposeError, RaftError, RaftHandle, RaftOptions, SnapshotRule};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -249,9 +249,9 @@ async fn an_error_of_the_disk_ends_it_for_good() {
     raft.propose(None, sample::command(1)).await.unwrap();
     fs::remove_dir_all(dir.path().join("snapshots")).unwrap();
     raft.take_snapshot().await.unwrap();
-    let lost = in_time("lost", raft.lost()).await;
+    let lost = with_timeout("lost", raft.lost()).await;
     assert!(matches!(&lost, RaftError::Fatal { cause } if cause.contains("snapshot")), "{lost}");
-    let refused = in_time("an answer", raft.propose(None, sample::command(2))).await;
+    let refused = with_timeout("an answer", raft.propose(None, sample::command(2))).await;
     assert!(refused.is_err(), "{refused:?}");
 }
 

@@ -182,7 +182,7 @@ impl<F> Guard<F> {
     }
 
     /// After the handshake, moves a connection to the quota for peers with (`is_known`) or without a certificate.
-    pub(super) fn greet(&mut self, ticket: Ticket, is_known: bool, now: Duration) -> Admitted<F> {
+    pub(super) fn finish_handshake(&mut self, ticket: Ticket, is_known: bool, now: Duration) -> Admitted<F> {
         let Some(entry) = self.entries.get(&ticket) else { return Admitted::Gone };
         let (origin, phase) = (entry.origin, entry.phase);
         let room = if is_known { self.admit_known() } else { self.admit_unauthenticated(origin, now) };

@@ -38,7 +38,7 @@ fn arrive(guard: &mut Guard<u32>, from: u8, name: u32, now: u64) -> (Ticket, Opt
 
 fn anonymous(guard: &mut Guard<u32>, from: u8, name: u32, now: u64) -> (Ticket, Admitted<u32>) {
     let (ticket, _) = arrive(guard, from, name, now);
-    (ticket, guard.greet(ticket, false, at(now)))
+    (ticket, guard.finish_handshake(ticket, false, at(now)))
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn the_oldest_handshake_of_a_flood_makes_room() {
     assert_eq!(arrive(&mut guard, 4, 30, 0).1, Some((1, Limit::Handshakes)), "the address with most of them yields");
     // Who is quick gets in, also from the address of the flood.
     let (quick, _) = arrive(&mut guard, 1, 5, 0);
-    assert_eq!(guard.greet(quick, true, at(1)), Admitted::Stays(None));
+    assert_eq!(guard.finish_handshake(quick, true, at(1)), Admitted::Stays(None));
 }
 
 #[test]
@@ -70,10 +70,10 @@ fn the_known_have_a_share_of_their_own() {
     assert_eq!(guard.open(), Open { handshakes: 6, unauthenticated: 5, known: 0 });
     for known in 0..9 {
         let (ticket, _) = arrive(&mut guard, 100 + known, 0, 0);
-        assert_eq!(guard.greet(ticket, true, at(0)), Admitted::Stays(None), "{known}");
+        assert_eq!(guard.finish_handshake(ticket, true, at(0)), Admitted::Stays(None), "{known}");
     }
     let (ticket, _) = arrive(&mut guard, 200, 0, 0);
-    assert_eq!(guard.greet(ticket, true, at(0)), Admitted::Refused(Limit::Known));
+    assert_eq!(guard.finish_handshake(ticket, true, at(0)), Admitted::Refused(Limit::Known));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn an_anonymous_client_yields_when_it_is_silent_or_its_address_greedy() {
 fn time_is_over_for_the_slow_and_the_silent_but_never_for_the_known() {
     let mut guard = Guard::new(small());
     let (known, _) = arrive(&mut guard, 1, 1, 0);
-    guard.greet(known, true, at(10));
+    guard.finish_handshake(known, true, at(10));
     let (silent, _) = anonymous(&mut guard, 2, 2, 0);
     arrive(&mut guard, 3, 3, 1_000);
     assert_eq!(guard.next_deadline(), Some(at(6_000)));
@@ -139,7 +139,7 @@ fn a_network_is_one_origin() {
 #[derive(Debug, Clone)]
 enum Event {
     Arrive { from: u8 },
-    Greet { which: usize, is_known: bool },
+    FinishHandshake { which: usize, is_known: bool },
     Heard { which: usize },
     Leave { which: usize },
     Wait { ms: u64 },
@@ -149,7 +149,7 @@ enum Event {
 fn events() -> impl Strategy<Value = Vec<Event>> {
     let event = prop_oneof![
         6 => (0_u8..8).prop_map(|from| Event::Arrive { from: if from > 3 { 1 } else { from } }),
-        5 => (any::<usize>(), any::<bool>()).prop_map(|(which, is_known)| Event::Greet { which, is_known }),
+        5 => (any::<usize>(), any::<bool>()).prop_map(|(which, is_known)| Event::FinishHandshake { which, is_known }),
         2 => any::<usize>().prop_map(|which| Event::Heard { which }),
         1 => any::<usize>().prop_map(|which| Event::Leave { which }),
         2 => (0_u64..4_000).prop_map(|ms| Event::Wait { ms }),
@@ -232,11 +232,11 @@ impl World {
                     }
                 }
             }
-            Event::Greet { which, is_known } => {
+            Event::FinishHandshake { which, is_known } => {
                 let Some(index) = self.pick(which, |p| matches!(p, ConnectionPhase::Handshake { .. })) else { return };
                 let Belief { ticket, .. } = self.open[index];
                 let known = self.count(|b| b.phase == ConnectionPhase::Known);
-                match self.guard.greet(ticket, is_known, self.now) {
+                match self.guard.finish_handshake(ticket, is_known, self.now) {
                     Admitted::Stays(evicted) => {
                         assert!(!(is_known && evicted.is_some()), "a known peer needs nobody's place");
                         self.open[index].phase = if is_known {

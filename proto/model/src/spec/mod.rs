@@ -81,7 +81,7 @@ pub struct ProjectSpec {
 
 impl ProjectSpec {
     /// What its volumes are created with, including those that no service mounts now.
-    pub fn seeds(&self) -> impl Iterator<Item = &Upload> {
+    pub fn initial_contents(&self) -> impl Iterator<Item = &Upload> {
         let remembered = self.directories.values().flat_map(|directory| &directory.seed);
         self.volumes.values().flat_map(|volume| &volume.seed).chain(remembered)
     }

@@ -343,7 +343,7 @@ impl World {
     // --- The agents' listener ---
 
     /// A connection and its hello; false when nobody is there.
-    fn greet(&mut self, agent: usize, link: u64) {
+    fn accept_hello(&mut self, agent: usize, link: u64) {
         let info = self.agents[agent].info.clone();
         if self.state.node(info.id).is_some_and(|known| *known.info == info) {
             self.begin_session(agent, link);
@@ -436,7 +436,7 @@ impl World {
             return;
         }
         if matches!(message, Up::Hello) {
-            self.greet(agent, link);
+            self.accept_hello(agent, link);
             return;
         }
         let node = self.agents[agent].info.id;

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use orchestrator::raft::{Stored, understand};
+use orchestrator::raft::{Stored, round_trip};
 use tests::sim::rng::Rng;
 
 use super::mutate;
@@ -27,7 +27,7 @@ impl Frames {
         let sound: Vec<Vec<u8>> = paths.iter().map(|path| std::fs::read(path).expect("a fixture")).collect();
         let kinds = [Stored::Entry, Stored::Batch, Stored::Snapshot, Stored::Vote];
         for (path, frame) in paths.iter().zip(&sound) {
-            assert!(kinds.iter().any(|kind| understand(*kind, frame).is_ok()), "{} is sound", path.display());
+            assert!(kinds.iter().any(|kind| round_trip(*kind, frame).is_ok()), "{} is sound", path.display());
         }
         Frames { sound }
     }
@@ -81,8 +81,8 @@ impl Target for Frames {
 
     fn run(&self, frame: &[u8]) {
         for kind in [Stored::Entry, Stored::Batch, Stored::Snapshot, Stored::Vote] {
-            if let Ok(written) = understand(kind, frame) {
-                let again = understand(kind, &written).expect("what was written can be read");
+            if let Ok(written) = round_trip(kind, frame) {
+                let again = round_trip(kind, &written).expect("what was written can be read");
                 assert!(again == written, "{kind:?} is written as it was understood");
             }
         }

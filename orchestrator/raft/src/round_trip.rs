@@ -23,7 +23,7 @@ pub enum Stored {
 ///
 /// # Errors
 /// If the frame is corrupt, too new, or cannot be decoded.
-pub fn understand(stored: Stored, frame: &[u8]) -> Result<Vec<u8>, CodecError> {
+pub fn round_trip(stored: Stored, frame: &[u8]) -> Result<Vec<u8>, CodecError> {
     match stored {
         Stored::Entry => {
             let entry = record::open_entry(frame)?;

@@ -1,6 +1,6 @@
 //! Bounds how much of some work a node does at once, so that no project keeps the others waiting.
 //!
-//! Turns are given in the order of arrival. A project gets only a part of them, and the rest of its work waits outside
+//! Permits are given in the order of arrival. A project gets only a part of them, and the rest of its work waits outside
 //! of that queue.
 
 use std::collections::BTreeMap;
@@ -11,32 +11,32 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 type Queue<K> = (K, Option<String>);
 
 #[derive(Debug, Clone)]
-pub struct Turns<K>(Arc<Mutex<BTreeMap<Queue<K>, Arc<Semaphore>>>>);
+pub struct ConcurrencyLimit<K>(Arc<Mutex<BTreeMap<Queue<K>, Arc<Semaphore>>>>);
 
 /// It is given back when it is dropped.
 #[derive(Debug, Default)]
-pub struct Turn(Vec<OwnedSemaphorePermit>);
+pub struct Permit(Vec<OwnedSemaphorePermit>);
 
-impl<K> Default for Turns<K> {
+impl<K> Default for ConcurrencyLimit<K> {
     fn default() -> Self {
-        Turns(Arc::default())
+        ConcurrencyLimit(Arc::default())
     }
 }
 
-impl<K: Ord + Copy> Turns<K> {
+impl<K: Ord + Copy> ConcurrencyLimit<K> {
     /// The limits must always be the same for one kind.
-    pub async fn take(&self, kind: K, project: &str, project_max: usize, node_max: usize) -> Turn {
-        let mut turn = Turn::default();
+    pub async fn take(&self, kind: K, project: &str, project_max: usize, node_max: usize) -> Permit {
+        let mut permit = Permit::default();
         for (whose, max) in [(Some(project.to_owned()), project_max), (None, node_max)] {
             // Nothing closes a queue.
-            turn.0.extend(self.queue((kind, whose), max).acquire_owned().await.ok());
+            permit.0.extend(self.queue((kind, whose), max).acquire_owned().await.ok());
         }
-        turn
+        permit
     }
 
     fn queue(&self, queue: Queue<K>, max: usize) -> Arc<Semaphore> {
         let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.retain(|_, turns| Arc::strong_count(turns) > 1);
+        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
         Arc::clone(queues.entry(queue).or_insert_with(|| Arc::new(Semaphore::new(max))))
     }
 }
