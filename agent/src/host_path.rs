@@ -1,18 +1,11 @@
 //! Whether a path on this host exists and has data. These calls block for as long as the file system does.
 
+use proto::inventory::Content;
 use std::fs::Metadata;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::UNIX_EPOCH;
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Content {
-    Absent,
-    Empty,
-    /// It has files, or that cannot be ruled out.
-    Some,
-}
 
 #[derive(Debug, Clone, Copy)]
 pub struct Look {
@@ -21,7 +14,7 @@ pub struct Look {
 }
 
 impl Look {
-    pub const UNKNOWN: Look = Look { content: Content::Some, directory_id: 0 };
+    pub const UNKNOWN: Look = Look { content: Content::Data, directory_id: 0 };
 }
 
 pub fn look_at(path: &Path) -> Look {
@@ -36,7 +29,7 @@ pub fn look_at(path: &Path) -> Look {
     let has_no_files =
         || std::fs::read_dir(path).is_ok_and(|mut all| all.all(|e| e.is_ok_and(|e| e.file_name() == "lost+found")));
     let is_empty = if metadata.is_dir() { has_no_files() } else { metadata.len() == 0 };
-    Look { content: if is_empty { Content::Empty } else { Content::Some }, directory_id: directory_id(&metadata) }
+    Look { content: if is_empty { Content::Empty } else { Content::Data }, directory_id: directory_id(&metadata) }
 }
 
 /// The time of birth, since inode numbers are reused and device numbers change at a reboot. Without one, the inode. All

@@ -1,12 +1,12 @@
 //! Measures volumes and host paths for `ctl volume list` and `use`, within a fixed time however large they are.
 
-use proto::inventory::is_path;
+use proto::inventory::{Content, is_path};
 use proto::v1;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::host_path::{Content, look_at};
+use crate::host_path::look_at;
 use crate::runtime::ContainerRuntime;
 
 /// For all names together. The server waits a little longer.
@@ -27,7 +27,7 @@ pub(super) async fn sizes(runtime: &dyn ContainerRuntime, names: Vec<String>) ->
                 match tokio::task::spawn_blocking(move || look_at(&path).content).await {
                     Ok(Content::Absent) => response.absent_paths.push(name.clone()),
                     Ok(Content::Empty) => response.empty_paths.push(name.clone()),
-                    Ok(Content::Some) | Err(_) => {}
+                    Ok(Content::Data) | Err(_) => {}
                 }
             }
             let directory = match runtime.access() {

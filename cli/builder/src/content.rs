@@ -3,8 +3,9 @@
 //! `docker save` streams every layer, so a changed line would cost as much time as the whole image. Here only the layers
 //! that the cluster lacks are read. The classic store has no such service.
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use serde_json::Value;
+use shipping::chunks::ChunkReader;
 use shipping::saved::{Blob, SavedImage, left_out};
 use std::io::{self, Read};
 use std::sync::Arc;
@@ -37,12 +38,6 @@ struct StoredBlob {
     runtime: Handle,
     digest: String,
     size: u64,
-}
-
-struct BlobReader {
-    blob: StoredBlob,
-    stream: Streaming<ReadResponse>,
-    current: Bytes,
 }
 
 /// The image with this id. Of one for several platforms, that for `arch`.
@@ -105,19 +100,8 @@ impl Blob for StoredBlob {
             let (request, path) = (ReadRequest { digest: self.digest.clone() }, PathAndQuery::from_static(READ));
             client.server_streaming(Request::new(request), path, tonic_prost::ProstCodec::default()).await
         })?;
-        Ok(Box::new(BlobReader { blob: self.clone(), stream: stream.into_inner(), current: Bytes::new() }))
-    }
-}
-
-impl Read for BlobReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.current.is_empty() {
-            let Some(next) = self.blob.wait(self.stream.message())? else { return Ok(0) };
-            self.current = next.data;
-        }
-        let length = buffer.len().min(self.current.len());
-        self.current.copy_to_slice(&mut buffer[..length]);
-        Ok(length)
+        let (blob, mut stream): (_, Streaming<ReadResponse>) = (self.clone(), stream.into_inner());
+        Ok(Box::new(ChunkReader::new(move || Ok(blob.wait(stream.message())?.map(|next| next.data)))))
     }
 }
 

@@ -37,10 +37,12 @@ impl Api {
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::RemoveNodeResponse, Status> {
         self.read_barrier().await?;
-        let command = Command::RemoveNode { node: named(&self.present(), &request.node)? };
-        match self.change(call, request.request, command).await? {
+        let state = self.present();
+        let node = named(&state, &request.node)?;
+        let restorable_volumes = lost_data::restorable_after_removal(&state, node);
+        match self.change(call, request.request, Command::RemoveNode { node }).await? {
             Outcome::NodeRemoved { revision, tasks, volumes } => {
-                Ok(v1::RemoveNodeResponse { revision: revision.0, tasks, volumes })
+                Ok(v1::RemoveNodeResponse { revision: revision.0, tasks, volumes, restorable_volumes })
             }
             other => Err(crate::errors::unexpected(&other)),
         }

@@ -3,7 +3,7 @@
 //! The engine decides by the node's inventory. That has only the paths which the cluster already uses there, and it
 //! may be 30 s old, because no event reports a change to a path.
 
-use proto::inventory::{Inventory, is_path};
+use proto::inventory::{Content, Inventory, is_path};
 use proto::streams::{Action, Output};
 use proto::v1;
 use tonic::Status;
@@ -12,13 +12,6 @@ use super::{Api, refusal};
 use crate::engine::command::VolumeAction;
 use crate::engine::model::VolumeKey;
 use crate::engine::{Command, State, preview};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
-    Absent,
-    Empty,
-    Data,
-}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Objection {

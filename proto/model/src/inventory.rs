@@ -19,6 +19,15 @@ pub fn is_path(name: &str) -> bool {
     name.starts_with('/')
 }
 
+/// What is at a host path.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Content {
+    Absent,
+    Empty,
+    /// It has files, or that cannot be ruled out.
+    Data,
+}
+
 /// The name of some data for a sentence: ``volume `shop_data` `` or ``host path `/srv/db` ``.
 pub fn describe(name: &str) -> String {
     format!("{} `{name}`", if is_path(name) { "host path" } else { "volume" })

@@ -7,22 +7,34 @@ use tokio::sync::mpsc;
 const CHUNK_BYTES: usize = 64 * 1024;
 const CHUNKS_WAITING: usize = 8;
 
-/// Reads what an async task sends. It ends when the sender is dropped.
-#[derive(Debug)]
-pub struct ChunkReader {
-    receiver: mpsc::Receiver<Bytes>,
+/// Reads the chunks that a function returns, until it returns none.
+pub struct ChunkReader<F> {
+    next: F,
     current: Bytes,
 }
 
-pub fn reader() -> (mpsc::Sender<Bytes>, ChunkReader) {
-    let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
-    (sender, ChunkReader { receiver, current: Bytes::new() })
+impl<F: FnMut() -> io::Result<Option<Bytes>>> ChunkReader<F> {
+    pub fn new(next: F) -> ChunkReader<F> {
+        ChunkReader { next, current: Bytes::new() }
+    }
 }
 
-impl Read for ChunkReader {
+impl<F> std::fmt::Debug for ChunkReader<F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("ChunkReader").finish_non_exhaustive()
+    }
+}
+
+/// Reads what an async task sends. It ends when the sender is dropped.
+pub fn reader() -> (mpsc::Sender<Bytes>, impl Read + Send) {
+    let (sender, mut receiver) = mpsc::channel(CHUNKS_WAITING);
+    (sender, ChunkReader::new(move || Ok(receiver.blocking_recv())))
+}
+
+impl<F: FnMut() -> io::Result<Option<Bytes>>> Read for ChunkReader<F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.current.is_empty() {
-            let Some(next) = self.receiver.blocking_recv() else { return Ok(0) };
+            let Some(next) = (self.next)()? else { return Ok(0) };
             self.current = next;
         }
         let length = buffer.len().min(self.current.len());

@@ -166,7 +166,9 @@ impl World {
             }
             ["check-removal", name] => {
                 let warnings = lost_data::removal_warnings(&self.state, self.id(name)?);
+                let restorable = lost_data::restorable_after_removal(&self.state, self.id(name)?);
                 self.say(warnings.join("\n"));
+                self.say(format!("restorable afterwards: {restorable:?}"));
                 Ok(())
             }
             ["stranger", name, containers @ ..] => self.strangers(name, containers),

@@ -4,7 +4,7 @@ use bollard::models::EventMessage;
 use bollard::query_parameters::EventsOptions;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
-use proto::inventory::{Inventory, is_path};
+use proto::inventory::{Content, Inventory, is_path};
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::super::translate::inventory::{Draft, draft};
 use super::super::{DataHint, Identity, RuntimeError, Scope};
 use super::DockerRuntime;
 use super::failure::Object;
-use crate::host_path::{Content, Look, look_at};
+use crate::host_path::{Look, look_at};
 
 /// Volumes inspected, or host paths looked at, at once.
 const AT_ONCE: usize = 8;

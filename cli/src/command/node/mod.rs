@@ -66,10 +66,6 @@ struct Removed<'a> {
     server: Option<&'a str>,
 }
 
-fn restore_command(volume: &v1::Volume) -> CommandLine {
-    command!("volume restore {} FILE", crate::output::volumes::title(volume))
-}
-
 fn dropped_standby_copies(snapshot: &v1::Snapshot, host: &str) -> Vec<String> {
     let is_there = |volume: &&v1::Volume| volume.standby.as_ref().is_some_and(|copy| copy.place == host);
     let titles = snapshot.volumes.iter().filter(is_there).map(crate::output::volumes::title);
@@ -127,13 +123,13 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         plural(tasks)
     );
     let (ctl, host) = (session.ctl(), &info.hostname);
-    let needed = Vec::from_iter(snapshot.volumes.iter().filter(|v| v.node == info.id && is_only_copy(&snapshot, v)));
     if !args.yes && session.terminal.can_ask {
         match client.check_node_removal(&info.id).await? {
             Some(warnings) => session.terminal.server_notes(&warnings),
-            None => session.terminal.notes(needed.iter().filter(|_| is_lost).map(|volume| {
-                format!("services will start without the data in {}", crate::output::volumes::title(volume))
-            })),
+            None if is_lost && !volumes.is_empty() => {
+                session.terminal.notes(["services that use the node's volumes will start without their data"]);
+            }
+            None => {}
         }
     }
     session.terminal.notes(dropped_standby_copies(&snapshot, host));
@@ -188,15 +184,15 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         (None, ..) => {}
     }
     if is_lost {
-        let restores = needed.iter().filter(|volume| volume.service.is_none()).map(|volume| {
-            format!("to restore the data from a backup file, run `{}`", command!("{} {}", ctl, restore_command(volume)))
+        let restores = gone.restorable_volumes.iter().map(|title| {
+            format!(
+                "to restore the data from a backup file, run `{}`",
+                command!("{} volume restore {} FILE", ctl, title)
+            )
         });
         let role = if server_gone.is_some() { command!("--server") } else { CommandLine::default() };
         let add = format!("to replace the host, run `{}`", command!("{} cluster add USER@HOST {}", ctl, role));
-        std::collections::BTreeSet::from_iter(restores)
-            .into_iter()
-            .chain([add])
-            .for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
+        restores.chain([add]).for_each(|command| session.terminal.say(&format!("{} {command}", paint(DIM, "next:"))));
     }
     let note = match is_lost {
         true => "if the host comes back, its agent stops the remaining containers and reports how to join again",
@@ -204,13 +200,6 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     };
     session.terminal.say(&paint(DIM, note));
     Ok(Exit::Done)
-}
-
-/// Whether services lose their data with this volume. A restore over a copy that lives on would destroy newer data.
-fn is_only_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
-    let is_copy = |other: &v1::Volume| other.docker_name == volume.docker_name && other.node != volume.node;
-    let is_used = !volume.services.is_empty() && volume.state != VolumeState::Abandoned.as_str();
-    is_used && !volume.kept && !snapshot.volumes.iter().any(is_copy)
 }
 
 /// The server on a node's host. It has the node's name, and one of its addresses.
@@ -469,22 +458,18 @@ alpha rack removed
     }
 
     #[test]
-    fn a_restore_is_advised_only_for_the_last_copy() {
-        let copy = |node: &str, state: VolumeState| v1::Volume {
-            node: node.to_owned(),
-            docker_name: "shop_data".to_owned(),
-            state: state.as_str().to_owned(),
-            services: vec!["shop/db".to_owned()],
-            ..Default::default()
-        };
-        let advised = |volumes: Vec<v1::Volume>| {
-            let snapshot = v1::Snapshot { volumes, ..Default::default() };
-            is_only_copy(&snapshot, &snapshot.volumes[0])
-        };
-        assert!(advised(vec![copy("lost", VolumeState::InUse)]));
-        assert!(!advised(vec![copy("lost", VolumeState::Abandoned)]));
-        assert!(marked_title(&copy("lost", VolumeState::Abandoned)).ends_with(" (an abandoned copy)"));
-        assert!(!marked_title(&copy("lost", VolumeState::InUse)).contains("abandoned"));
-        assert!(!advised(vec![copy("lost", VolumeState::InUse), copy("live", VolumeState::InUse)]));
+    fn an_abandoned_copy_is_marked() {
+        let copy = |state: VolumeState| v1::Volume { state: state.as_str().to_owned(), ..Default::default() };
+        assert!(marked_title(&copy(VolumeState::Abandoned)).ends_with(" (an abandoned copy)"));
+        assert!(!marked_title(&copy(VolumeState::InUse)).contains("abandoned"));
+    }
+
+    #[tokio::test]
+    async fn a_restore_is_advised_for_what_the_server_names() {
+        let mut snapshot = shop(vec![], vec![]);
+        NodeState::Down.as_str().clone_into(&mut snapshot.nodes[0].state);
+        let mut world = World::new(snapshot);
+        assert_eq!(world.ctl("node remove alpha --yes").await, 0);
+        assert!(world.err.text().contains("run `ctl volume restore shop/data FILE`"), "{}", world.err.text());
     }
 }

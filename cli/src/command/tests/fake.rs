@@ -364,7 +364,13 @@ impl control_server::Control for Fake {
     ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
         self.noted(|s| s.removed.push(request.into_inner().node));
         self.change()?;
-        Ok(Response::new(v1::RemoveNodeResponse { revision: 2, tasks: 2, volumes: vec!["shop/data".into()] }))
+        let volumes = vec!["shop/data".to_owned()];
+        Ok(Response::new(v1::RemoveNodeResponse {
+            revision: 2,
+            tasks: 2,
+            restorable_volumes: volumes.clone(),
+            volumes,
+        }))
     }
 
     async fn check_node_removal(

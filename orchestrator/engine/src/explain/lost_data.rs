@@ -56,6 +56,15 @@ pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
     awaited.iter().map(|volume| warning(volume)).chain(of_global).collect()
 }
 
+/// The titles of the volumes that `ctl volume restore` can bring back once this lost node has been removed.
+pub fn restorable_after_removal(state: &State, node: NodeId) -> Vec<String> {
+    let is_restorable = |volume: &&Volume| {
+        let is_named = volume.key.slot().is_none() && !volume.is_path();
+        is_named && !state.is_node_up(node) && !has_other_copies(state, volume)
+    };
+    awaited(state, node).into_iter().filter(is_restorable).map(|volume| volume.key.title()).collect()
+}
+
 /// The data on a node that the scheduler would wait for, also for a service that is stopped now.
 fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
     let can_move = |service: &&Arc<Service>| !service.is_global() && !service.removing && !service.is_one_off();

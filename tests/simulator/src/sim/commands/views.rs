@@ -48,6 +48,7 @@ impl Views {
             explain::node::why(state, node, wall);
             explain::drain::forecast(state, node);
             explain::lost_data::removal_warnings(state, node);
+            explain::lost_data::restorable_after_removal(state, node);
             shutdown::tasks_to_hand_over(state, node);
         }
         services(state, observer, now, wall);
