@@ -1,9 +1,11 @@
-# One way to run things, the same for a person and for CI.
+# One way to run things, the same for a person and for CI. The long runs are in tests/long-runs.mk.
 .DEFAULT_GOAL := help
-.PHONY: help quickstart demo stacks hosts chaos known-bugs images dist clients test check lint fmt bench sim mutants fuzz leftovers-before leftovers-after clean-check failover power-cuts update-load upgrade-check rotation network
+.PHONY: help long-runs quickstart demo images test test-all check lint fmt clients dist
+
+list_targets = @awk -F ':.*\#\# ' '/^[a-z-]+:.*\#\# / { printf "make %-18s %s\n", $$1, $$2 }'
 
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	$(list_targets) Makefile
 
 quickstart: ## from a checkout to a running shop; asks before it installs anything
 	@packaging/quickstart
@@ -14,131 +16,28 @@ demo: ## three hosts on this machine run the shop, and one is cut off; needs roo
 images: ## build the images of the examples
 	@examples/build-images
 
-dist: ## one static program as a tarball and a Debian package, in dist/; TARGETS="x86_64 aarch64"
-	@packaging/dist
-
-clients: ## check that ctl compiles for macOS and Windows
-	@packaging/clients
-
 test: ## the tests without Docker, and each guide's main promise on real engines; sets up what they need; needs root
-	@packaging/test --profile merge
+	@tests/scripts/test --profile merge
 
-.PHONY: test-all
 test-all: ## every test; needs root
-	@packaging/test
+	@tests/scripts/test
 
 check: lint ## the linters, and every test that needs no Docker; needs root
-	@packaging/test --profile check
+	@tests/scripts/test --profile check
 
 lint: ## format and lints, as strict as CI
-	@packaging/lint
+	@tests/scripts/lint
 
 fmt: ## format the code
 	cargo fmt --all
 
-bench: ## measure, each figure beside what it is judged by; PARTS="api engine scale fleet streams log flood writes restart replicas names network rules routes awake shipping idle peers"
-	@packaging/bench $(PARTS)
+clients: ## check that ctl compiles for macOS and Windows
+	@tests/scripts/clients
 
-.PHONY: figures
-figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
-	@packaging/figures $(SECTIONS)
+dist: ## one static program as a tarball and a Debian package, in dist/; TARGETS="x86_64 aarch64"
+	@packaging/dist
 
-leftovers-before: ## note the state of this machine
-	@packaging/leftovers before
+long-runs: ## list the long tests and the benchmarks
+	$(list_targets) tests/long-runs.mk
 
-leftovers-after: ## compare it with what was noted; fails if something was left
-	@packaging/leftovers after
-
-clean-check: ## does the test suite leave the machine as it was?
-	@packaging/leftovers before
-	@$(MAKE) --no-print-directory test-all
-	@packaging/leftovers after
-
-update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
-	@packaging/update-load
-
-.PHONY: gateway gateway-bench tracing-bench
-gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
-	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
-	  packaging/test --profile long -E 'binary(docker) & test(/^gateway::/)'
-	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
-
-gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
-	cargo build --profile dist --locked -p gateway --example standalone
-	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
-
-tracing-bench: ## the gateway with and without tracing; needs root and wrk
-	cargo build --profile dist --locked -p gateway --example standalone
-	tests/gateway-bench --tracing $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
-
-network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
-	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
-	  packaging/test --profile long -E 'binary(docker) & test(/^network::/)'
-
-.PHONY: api
-api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a generated client; needs root
-	WHERRY_REQUESTS=100000 WHERRY_API_TOOLS=1 packaging/test --profile long -E 'binary(docker) & test(/^api::/)'
-
-.PHONY: console
-console: ## the web console's size, delay and memory, and its work under 1 000 log lines a second and 5 000 tasks; needs root
-	WHERRY_CONSOLE_FIGURES=1 packaging/test --profile long -E 'binary(docker) & test(/^console::/)'
-
-stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
-	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" packaging/test --profile long -E 'test(clustered_software)'
-
-hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
-	WHERRY_CUTS=20 WHERRY_SILENCES=50 WHERRY_FENCES=50 WHERRY_REPLACEMENTS=3 \
-	  WHERRY_ENGINE_STOPS=5 WHERRY_SERVICES=20 WHERRY_UPDATES=20 WHERRY_KILLS=10 WHERRY_BAD_DAYS=1 \
-	  packaging/test --profile long -E 'binary(docker) & test(/^(hosts|tutorial)::/)'
-
-.PHONY: jobs copies
-jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulated clusters; needs root
-	WHERRY_TIMES=50 WHERRY_SEEDS=60 packaging/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests)'
-
-copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
-	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 \
-	  packaging/test --profile long --test-threads 1 -E 'binary(docker) & test(/^copies::/)'
-
-.PHONY: scaling
-scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root
-	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
-	  packaging/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests)'
-
-.PHONY: export discovery
-export: ## 1 000 000 log lines through ten minutes without their receiver, and the agent's throughput; needs root
-	WHERRY_LINES=1000000 WHERRY_OUTAGE_SECONDS=600 \
-	  packaging/test --profile long --test-threads 1 -E 'binary(docker) & test(/^(export|traces)::/)'
-
-discovery: ## real clients of Consul, Eureka and Cloud Map, with answers compared to the real Consul's; needs root
-	WHERRY_REAL_CONSUL=1 packaging/test --profile long -E 'binary(docker) & test(/^discovery::/)'
-
-.PHONY: machines
-machines: ## two virtual servers with systemd: set-up over SSH, copies, reboots, power cuts, an upgrade from 0.2.0; needs root
-	@tests/machines/run $(STEPS)
-
-upgrade-check: ## does today's build take over from an earlier one without restarting a container? builds both
-	@packaging/upgrade-check
-
-rotation: ## certificates of a minute replaced for MINUTES (60) under calls of every kind, none of which may fail
-	@packaging/rotation
-
-failover: ## the leader of three servers is killed, paused and cut off, FAULTS=100 times in all, and more; needs root
-	@packaging/failover
-
-chaos: ## 1 000 000 checked operations and an hour of faults, then every loss of servers; resumes; needs root
-	@packaging/chaos
-
-known-bugs: ## put known bugs back, one at a time: a test must catch each; needs root
-	@tests/known-bugs/run
-
-power-cuts: ## servers lose their power CUTS=200 times under a writer, and are killed while they open; needs root and /dev/fuse
-	WHERRY_CUTS=$(or $(CUTS),200) cargo test --workspace --test cluster power_cuts:: -- --nocapture
-
-sim: ## 10 000 simulated clusters with faults, 2 000 groups of servers, 2 000 clusters with data and 500 streams of commands; a seed is a bug report
-	cargo run -p tests --bin sim -- --seeds 10000
-
-fuzz: ## 10 000 000 fuzzed inputs for each parser; TARGET=dns for one, COUNT=1000000 for fewer
-	@packaging/fuzz $(TARGET)
-
-mutants: ## break one rule of the engines at a time: the simulator must notice each
-	@tests/mutants/run
+include tests/long-runs.mk

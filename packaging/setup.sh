@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# What a machine needs to build and run Wherry: found, installed, started. Sourced by quickstart and test; runs nothing
-# by itself.
+# What a machine needs to build and run Wherry: found, installed, started. Sourced by the scripts here and under tests/;
+# runs nothing by itself.
 
 # shellcheck disable=SC2034  # used by those who source this
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)

@@ -2,7 +2,7 @@
 //!
 //! By default they are those that cargo built with the test. `WHERRY_PROGRAM` is the absolute path of another `wherry`,
 //! so that an unoptimised test can measure a release build. Links named `ctl`, `orchestrator` and `agent` must be in
-//! the same directory; `packaging/figures` creates them.
+//! the same directory; `tests/scripts/figures` creates them.
 
 use std::path::PathBuf;
 

@@ -39,7 +39,8 @@ pub fn docker(arguments: &[&str]) -> String {
 /// What the client wrote to its error output.
 pub fn attempt(arguments: &[&str]) -> Result<String, String> {
     let output = Command::new("docker").args(arguments).stdin(Stdio::null()).output();
-    let output = output.map_err(|e| format!("{e}; the tests need the docker client and an engine: packaging/test"))?;
+    let output =
+        output.map_err(|e| format!("{e}; the tests need the docker client and an engine: tests/scripts/test"))?;
     match output.status.success() {
         true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
         false => Err(String::from_utf8_lossy(&output.stderr).trim().to_owned()),
@@ -52,7 +53,10 @@ pub fn attempt(arguments: &[&str]) -> Result<String, String> {
 /// When one is absent: the tests are never skipped.
 pub fn require() {
     let socket = PathBuf::from(socket());
-    assert!(answers_at(&socket), "no Docker Engine answers, and these tests need one: start it, or run packaging/test");
+    assert!(
+        answers_at(&socket),
+        "no Docker Engine answers, and these tests need one: start it, or run tests/scripts/test"
+    );
     let image = try_request(&socket, "GET", &format!("/images/{IMAGE}/json"), "");
     assert!(image.is_ok(), "there is no image {IMAGE}: run examples/build-images");
 }

@@ -110,7 +110,7 @@ impl PrivateEngine {
         // runc keeps the state of all containers of the machine by this name.
         command.args(["--containerd-namespace", &self.name]);
         command.args(["--containerd-plugins-namespace", &format!("{}-plugins", self.name)]);
-        let mut child = command.spawn().expect("nsenter and dockerd are needed: packaging/test installs them");
+        let mut child = command.spawn().expect("nsenter and dockerd are needed: tests/scripts/test installs them");
         let answers = self.until_started(&mut child, || engine::answers_at(&self.socket()));
         self.child = Some(child);
         assert!(answers, "the private engine does not answer");
@@ -137,7 +137,7 @@ impl PrivateEngine {
         let (mut command, socket) = (self.daemon("containerd"), self.at(CONTAINERD_SOCKET));
         command.args(["--config", &self.at("containerd.toml"), "--address", &socket]);
         command.args(["--root", &self.at("data/containerd-root"), "--state", &self.at("containerd")]);
-        let mut child = command.spawn().expect("nsenter is needed: packaging/test installs it");
+        let mut child = command.spawn().expect("nsenter is needed: tests/scripts/test installs it");
         let listens = self.until_started(&mut child, || UnixStream::connect(&socket).is_ok());
         self.companions.push(child);
         assert!(listens, "the private engine's containerd does not listen");

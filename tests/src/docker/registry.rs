@@ -26,7 +26,7 @@ impl Registry {
         let mut command = Command::new("nsenter");
         command.arg(host.engine.nsenter()).args(["docker-registry", "serve", "registry.yaml"]);
         command.current_dir(host.engine.beside()).stdout(Stdio::null()).stderr(Stdio::null());
-        let registry = Registry(command.spawn().expect("packaging/test installs docker-registry"));
+        let registry = Registry(command.spawn().expect("tests/scripts/test installs docker-registry"));
         until_true("the registry listens", || host.sh(&format!("curl -s {REGISTRY}/v2/")).exit == 0);
         registry
     }

@@ -34,7 +34,7 @@ impl SshCluster {
             let mut sshd = Command::new("nsenter");
             sshd.arg(host.engine.nsenter()).args(["/usr/sbin/sshd", "-D", "-f", &format!("{dir}/sshd_config")]);
             sshd.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-            site.servers.push(sshd.spawn().expect("sshd is needed: packaging/test installs it"));
+            site.servers.push(sshd.spawn().expect("sshd is needed: tests/scripts/test installs it"));
             client += &format!("Host h{at}\nHostName {}\n", Cluster::address(at));
         }
         client += &format!("Host *\nIdentityFile {home}/key\nUserKnownHostsFile {home}/known_hosts\n");

@@ -192,7 +192,7 @@ fn absent(page: &str, is_there: impl Fn(&str, &str) -> bool) -> Vec<String> {
 #[test]
 fn every_command_of_contributing_names_what_is_there() {
     let read = |path: &str| std::fs::read_to_string(root().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"));
-    let (makefile, manifests) = (read("Makefile"), files("Cargo.toml"));
+    let (makefile, manifests) = (read("Makefile") + &read("tests/long-runs.mk"), files("Cargo.toml"));
     let sources = files(".rs");
     let is_source = |endings: [String; 2]| sources.iter().any(|f| endings.iter().any(|e| f.path.ends_with(e.as_str())));
     let is_there = |kind: &str, name: &str| match kind {

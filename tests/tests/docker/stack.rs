@@ -53,7 +53,7 @@ impl Compose {
         command.env("DOCKER_HOST", &self.docker_host);
         // Its own builder needs a plugin that Debian does not have.
         command.env("STACK_PORT", PORT.to_string()).env("SHOP_NAME", shop_name).env_remove("DOCKER_BUILDKIT");
-        let output = command.output().map_err(|e| format!("{e}; packaging/test installs docker-compose"))?;
+        let output = command.output().map_err(|e| format!("{e}; tests/scripts/test installs docker-compose"))?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned()),
             false => Err(String::from_utf8_lossy(&output.stderr).into_owned()),

@@ -1,4 +1,4 @@
-// The types that many modules share. The namespace `Api` is made from proto/ by packaging/console-types.
+// The types that many modules share. The namespace `Api` is made from proto/ by tests/scripts/console-types.
 
 /** The description of an element. */
 interface Tag {
