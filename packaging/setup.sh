@@ -73,6 +73,18 @@ conda_environment() {
   echo "$*" >"$dir/installed"
 }
 
+# python_packages DIR ARGUMENT...: installs into DIR what pip's arguments name, unless it is there. Needs pip.
+python_packages() {
+  local dir=$1 wanted argument
+  shift
+  wanted=$(python3 -V && for argument; do if [[ -f $argument ]]; then cat "$argument"; else echo "$argument"; fi; done)
+  [[ $(cat "$dir/installed" 2>/dev/null) != "$wanted" ]] || return 0
+  say "installing Python packages into $dir"
+  rm -rf "$dir"
+  python3 -m pip install --quiet --disable-pip-version-check --no-warn-conflicts --target "$dir" "$@"
+  echo "$wanted" >"$dir/installed"
+}
+
 # build_release COMMIT PROGRAM: builds the programs of an earlier commit, a little optimised, and prints the path of one.
 build_release() {
   local dir=$target/earlier-$1
