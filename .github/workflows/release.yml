@@ -31,6 +31,12 @@ jobs:
             exit 1
           fi
 
+  test-all:
+    needs: version
+    uses: ./.github/workflows/test.yml
+    with:
+      target: test-all
+
   linux:
     needs: version
     strategy:
@@ -101,7 +107,7 @@ jobs:
 
   # The only job that may write. It runs no code of the repository.
   publish:
-    needs: [linux, ctl]
+    needs: [test-all, linux, ctl]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:

@@ -1,0 +1,41 @@
+# Runs the linters and `make test` for each change. The release workflow calls it for `make test-all`.
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+    inputs:
+      target:
+        description: The target of the Makefile that runs the tests.
+        type: string
+        required: true
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Get micromamba, with which the scripts install some linters and programs
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
+          init-shell: none
+      - run: sudo modprobe --all br_netfilter fuse vxlan
+      # The tests need Debian's packages, root, and a Docker Engine that they may disturb.
+      - name: Lint and test in Debian
+        env:
+          TARGET: ${{ inputs.target || 'test' }}
+        run: |
+          docker run --rm --privileged --init --volume /var/lib/docker --volume /var/tmp --volume /tmp \
+            --volume "$GITHUB_WORKSPACE:/wherry" --workdir /wherry \
+            --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" \
+            rust:1.95-bookworm sh -c \
+            'git config --global safe.directory /wherry && rustup component add clippy rustfmt && .ci/run "$1"' sh "$TARGET"
