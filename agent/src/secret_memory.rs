@@ -6,11 +6,11 @@
 use proto::id::{ProjectName, TaskId};
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{fs, io};
 
 const TMPFS_MAGIC: u64 = 0x0102_1994;
 const FLAGS: MountFlags = MountFlags::NOSUID.union(MountFlags::NODEV).union(MountFlags::NOEXEC);
@@ -30,7 +30,9 @@ const PROJECT_LINK: &str = "project";
 pub struct SecretMemory {
     dir: PathBuf,
     size_file: PathBuf,
-    bytes: u64,
+    bytes: AtomicU64,
+    /// `None` if the size file has replaced the default.
+    default_bytes: Option<u64>,
     page_bytes: u64,
     /// False if the whole data directory is on a tmpfs, whose size is not ours to set.
     is_own_mount: bool,
@@ -77,19 +79,35 @@ impl SecretMemory {
         let page_bytes = rustix::fs::statfs(dir).map_or(0, |found| found.f_bsize as u64).max(4096);
         let (tasks, size_file) = (found_in(dir, page_bytes), dir.with_file_name(SIZE_FILE));
         let chosen = fs::read_to_string(&size_file).ok().and_then(|text| text.trim().parse().ok());
-        // What ran without a limit may all be one project's, which needs twice as much during an update.
-        let inherited = 2 * SHARE_PARTS * sum(tasks.values().filter(|held| held.project.is_none()));
-        if chosen.is_none()
-            && inherited > default_bytes
-            && let Err(error) = fs::write(&size_file, format!("{inherited}\n"))
-        {
-            tracing::warn!(%error, path = %size_file.display(), "cannot save the size of the memory for secrets");
-        }
-        let (bytes, used) = (chosen.unwrap_or(default_bytes.max(inherited)), sum(tasks.values()));
-        let (is_own_mount, tasks) = (is_own_mount(dir), Mutex::new(tasks));
-        let memory = SecretMemory { dir: dir.to_owned(), size_file, bytes, page_bytes, is_own_mount, tasks };
-        memory.resize(bytes.max(used));
+        let (used, unlimited) = (sum(tasks.values()), sum(tasks.values().filter(|held| held.project.is_none())));
+        let memory = SecretMemory {
+            dir: dir.to_owned(),
+            size_file,
+            bytes: AtomicU64::new(chosen.unwrap_or(default_bytes)),
+            default_bytes: chosen.is_none().then_some(default_bytes),
+            page_bytes,
+            is_own_mount: is_own_mount(dir),
+            tasks: Mutex::new(tasks),
+        };
+        // It may all be one project's.
+        memory.inherit(unlimited);
+        memory.resize(memory.bytes().max(used));
         memory
+    }
+
+    /// Raises the default size for good, so that a project can update what it ran before there was a limit.
+    fn inherit(&self, of_project: u64) {
+        let needed = 2 * SHARE_PARTS * of_project;
+        if self.default_bytes.is_some()
+            && self.bytes.fetch_max(needed, Ordering::Relaxed) < needed
+            && let Err(error) = fs::write(&self.size_file, format!("{needed}\n"))
+        {
+            tracing::warn!(%error, path = %self.size_file.display(), "cannot save the size of the memory for secrets");
+        }
+    }
+
+    fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
     }
 
     /// Makes room for one file of a task, whose directory exists. The error says which limit it would exceed.
@@ -108,17 +126,19 @@ impl SecretMemory {
             let _ = std::os::unix::fs::symlink(project.as_str(), self.dir.join(task.to_string()).join(PROJECT_LINK));
         }
         held.files.insert(file, bytes);
-        let (of_node, share) = (sum(tasks.values()), self.bytes / SHARE_PARTS);
+        let (of_node, share) = (sum(tasks.values()), self.bytes() / SHARE_PARTS);
         let of_project = sum(tasks.values().filter(|held| held.project.as_ref() == Some(project)));
         let limit = if !is_new {
-            if of_node > self.bytes {
-                self.resize(of_node);
+            // If an upgrade takes effect at a reboot, the tmpfs was empty when it was opened.
+            if self.default_bytes.is_some_and(|default| of_project > default / SHARE_PARTS) {
+                self.inherit(of_project);
             }
+            self.resize(self.bytes().max(of_node));
             return Ok(());
         } else if of_project > share {
             format!("project {project} has used up its {} KiB of this node's memory for secrets", share >> 10)
-        } else if of_node > self.bytes {
-            format!("this node's {} KiB of memory for secrets are full", self.bytes >> 10)
+        } else if of_node > self.bytes() {
+            format!("this node's {} KiB of memory for secrets are full", self.bytes() >> 10)
         } else {
             return Ok(());
         };
@@ -215,8 +235,11 @@ mod tests {
     #[test]
     fn the_tmpfs_has_a_size_and_grows_only_for_what_ran_before() {
         let (tmpfs, project) = (Mounted::new(), "shop".parse().unwrap());
-        let memory = SecretMemory::with_default(&tmpfs.0, MIB as u64);
+        SecretMemory::with_default(&tmpfs.0, MIB as u64);
         assert_eq!(tmpfs.size(), MIB);
+        fs::write(tmpfs.0.with_file_name(SIZE_FILE), (2 * MIB).to_string()).unwrap();
+        let memory = SecretMemory::with_default(&tmpfs.0, MIB as u64);
+        assert_eq!(tmpfs.size(), 2 * MIB);
         assert!(memory.reserve(&project, TaskId(1), 0, 8 * MIB, true).is_err());
         memory.reserve(&project, TaskId(1), 0, 8 * MIB, false).unwrap();
         tmpfs.write(1, 8 * MIB);
@@ -232,5 +255,16 @@ mod tests {
         let memory = SecretMemory::with_default(&tmpfs.0, MIB as u64);
         let fits = [2, 3, 4].map(|task| memory.reserve(&project, TaskId(task), 0, 2 * MIB, true).is_ok());
         assert_eq!((fits, tmpfs.size()), ([true, true, false], 8 * MIB));
+    }
+
+    #[test]
+    fn it_can_also_be_replaced_if_the_upgrade_took_effect_at_a_reboot() {
+        let (tmpfs, project) = (Mounted::new(), "shop".parse().unwrap());
+        let memory = SecretMemory::with_default(&tmpfs.0, MIB as u64);
+        memory.reserve(&project, TaskId(1), 0, MIB / 2, false).unwrap();
+        assert_eq!(tmpfs.size(), MIB, "what is within its share raises nothing");
+        memory.reserve(&project, TaskId(1), 1, 3 * MIB / 2, false).unwrap();
+        let fits = [2, 3].map(|task| memory.reserve(&project, TaskId(task), 0, 2 * MIB, true).is_ok());
+        assert_eq!((fits, tmpfs.size()), ([true, false], 8 * MIB));
     }
 }
