@@ -3,9 +3,10 @@
 //! `dispatcher` registers sessions and delivers chunks; `api` opens streams. A slow reader applies backpressure.
 
 pub mod call;
+mod log_limits;
 pub mod streams;
 
-use proto::id::{NodeId, SessionId};
+use proto::id::{NodeId, ProjectName, SessionId};
 use proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,6 +38,8 @@ pub enum Pushed {
 pub enum OpenError {
     #[error("node {0} is not connected to this server; try again when `ctl get nodes` shows the node as ready")]
     NoSession(NodeId),
+    #[error("too many log streams are open; read the logs of fewer services at once, or close other readers")]
+    TooMany,
 }
 
 /// Sessions by node and open streams by number.
@@ -69,6 +72,8 @@ struct Inner {
 struct Tables {
     sessions: BTreeMap<NodeId, (SessionId, mpsc::Sender<v1::ServerMessage>)>,
     streams: BTreeMap<u64, (NodeId, mpsc::Sender<Pushed>)>,
+    /// These also count after their agent has answered.
+    open_logs: log_limits::OpenLogs,
     /// Nodes whose agents support image queries.
     know_images: BTreeSet<NodeId>,
     node_streams: streams::StreamTable,
@@ -135,28 +140,36 @@ impl Switchboard {
     }
 
     /// Asks a node's agent to stream a task's log. Dropping the feed stops the stream.
-    pub async fn open_log(&self, node: NodeId, task: u64, query: v1::LogQuery) -> Result<Feed, OpenError> {
+    pub async fn open_log(
+        &self,
+        node: NodeId,
+        project: &ProjectName,
+        task: u64,
+        query: v1::LogQuery,
+    ) -> Result<Feed, OpenError> {
         let stream = self.inner.next.fetch_add(1, Ordering::Relaxed) + 1;
         let (sender, receiver) = mpsc::channel(CHUNKS_WAITING);
         let session = self.tables().sessions.get(&node).map(|(_, s)| s.clone()).ok_or(OpenError::NoSession(node))?;
-        self.tables().streams.insert(stream, (node, sender));
-        let open = v1::OpenLog { stream, task, query: Some(query) };
-        let message = v1::ServerMessage { message: Some(v1::server_message::Message::OpenLog(open)) };
-        if session.send(message).await.is_err() {
-            self.tables().streams.remove(&stream);
-            return Err(OpenError::NoSession(node));
+        if !self.tables().open_logs.add(stream, node, project) {
+            return Err(OpenError::TooMany);
         }
-        let board = self.clone();
+        self.tables().streams.insert(stream, (node, sender));
+        let (board, closing) = (self.clone(), session.clone());
         let (reading, reader_gone) = oneshot::channel();
+        // Before the first wait, because the caller may be cancelled there.
         tokio::spawn(async move {
             // Uses a oneshot because holding a clone of the chunk sender would keep the feed from ever ending.
             let _: Result<(), _> = reader_gone.await;
             board.tables().streams.remove(&stream);
+            board.tables().open_logs.remove(stream);
             let close =
                 v1::ServerMessage { message: Some(v1::server_message::Message::CloseLog(v1::CloseLog { stream })) };
             // Sending fails only if the session has already ended.
-            let _ = session.send(close).await;
+            let _ = closing.send(close).await;
         });
+        let open = v1::OpenLog { stream, task, query: Some(query) };
+        let message = v1::ServerMessage { message: Some(v1::server_message::Message::OpenLog(open)) };
+        session.send(message).await.map_err(|_| OpenError::NoSession(node))?;
         Ok(Feed { chunks: receiver, _reading: reading })
     }
 
@@ -183,7 +196,10 @@ mod tests {
         let board = Switchboard::default();
         let (sender, mut agent) = mpsc::channel(4);
         board.plug(NODE, SessionId(1), sender);
-        let feed = board.open_log(NODE, 7, v1::LogQuery::default()).await.expect("there is a session");
+        let feed = board
+            .open_log(NODE, &"shop".parse().unwrap(), 7, v1::LogQuery::default())
+            .await
+            .expect("there is a session");
         let asked = agent.recv().await.and_then(|m| m.message);
         let Some(Message::OpenLog(open)) = asked else { panic!("{asked:?}") };
         (board, agent, open.stream, feed)
@@ -206,6 +222,20 @@ mod tests {
         let message = agent.recv().await.and_then(|m| m.message);
         assert!(matches!(&message, Some(Message::CloseLog(close)) if close.stream == stream), "{message:?}");
         assert!(board.answer(stream, Some(NODE)).is_none());
+    }
+
+    #[tokio::test]
+    async fn a_closed_stream_makes_room_for_another() {
+        let (board, mut agent, _, feed) = opened().await;
+        let (project, mut feeds) = ("shop".parse().unwrap(), vec![feed]);
+        while let Ok(feed) = board.open_log(NODE, &project, 7, v1::LogQuery::default()).await {
+            feeds.push(feed);
+            agent.recv().await;
+            assert!(feeds.len() < 512, "nothing limits them");
+        }
+        feeds.pop();
+        assert!(matches!(agent.recv().await.and_then(|m| m.message), Some(Message::CloseLog(_))));
+        assert!(board.open_log(NODE, &project, 7, v1::LogQuery::default()).await.is_ok());
     }
 
     #[tokio::test]

@@ -3,11 +3,10 @@
 mod merge;
 mod reader;
 
-use proto::command;
 use proto::convert::required;
 use proto::id::{ServiceKey, Slot, TaskId};
 use proto::log_lines::LogPosition;
-use proto::v1;
+use proto::{command, v1};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -22,7 +21,7 @@ use self::reader::{Reader, ReaderEvent};
 use super::{Api, Flow};
 use crate::engine::model::Task;
 use crate::engine::{State, explain};
-use crate::switchboard::{Feed, Pushed, Switchboard};
+use crate::switchboard::{Feed, OpenError, Pushed, Switchboard};
 
 /// Tasks whose logs one request may follow.
 const TASKS_MAX: usize = 100;
@@ -51,8 +50,11 @@ impl Api {
         let tasks = self.tasks_to_read(&key, request.slot.map(Slot))?;
         for task in tasks {
             let source = format!("{}.{}", task.service, task.slot);
-            let opened = self.switchboard.open_log(task.node, task.id.0, query).await;
-            let feed = opened.map_err(|e| Status::unavailable(e.to_string()))?;
+            let opened = self.switchboard.open_log(task.node, &task.service.project, task.id.0, query).await;
+            let feed = opened.map_err(|error| match error {
+                OpenError::NoSession(_) => Status::unavailable(error.to_string()),
+                OpenError::TooMany => Status::resource_exhausted(error.to_string()),
+            })?;
             tokio::spawn(forward(source, feed, sender.clone()));
         }
         Ok(())

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::engine::model::Task;
 use crate::engine::{State, explain};
-use crate::switchboard::{Feed, Pushed, Switchboard};
+use crate::switchboard::{Feed, OpenError, Pushed, Switchboard};
 
 /// Messages of one container that may wait to be merged.
 const MESSAGES_WAITING: usize = 4;
@@ -188,9 +188,15 @@ impl Reader {
         if let Some(since) = self.position.since_unix_ms() {
             query = v1::LogQuery { tail: None, since_unix_ms: Some(since), ..query };
         }
-        let mut feed = match self.board.open_log(task.node, self.id.0, query).await {
+        let mut feed = match self.board.open_log(task.node, &task.service.project, self.id.0, query).await {
             Ok(feed) => feed,
-            Err(error) => return Ended::Cut(error.to_string()),
+            Err(error) => {
+                // A follower tries again for ever, so it has to say now why it shows nothing.
+                if self.query.follow && matches!(error, OpenError::TooMany) {
+                    self.tell(&error.to_string(), false);
+                }
+                return Ended::Cut(error.to_string());
+            }
         };
         let first = timeout(BEGINS_WITHIN, feed.next()).await;
         match first {
