@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use proto_model::export::{Export, ExportStatus, Signal};
+use proto_model::id::ProjectName;
 use proto_model::revision::Wall;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +26,11 @@ mod tests;
 
 const POSITIONS: &str = "positions.json";
 const SPOOL_MAX_BYTES: u64 = 512 << 20;
-const SPOOL_MAX_LOGS: usize = 2_000;
+const SPOOL_MAX_LOGS: u64 = 2_000;
+/// Beyond those limits, the spool grows by one part in this many for projects that have little in it.
+const RESERVE_PARTS: u64 = 4;
+/// Little is one part in this many of a limit.
+const LITTLE_PARTS: u64 = 32;
 /// How long an open file may hold disk space after somebody else has removed its container.
 const REMOVED_GRACE: Duration = Duration::from_secs(60);
 /// A container that still exists after this long was not removed after all.
@@ -180,9 +185,7 @@ impl Backlog {
         if let Err(why) = self.add(source) {
             return lose(format!("the log could not be read: {why}"));
         }
-        let sizes = || self.stored.logs.values().filter_map(|log| log.spooled_bytes).filter(|bytes| *bytes > 0);
-        let room =
-            if sizes().count() < SPOOL_MAX_LOGS { self.spool_max_bytes.saturating_sub(sizes().sum()) } else { 0 };
+        let room = self.spool_room(&origin.service.project);
         let Some(log) = self.stored.logs.get_mut(&origin.container).filter(|log| log.spooled_bytes.is_none()) else {
             return;
         };
@@ -198,6 +201,18 @@ impl Backlog {
             log.sent = saved.from.or(log.sent);
             log.cursor = Cursor::at(log.sent);
         }
+    }
+
+    /// The bytes that one more log of the project may take.
+    fn spool_room(&self, project: &ProjectName) -> u64 {
+        let room = |of: Option<&ProjectName>, scale: fn(u64) -> u64| {
+            let logs = self.stored.logs.values().filter(|log| of.is_none_or(|of| log.origin.service.project == *of));
+            let sizes = Vec::from_iter(logs.filter_map(|log| log.spooled_bytes).filter(|bytes| *bytes > 0));
+            let has_place = (sizes.len() as u64) < scale(SPOOL_MAX_LOGS);
+            if has_place { scale(self.spool_max_bytes).saturating_sub(sizes.iter().sum()) } else { 0 }
+        };
+        let reserved = room(Some(project), |max| max / LITTLE_PARTS).min(room(None, |max| max + max / RESERVE_PARTS));
+        room(None, |max| max).max(reserved)
     }
 
     /// Writes positions and losses if they have changed, and then deletes spooled files that were sent.

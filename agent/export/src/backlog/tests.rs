@@ -329,6 +329,28 @@ fn the_spool_holds_only_unsent_bytes_and_keeps_the_newest_when_full() {
 }
 
 #[test]
+fn a_project_that_fills_the_spool_leaves_room_for_the_others() {
+    let mut node = Node::new();
+    (node.backlog.export.project, node.backlog.spool_max_bytes) = (None, 32_000);
+    let mut spool_until_full = |service: &str| {
+        let fits = |_: &usize| {
+            let container = node.run(service, "json-file", 3);
+            container.print("x".repeat(400) + "\n");
+            node.remove(&container);
+            node.backlog
+                .stored
+                .logs
+                .get(&container.source.origin.container)
+                .is_some_and(|log| log.spooled_bytes > Some(0))
+        };
+        (0..1000).take_while(fits).count()
+    };
+    let filler = spool_until_full("shop/web");
+    let others = Vec::from_iter((0..12).map(|number| spool_until_full(&format!("p{number}/web"))));
+    assert!((60..80).contains(&filler) && others[..8] == [2; 8] && others[11] == 0, "{filler} {others:?}");
+}
+
+#[test]
 fn a_container_that_somebody_else_removes_is_read_to_its_end_or_counted() {
     for restarts in [false, true] {
         let (mut node, web) = Node::with("json-file");
