@@ -33,6 +33,7 @@ pub mod rotation;
 pub mod server;
 pub mod servers;
 pub mod switchboard;
+mod test_slack;
 
 pub use orchestrator_engine as engine;
 pub use orchestrator_raft as raft;

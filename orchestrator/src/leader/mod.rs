@@ -9,6 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::engine::{Command, FAILOVER, Outcome, Plan, State};
 use crate::raft::{Applied, ProposeError, RaftHandle};
+use crate::test_slack::slack_ms;
 use term::{LeaderTerm, PAUSE_MS};
 
 pub use term::LeaseEvent;
@@ -43,7 +44,7 @@ async fn lead(
 ) {
     let mut states = raft.state();
     let Some(began) = raft.now() else { return };
-    let mut term = LeaderTerm::begin(&states.borrow().clone(), began);
+    let mut term = LeaderTerm::begin(&states.borrow().clone(), began).with_slack(slack_ms());
     let first = states.borrow().clone();
     let mut probes = host_probe::start(&first, raft.id());
     if first.version() >= FAILOVER && first.servers().nth(1).is_some() {

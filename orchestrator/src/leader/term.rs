@@ -35,6 +35,8 @@ pub struct LeaderTerm {
     expected: Time,
     /// When the last plan was made.
     proposed: Time,
+    /// Added to each lease that a heartbeat renews.
+    slack_ms: u64,
 }
 
 #[derive(Debug)]
@@ -64,7 +66,13 @@ impl LeaderTerm {
             began: now,
             expected: now,
             proposed: now,
+            slack_ms: 0,
         }
+    }
+
+    /// Lengthens the nodes' leases, for test clusters.
+    pub fn with_slack(self, slack_ms: u64) -> LeaderTerm {
+        LeaderTerm { slack_ms, ..self }
     }
 
     /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
@@ -93,7 +101,7 @@ impl LeaderTerm {
     /// Updates a node's lease from a connection event.
     pub fn take(&mut self, event: LeaseEvent, now: Time) {
         match event {
-            LeaseEvent::Heard(node) => self.leases.renew(node, now),
+            LeaseEvent::Heard(node) => self.leases.renew(node, now.after_ms(self.slack_ms)),
             LeaseEvent::Closed(node) => self.leases.connection_closed(node, now),
             LeaseEvent::HostGone(node) => self.leases.withdraw_allowance(node, self.began, now),
         }

@@ -38,6 +38,7 @@ use crate::raft::{
 use crate::rotation;
 use crate::servers::{self, ServersService};
 use crate::switchboard::Switchboard;
+use crate::test_slack::slack_ms;
 use joining::Joined;
 
 /// Longest wait for leadership at the start of a one-server cluster, in seconds.
@@ -179,6 +180,8 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let mut options = RaftOptions::new(&config.data_dir);
     options.transport = peers.clone();
     options.snapshots = config.snapshots;
+    options.timing.patience_min_ms += slack_ms();
+    options.timing.patience_max_ms += slack_ms();
     options.new_server_id = joined.as_ref().map(|joined| joined.id);
     options.recover_command = crate::restore::recover_command(&config.data_dir, &config.seal_key, config.dev);
     let clock = options.clock.clone();

@@ -50,7 +50,8 @@ async fn main() -> Result<ExitCode> {
         });
     }
     print("==> starting three hosts, each a network namespace with its own Docker Engine");
-    let demo = Demo { cluster: Cluster::of(HOSTS, Engines::ClassicStore), requests: Mutex::default() };
+    let demo =
+        Demo { cluster: Cluster::for_failover(HOSTS, Engines::ClassicStore).started(), requests: Mutex::default() };
     let outcome = demo.run().inspect_err(|error| print(&format!("{error}")));
     print("==> removing the hosts");
     Ok(if outcome.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })

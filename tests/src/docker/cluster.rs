@@ -42,6 +42,13 @@ impl Cluster {
         cluster
     }
 
+    /// Like `wired`, with the timeouts that users have, for tests whose subject is the loss of a host.
+    pub fn for_failover(count: usize, engines: Engines) -> Cluster {
+        let mut cluster = Cluster::wired(count, engines);
+        cluster.hosts.iter_mut().for_each(Host::use_real_timeouts);
+        cluster
+    }
+
     /// Connects one more host to the switch.
     pub fn plug(&mut self, host: Host) {
         let (at, address) = (self.hosts.len(), Cluster::address(self.hosts.len()));

@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::private_engine::PrivateEngine;
-use super::{IMAGE, engine, traces, until_true};
+use super::{IMAGE, SLACK, engine, traces, until_true};
 
 /// Longest time one call of `ctl` may take.
 const DEADLINE: Duration = Duration::from_secs(100);
@@ -170,7 +170,7 @@ impl Dev {
         };
         command.args(arguments).current_dir(&self.dir);
         command.env("XDG_STATE_HOME", self.state()).env("WHERRY_DEV", &self.name).env("NO_COLOR", "1");
-        command.env_remove("WHERRY_SOCKET").env("WHERRY_LOG", "info,openraft=warn");
+        command.env_remove("WHERRY_SOCKET").env("WHERRY_LOG", "info,openraft=warn").envs([SLACK]);
         command
     }
 

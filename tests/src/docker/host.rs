@@ -13,7 +13,7 @@ use super::dev::{Said, gone, program, run};
 use super::engine_kind::EngineKind;
 use super::netns::Netns;
 use super::private_engine::{Options, PrivateEngine};
-use super::{until, until_true};
+use super::{SLACK, until, until_true};
 
 #[derive(Debug)]
 pub struct Host {
@@ -45,8 +45,13 @@ impl Host {
             engine,
             program,
             allow: "host-network,net-raw",
-            variables: Vec::new(),
+            variables: vec![(SLACK.0, SLACK.1.to_owned())],
         }
+    }
+
+    /// Gives the programs that it starts from now on the timeouts that users have.
+    pub fn use_real_timeouts(&mut self) {
+        self.variables.retain(|(name, _)| *name != SLACK.0);
     }
 
     /// A cluster of one host.

@@ -36,6 +36,8 @@ use std::time::{Duration, Instant};
 pub const IMAGE: &str = "wherry/shop:dev";
 /// Longest wait for something that must happen.
 pub const PATIENCE: Duration = Duration::from_secs(20);
+/// Lengthens the election timeout and the nodes' leases, so that a busy machine causes no failover.
+const SLACK: (&str, &str) = ("WHERRY_TEST_SLACK_MS", "3000");
 /// A question that starts a program is asked less often, so that waiting does not keep a core busy.
 const POLL_MIN: Duration = Duration::from_millis(20);
 const POLL_MAX: Duration = Duration::from_millis(200);

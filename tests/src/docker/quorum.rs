@@ -21,9 +21,9 @@ pub fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Hosts `h0`, `h1` and `h2`, set up as the manual says.
+/// Hosts `h0`, `h1` and `h2`, set up as the manual says, with the timeouts that users have.
 pub fn three_servers(engines: Engines) -> Cluster {
-    start_servers(Cluster::wired(3, engines))
+    start_servers(Cluster::for_failover(3, engines))
 }
 
 pub fn start_servers(cluster: Cluster) -> Cluster {

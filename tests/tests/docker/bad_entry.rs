@@ -17,7 +17,7 @@ fn follow(host: &Host, command: &str) -> Said {
 
 #[test]
 fn the_printed_commands_bring_three_servers_back() {
-    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    let mut cluster = Cluster::for_failover(3, Engines::Mixed);
     for host in &mut cluster.hosts {
         host.variables.push(("WHERRY_TEST_CRASH", "segv:poison".to_owned()));
     }

@@ -109,7 +109,8 @@ fn start_load(host: &Host) {
 #[test]
 fn every_copy_is_consistent_and_takes_over() {
     let on_disk = [0, 1, 2].map(|at| Options { data_mb: ON_DISK, ..Engines::Mixed.kind(at).into() });
-    let cluster = Cluster::wired_with(&on_disk);
+    let mut cluster = Cluster::wired_with(&on_disk);
+    cluster.hosts.iter_mut().for_each(|host| host.use_real_timeouts());
     cluster.hosts.iter().for_each(|host| host.engine.load_image(IMAGE));
     // The servers' logs are on the same disk, and a leader that waits behind three images is replaced.
     cluster.hosts[0].ok("sync -f .");

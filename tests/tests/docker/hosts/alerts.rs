@@ -12,7 +12,7 @@ use tests::docker::{amount, figures};
 use super::receivers::{Receivers, in_alertmanager};
 
 fn watched_cluster() -> (Cluster, Receivers) {
-    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    let mut cluster = Cluster::for_failover(3, Engines::Mixed);
     let receivers = Receivers::beside(&mut cluster);
     let cluster = start_servers(cluster);
     cluster.hosts[0].ok(&format!("ctl alert add all http://{SWITCH}:8080/all"));

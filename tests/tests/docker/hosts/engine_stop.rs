@@ -28,7 +28,7 @@ fn requests(cluster_switch: &tests::docker::netns::Netns, stop: &AtomicBool) -> 
 
 #[test]
 fn tasks_leave_the_balancing_and_run_elsewhere() {
-    let Cluster { mut hosts, switch } = Cluster::of(3, Engines::Mixed);
+    let Cluster { mut hosts, switch } = Cluster::for_failover(3, Engines::Mixed).started();
     let on_third = "    deploy: {placement: {constraints: [node.hostname == pi-3]}}\n";
     let db = service("db", "exec /shop hello", &format!("    volumes: ['data:/data']\n{on_third}"));
     hosts[0].apply(&(project("p", &[web("web", 8000, 4), db]) + "volumes: {data: {}}"));

@@ -21,7 +21,7 @@ fn keepalived(host: &Host) -> Daemon {
 
 #[test]
 fn the_address_follows_the_health_url() {
-    let cluster = Cluster::of(2, Engines::Mixed);
+    let cluster = Cluster::for_failover(2, Engines::Mixed).started();
     let first = &cluster.hosts[0];
     first.apply(&project("p", &[web("web", 8000, 2)]));
     first.ok("ctl gateway settings health-port=7480");

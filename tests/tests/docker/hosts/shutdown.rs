@@ -12,7 +12,7 @@ use tests::docker::until_true;
 
 #[test]
 fn stateless_tasks_move_before_docker_stops_and_a_volume_waits() {
-    let cluster = Cluster::of(2, Engines::Mixed);
+    let cluster = Cluster::for_failover(2, Engines::Mixed).started();
     let [first, second] = &cluster.hosts[..] else { panic!("two hosts") };
     let db = |more: &str| {
         let keys = format!("    volumes: ['data:/data']\n    x-wherry: {{on_lost: replace}}\n{more}");

@@ -7,7 +7,7 @@ use tests::docker::quorum::{ctl, eventually};
 
 #[test]
 fn data_follow_their_task_whole_or_not_at_all() {
-    let cluster = Cluster::of(3, Engines::Mixed);
+    let cluster = Cluster::for_failover(3, Engines::Mixed).started();
     let first = &cluster.hosts[0];
     assert!(cluster.hosts[1].cluster(&["init"]).expect(1).err.contains("has already joined"));
     for node in ["pi-2", "pi-3"] {

@@ -39,7 +39,7 @@ fn clients_reconnect_and_no_acknowledged_write_is_lost() {
 
 fn lose_a_host(stack: &str, image: &str, members: u64) {
     // Unoptimised programs take minutes to ship this image. So it has one id on all hosts, and ctl has no engine.
-    let cluster = Cluster::of(3, Engines::ClassicStore);
+    let cluster = Cluster::for_failover(3, Engines::ClassicStore).started();
     for host in &cluster.hosts {
         host.engine.resize(2048);
         host.engine.load_image(image);

@@ -93,7 +93,7 @@ impl Replica {
 
 #[test]
 fn a_dead_task_leaves_the_answers_of_every_node() {
-    let cluster = Cluster::of(3, Engines::Mixed);
+    let cluster = Cluster::for_failover(3, Engines::Mixed).started();
     let server = &cluster.hosts[0];
     let keys = "restart: always | x-wherry: {drain: 1s, health: {tcp: {port: 7000}, interval: 100ms, start_interval: 100ms, timeout: 60s, retries: 1}} \
         | deploy: {endpoint_mode: dnsrr, placement: {max_replicas_per_node: 1, constraints: [node.hostname != pi]}}";

@@ -76,7 +76,7 @@ fn until_settled(cluster: &Cluster) {
 
 #[test]
 fn no_request_is_lost_in_updates_with_an_agent_or_without_the_control_plane() {
-    let cluster = Cluster::of(3, Engines::Mixed);
+    let cluster = Cluster::for_failover(3, Engines::Mixed).started();
     let hosts = &cluster.hosts;
     hosts[0].apply(&manifest(0));
     let clients = [0, 1, 2].map(|at| hosts[at].task(&format!("p-client-{}", at + 1)));

@@ -9,14 +9,14 @@ mod sleep;
 use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::engine_kind::Engines;
-use tests::docker::quorum::{ctl, eventually, three_servers};
+use tests::docker::quorum::{ctl, eventually, start_servers};
 
 /// Keys of `x-wherry` for the examples' `hello`.
 const HEALTH: &str = "drain: 1s, health: {http: {port: 8080, path: /healthz}, interval: 500ms, retries: 20}";
 
 #[test]
 fn services_follow_their_load_and_sleep_without_it() {
-    let cluster = three_servers(Engines::Mixed);
+    let cluster = start_servers(Cluster::wired(3, Engines::Mixed));
     sleep::deploy(&cluster);
     autoscaling::by_requests(&cluster);
     sleep::each_way_wakes(&cluster);
@@ -27,7 +27,7 @@ fn services_follow_their_load_and_sleep_without_it() {
 
 #[test]
 fn releases_are_tried_on_a_share_of_requests() {
-    let cluster = three_servers(Engines::Mixed);
+    let cluster = start_servers(Cluster::wired(3, Engines::Mixed));
     canary::a_failing_release_is_rolled_back(&cluster);
     canary::a_good_release_outlives_its_leader(&cluster);
     canary::blue_green_switches_all_clients_and_back(&cluster);
