@@ -140,6 +140,27 @@ async fn a_lost_node_does_not_hide_the_others() {
     site.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_that_have_left_a_quiet_container_free_their_places() {
+    let site = Site::new(LONG).await;
+    let agent = site.run_agent("first", ServerAddress::Unix(site.dir.path().join("agents.sock")));
+    apply(&site, &[("web", "img:1", 1)]).await;
+    running(&site, 1).await;
+    let address = format!("unix://{}", site.dir.path().join("api.sock").display());
+    let control = ControlClient::connect(address).await.expect("connects");
+    let request = v1::LogsRequest {
+        service: Some(v1::ServiceKey { project: "shop".into(), service: "web".into() }),
+        query: Some(v1::LogQuery { follow: true, ..Default::default() }),
+        ..Default::default()
+    };
+    // More than a node has places for.
+    for _ in 0..300 {
+        until("a follower gets a place", async || control.clone().logs(request.clone()).await.ok().map(drop)).await;
+    }
+    agent.stop().await.expect("ends in order");
+    site.shutdown().await;
+}
+
 /// The leader ends, twice, while containers write: whoever follows sees each line once.
 #[tokio::test(flavor = "multi_thread")]
 async fn following_goes_on_with_the_next_leader_without_a_gap() {

@@ -114,7 +114,12 @@ impl Api {
 
 async fn forward(source: String, mut feed: Feed, sender: Out) {
     loop {
-        let message = match feed.next().await {
+        let next = tokio::select! {
+            next = feed.next() => next,
+            // A quiet container would keep its place among the node's log streams.
+            () = sender.closed() => return,
+        };
+        let message = match next {
             Some(Pushed::Opened { .. }) => continue,
             Some(Pushed::Complete) => return,
             Some(Pushed::Chunk(chunk)) => Ok(v1::LogChunk { source: source.clone(), ..chunk }),
