@@ -59,8 +59,8 @@ pub fn removal_warnings(state: &State, node: NodeId) -> Vec<String> {
 /// The titles of the volumes that `ctl volume restore` can bring back once this lost node has been removed.
 pub fn restorable_after_removal(state: &State, node: NodeId) -> Vec<String> {
     let is_restorable = |volume: &&Volume| {
-        let is_named = volume.key.slot().is_none() && !volume.is_path();
-        is_named && !state.is_node_up(node) && !has_other_copies(state, volume)
+        let is_plain = volume.key.slot().is_none() && !is_remote(state, volume) && !is_managed_elsewhere(state, volume);
+        is_plain && !state.is_node_up(node) && !has_other_copies(state, volume)
     };
     awaited(state, node).into_iter().filter(is_restorable).map(|volume| volume.key.title()).collect()
 }
@@ -114,13 +114,11 @@ pub(super) fn from_own_backup(state: &State, volume: &Volume) -> Option<String> 
         return None;
     }
     // The data has survived the node, and a backup would overwrite it with older data.
-    if state.found(volume.key.node, &volume.docker_name).is_some_and(|found| found.is_remote) {
+    if is_remote(state, volume) {
         return Some(format!("list {title} in `x-wherry.shared_storage`, because its data is on a storage server"));
     }
     let group = Group::of_one(volume);
-    let spec = state.services_of(&volume.key.project).find_map(|service| service.volumes.get(&volume.key.name));
-    let has_driver = spec.is_some_and(|spec| spec.driver.is_some() || !spec.driver_opts.is_empty());
-    if volume.is_path() || volume.external || has_driver {
+    if is_managed_elsewhere(state, volume) {
         // `ctl volume use` abandons all other copies, including those of replicas that are running well.
         return (!has_other_copies(state, volume)).then(|| {
             format!(
@@ -141,6 +139,17 @@ pub(super) fn from_own_backup(state: &State, volume: &Volume) -> Option<String> 
         command!("ctl volume restore {} FILE {} --to NODE", title, node_flag(state, volume)),
         condition.unwrap_or_default()
     ))
+}
+
+fn is_remote(state: &State, volume: &Volume) -> bool {
+    state.found(volume.key.node, &volume.docker_name).is_some_and(|found| found.is_remote)
+}
+
+/// Whether it is a host path, an external volume or has a driver. `ctl volume restore` fills none of these.
+fn is_managed_elsewhere(state: &State, volume: &Volume) -> bool {
+    let spec = state.services_of(&volume.key.project).find_map(|service| service.volumes.get(&volume.key.name));
+    let has_driver = spec.is_some_and(|spec| spec.driver.is_some() || !spec.driver_opts.is_empty());
+    volume.is_path() || volume.external || has_driver
 }
 
 pub(super) fn abandon_command(state: &State, volume: &Volume) -> String {
