@@ -1,6 +1,5 @@
 //! Makes one condition of a project's many conditions of one kind, so that one mistake is not hundreds of messages.
 
-use proto_model::command;
 use proto_model::id::ProjectName;
 use proto_model::states::AlertKind;
 use std::collections::BTreeMap;
@@ -40,8 +39,8 @@ fn of_members(project: &ProjectName, kind: AlertKind, members: &[Condition]) -> 
     let words = Words {
         summary: format!("project {project} has {} more alerts of the kind {kind}", members.len()),
         cause: format!("for {}: {}", first.subject, first.cause),
-        next: "each gets an alert of its own once the first ones have ended".to_owned(),
-        command: command!("ctl why project {}", project).into(),
+        next: first.next.clone(),
+        command: first.command.clone(),
     };
     let delay_ms = members.iter().map(|member| member.delay_ms).min().unwrap_or_default();
     let mut group = Condition::new((kind, first.severity, delay_ms), project.to_string(), Some(project), words);
@@ -58,7 +57,7 @@ mod tests {
 
     fn failed(project: &str, count: usize) -> impl Iterator<Item = (String, Condition)> {
         (0..count).map(move |number| {
-            let [summary, cause, next, command] = ["summary", "no such target", "", ""].map(str::to_owned);
+            let [summary, cause, next, command] = ["summary", "no such target", "add it", "ctl x"].map(str::to_owned);
             let (grade, subject) = ((AlertKind::BackupFailed, Severity::Warning, 0), format!("{project}/v{number:03}"));
             let words = Words { summary, cause, next, command };
             (subject.clone(), Condition::new(grade, subject, Some(&project.parse().unwrap()), words))
@@ -73,6 +72,7 @@ mod tests {
         let alert = &found["group/noisy/backup-failed"].alert;
         assert_eq!(alert.summary, "project noisy has 230 more alerts of the kind backup-failed");
         assert_eq!(alert.cause, "for noisy/v020: no such target");
+        assert_eq!([&alert.next, &alert.command], ["add it", "ctl x"]);
     }
 
     fn tell(state: &mut State, key: &str, condition: &Condition) {
