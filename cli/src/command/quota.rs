@@ -128,7 +128,7 @@ async fn list(session: &mut Session, project: &str, format: Format) -> Result<Ex
         Format::Yaml => to_yaml(&list),
         Format::Name => list.items.iter().map(|item: &Item| format!("{}\n", item.name)).collect(),
         Format::Table | Format::Wide if list.items.is_empty() => {
-            session.terminal.say("no priority or limit is set");
+            session.terminal.say("no priority or quota is set; `--pools` shows the projects' shares");
             String::new()
         }
         Format::Table | Format::Wide => table(&list.items).render(session.terminal.width),

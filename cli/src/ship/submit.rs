@@ -70,7 +70,7 @@ pub async fn prepare(
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose };
     check_fields_are_known(client, cluster, &loaded.spec).await?;
-    check_files_fit(session, cluster, loaded)?;
+    check_files_fit(cluster, loaded)?;
     let stored = stored_secrets(session, cluster, loaded)?;
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
         return Err(Failure::refused(
@@ -122,18 +122,18 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
 }
 
 /// Spares the servers uploads that they would refuse in the end. They count more than this, and decide.
-fn check_files_fit(session: &Session, cluster: &Deployment, loaded: &Loaded) -> Result<(), Failure> {
+fn check_files_fit(cluster: &Deployment, loaded: &Loaded) -> Result<(), Failure> {
     let distinct = BTreeSet::from_iter(loaded.blobs.iter().map(|blob| (blob.kind, &blob.content[..])));
     let total: u64 = distinct.iter().map(|(_, content)| content.len() as u64).sum();
     let Some(most) = cluster.files_max_bytes.filter(|most| total > *most) else { return Ok(()) };
     let failure = Failure::refused(format!(
-        "the project has {} of configs and secrets, but its share is {}; nothing was sent",
+        "the project has {} of configs and secrets, but it may have at most {}; nothing was sent",
         size::bytes(total),
         size::bytes(most)
     ));
     Err(failure.hint(format!(
         "keep large files in an image or a volume, or ask an admin to raise the limit with `{}`",
-        command!("{} quota set {} --limit files=SIZE", session.ctl(), cluster.project)
+        command!("ctl quota set {} --limit files=SIZE", cluster.project)
     )))
 }
 
