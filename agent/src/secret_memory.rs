@@ -98,11 +98,13 @@ impl SecretMemory {
     /// Raises the default size for good, so that a project can update what it ran before there was a limit.
     fn inherit(&self, of_project: u64) {
         let needed = 2 * SHARE_PARTS * of_project;
-        if self.default_bytes.is_some()
-            && self.bytes.fetch_max(needed, Ordering::Relaxed) < needed
-            && let Err(error) = fs::write(&self.size_file, format!("{needed}\n"))
-        {
-            tracing::warn!(%error, path = %self.size_file.display(), "cannot save the size of the memory for secrets");
+        if self.default_bytes.is_none() || self.bytes.fetch_max(needed, Ordering::Relaxed) >= needed {
+            return;
+        }
+        let path = self.size_file.display();
+        tracing::warn!(bytes = needed, %path, "raised the memory for secrets, because running tasks need more");
+        if let Err(error) = fs::write(&self.size_file, format!("{needed}\n")) {
+            tracing::warn!(%error, %path, "cannot save the size of the memory for secrets");
         }
     }
 
