@@ -5,6 +5,7 @@
 use proto_model::command;
 use proto_model::id::{NodeId, Slot};
 use proto_model::inventory::describe;
+use proto_model::revision::Time;
 use proto_model::spec::{OnLost, UpdateOrder};
 
 use crate::model::{Need, Node, Service, Task, Tie, Volume};
@@ -12,6 +13,8 @@ use crate::placement::data::DataRefusal;
 use crate::placement::{FreeCapacity, Refusal, affinity, filter};
 use crate::reason::Reason;
 use crate::state::State;
+
+const RETRY_AFTER_MS: u64 = 60_000;
 
 /// Why the task is to be replaced on another node; `None` if it need not be, or cannot.
 pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
@@ -32,6 +35,11 @@ pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
         && !service.is_global()
         && obstacle(state, service, task).is_none())
     .then_some(reason)
+}
+
+/// When a replacement that has exited for good makes way for another. Without one, its slot's move would never end.
+pub(crate) fn retry_at(service: &Service, replacement: &Task) -> Option<Time> {
+    service.gave_up(replacement).then(|| replacement.phase_since.after_ms(RETRY_AFTER_MS))
 }
 
 /// Whether the task runs, or will again.

@@ -29,7 +29,7 @@ pub(super) fn settle(draft: &mut Draft<'_>, service: &Service, tasks: &SlotTasks
     let Some(keeper) = serving.min_by_key(rank).filter(|keeper| !on_probation(keeper)) else { return };
     let has_lasted = done_at(service, keeper, false).is_some_and(|at| at <= now);
     for other in tasks.current.iter().filter(|t| t.id != keeper.id) {
-        let is_awaited = leaves(keeper) && !leaves(other);
+        let is_awaited = leaves(keeper) && !leaves(other) && moves::retry_at(service, other).is_none_or(|at| at > now);
         let hands_over =
             leaves(other) && other.is_satisfied() && !has_lasted && !state.is_node_shutting_down(other.node);
         // After a reboot its container may be running again in a moment.

@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at};
 use super::worklist::Worklist;
 use crate::model::{Service, Task};
-use crate::moves::{active_on, cause, stops_first};
+use crate::moves::{active_on, cause, retry_at, stops_first};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::state::State;
@@ -96,7 +96,7 @@ pub(super) fn refill(draft: &mut Draft<'_>) {
     }
 }
 
-/// When refills are due, and when `monitor` and `delay` end in services that have a task to move.
+/// When refills are due, and when `monitor`, `delay` and the wait for a retry end in services that have a task to move.
 pub(super) fn deadlines(work: &Worklist) -> impl Iterator<Item = Time> {
     let state = &work.state;
     let drained = state.nodes().filter(|n| n.draining).flat_map(|n| state.tasks_on(n.info.id));
@@ -104,7 +104,8 @@ pub(super) fn deadlines(work: &Worklist) -> impl Iterator<Item = Time> {
         drained.chain(work.tasks().filter(|t| t.move_to.is_some())).map(|t| &t.service).collect();
     let paced = keys.into_iter().filter_map(|key| state.service(key)).flat_map(|service| {
         let done = state.tasks_of(&service.key).filter_map(|task| done_at(service, task, false));
-        done.flat_map(|at| [at, at.after_ms(service.policy().delay_ms)])
+        let retries = state.tasks_of(&service.key).filter_map(|task| retry_at(service, task));
+        done.flat_map(|at| [at, at.after_ms(service.policy().delay_ms)]).chain(retries)
     });
     paced.chain(state.nodes().filter_map(|node| node.refill_at))
 }
