@@ -156,7 +156,7 @@ fn failure_action(service: &Service, rollout: &Rollout) -> Option<Change> {
 
 fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) {
     let before = draft.plan.changes.len();
-    let mut budget = RolloutBudget::of(service, set, slots, now);
+    let mut budget = RolloutBudget::of(draft.state, service, set, slots, now);
     let open = may_start(draft, service);
     if !budget.is_paused {
         stop_on_lost_nodes(draft, service, set, slots);
@@ -201,14 +201,20 @@ struct RolloutBudget {
 }
 
 impl RolloutBudget {
-    fn of(service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> RolloutBudget {
+    fn of(state: &State, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> RolloutBudget {
         let policy = service.policy();
         let rollout = service.rollout.as_ref();
         let failed = |slot: &Slot| rollout.is_some_and(|r| r.failed.contains_key(slot));
         let in_change = |(slot, tasks): &(&Slot, &SlotTasks<'_>)| {
             let is_handing_over = tasks.outdated.is_empty() && !tasks.stopping.is_empty();
             let is_begun = !tasks.current.is_empty() || tasks.began_elsewhere(service) || is_handing_over;
-            is_begun && tasks.done(service, now).is_none() && !failed(slot)
+            // Docker may be back in a moment, and the slot's old task may be gone already.
+            let is_interrupted = tasks.lost.iter().any(|task| {
+                state.is_stranded(task)
+                    && rollout.is_some_and(|r| task.created >= r.began)
+                    && done_at(service, task, tasks.must_complete).is_none_or(|at| at > now)
+            });
+            (is_begun || is_interrupted) && tasks.done(service, now).is_none() && !failed(slot)
         };
         let changing = slots.iter().filter(|(slot, _)| set.contains_even_if_down(**slot)).filter(in_change).count();
         let parallelism = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
