@@ -110,10 +110,13 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
     let slot = first;
     let tasks = state.tasks_of(&service.key).filter(|t| t.slot == slot);
     let task = tasks.max_by_key(|t| (t.is_wanted(), t.spec_hash == service.spec_hash, t.id));
-    match task {
-        Some(task) => of_task(state, service, task, wall),
-        None => of_empty_slot(state, service, slot, &alike),
+    let Some(task) = task else { return of_empty_slot(state, service, slot, &alike) };
+    let mut told = of_task(state, service, task, wall);
+    if told.next == NOTHING_TO_DO && task.spec_hash != service.spec_hash {
+        let status = command!("ctl rollout status {}", service.key);
+        told.next = format!("the task still has an earlier configuration; `{status}` shows how the update stands");
     }
+    told
 }
 
 /// Explains a service that is being removed; this overrides any other explanation.
