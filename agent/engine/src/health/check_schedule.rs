@@ -41,6 +41,12 @@ impl CheckSchedule {
         CheckSchedule { counts_from_ms, has_failed: false, passing_since_ms: None }
     }
 
+    /// Like `begin`. A container that has passed a check under an earlier agent has left its start period.
+    pub fn resume(check: &HealthCheck, age_ms: u64, ever_passed: bool) -> CheckSchedule {
+        let fresh = CheckSchedule::begin(check, age_ms);
+        if ever_passed { CheckSchedule { counts_from_ms: age_ms + check.interval_ms, ..fresh } } else { fresh }
+    }
+
     /// Time until the first check, in milliseconds.
     pub fn first_ms(check: &HealthCheck, age_ms: u64) -> u64 {
         let is_command = matches!(check.probe, Probe::Exec { .. });

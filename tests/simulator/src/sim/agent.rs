@@ -621,7 +621,7 @@ impl World {
             let asked = known.unwrap_or_else(|| {
                 fresh.push((*id, incarnation));
                 let begun_ms = task.started.map_or(0, |at| now.since_ms(at));
-                Asked { incarnation, pace: CheckSchedule::begin(check, begun_ms), begun_ms }
+                Asked { incarnation, pace: CheckSchedule::resume(check, begun_ms, task.history.ever_passed), begun_ms }
             });
             wanted.insert(*id, asked);
         }
