@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::Promise;
+use super::settles::is_overtaken;
 use crate::sim::World;
 use crate::sim::event::Fact;
 
@@ -38,7 +39,11 @@ impl Promise for Foreseen {
         said(&mut state, *now, Command::PutProject { spec, expected_release: None, prune: false });
         let plan = reconcile(&state, leases, then.max(*now));
         match said(&mut state, then.max(*now), Command::ApplyPlan { plan: plan.clone() }) {
-            Outcome::Plan { rejected, .. } if rejected.is_empty() => Ok(()),
+            Outcome::Plan { rejected, .. }
+                if rejected.iter().all(|(at, _)| is_overtaken(&state, &plan, *at as usize)) =>
+            {
+                Ok(())
+            }
             other => Err(format!("a plan made from this very State has the outcome {other:?}:\n{plan}")),
         }
     }

@@ -79,6 +79,13 @@ pub(super) fn prepared_for<'a>(
     own.filter(|t| t.is_prepared_only()).map(|t| &**t)
 }
 
+/// A task that has completed serves nobody, and may hold the anonymous volume that its successor waits for.
+pub(super) fn makes_way(state: &State, service: &Service, task: &Task) -> bool {
+    let holds = |volume| task.status.volumes.values().any(|own| own == volume);
+    let mut successors = state.tasks_in(&service.key, task.slot).filter(|t| t.id != task.id && t.node == task.node);
+    task.is_complete() && successors.any(|t| t.spec_hash == service.spec_hash && t.status.volumes.values().any(holds))
+}
+
 impl Handover {
     fn reported(&mut self, state: &State) {
         self.ready.retain(|id, _| state.task(*id).is_some());
@@ -120,7 +127,7 @@ impl Handover {
         let companion = others().any(|t| t.spec_hash != service.spec_hash);
         // Its image and its files are there.
         let is_fetched = prepared_for(state, service, task.slot).any(|t| t.status.phase == Phase::Prepared);
-        if successor || companion || is_fetched {
+        if successor || companion || is_fetched || makes_way(state, service, task) {
             return Ok(());
         }
         Err(format!(

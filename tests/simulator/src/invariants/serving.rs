@@ -9,7 +9,7 @@ use proto::id::{ServiceKey, Slot};
 use std::collections::BTreeSet;
 
 use super::Promise;
-use super::handover::prepared_for;
+use super::handover::{makes_way, prepared_for};
 use crate::sim::World;
 use crate::sim::event::Fact;
 
@@ -39,6 +39,7 @@ impl Promise for Serving {
             let goes = service.removing
                 || moves_stopping_first(before, service, task)
                 || prepared_for(before, service, task.slot).next().is_some()
+                || makes_way(before, service, task)
                 || !is_wanted_there(before, service, task);
             if goes || serves(before, &task.service, task.slot, &stops) {
                 continue;
