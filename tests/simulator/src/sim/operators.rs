@@ -58,6 +58,16 @@ impl World {
         }
     }
 
+    /// Changes only the restart policies, so that tasks which have exited for good must run again in place.
+    pub(super) fn restart_always(&mut self) {
+        let specs =
+            Vec::from_iter(self.state.projects().filter(|p| p.deletion.is_none()).map(|p| (**p.spec()).clone()));
+        for mut spec in specs {
+            spec.services.values_mut().for_each(|service| service.restart = RestartPolicy::Always);
+            self.ask_for(put(spec, false));
+        }
+    }
+
     fn ask_for(&mut self, command: Command) {
         let client = (1_767_225_600 + self.now / 1_000) << 32 | self.requests.len() as u64;
         self.requests.push(Request { id: RequestId { client, sequence: 1 }, command, outcome: None });

@@ -228,6 +228,8 @@ impl World {
         self.resume_early();
         if self.params.deletes_all {
             self.delete_all();
+        } else if self.params.seed.is_multiple_of(4) {
+            self.restart_always();
         }
     }
 }
