@@ -81,22 +81,22 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update --target "$TRIPLE"
-      - run: cargo build --locked --profile dist --package cli --bin ctl --target "$TRIPLE"
+      - run: cargo build --locked --release --package cli --bin ctl --target "$TRIPLE"
       - name: Check that it starts and reads a Compose file
         # The runner is an arm64 Mac.
         if: matrix.name != 'macos-x86_64'
         run: |
-          "target/$TRIPLE/dist/ctl" config -f examples/hello/compose.yaml
+          "target/$TRIPLE/release/ctl" config -f examples/hello/compose.yaml
       - name: Pack it
         run: |
           name=ctl-${GITHUB_REF_NAME#v}-$NAME
           mkdir dist "$name"
           cp LICENSE CHANGELOG.md "$name"
           if [[ $RUNNER_OS == Windows ]]; then
-            cp "target/$TRIPLE/dist/ctl.exe" "$name"
+            cp "target/$TRIPLE/release/ctl.exe" "$name"
             7z a "dist/$name.zip" "$name"
           else
-            cp "target/$TRIPLE/dist/ctl" "$name"
+            cp "target/$TRIPLE/release/ctl" "$name"
             COPYFILE_DISABLE=1 tar -czf "dist/$name.tar.gz" "$name"
           fi
       - uses: actions/upload-artifact@v4
