@@ -26,6 +26,7 @@ pub struct Advertised {
     /// The volumes are real, so they can be copied.
     pub can_copy: bool,
     pub has_restic: bool,
+    pub has_unusable_restic: bool,
     pub routes: Vec<Cidr>,
     pub other_addresses: Vec<Ipv4Addr>,
 }
@@ -71,6 +72,7 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.extend(advertised.is_server_host.then(|| FEATURE_SERVER_HOST.to_owned()));
     features.extend(advertised.can_copy.then(|| proto::node::FEATURE_COPIES.to_owned()));
     features.extend(advertised.has_restic.then(|| proto::node::FEATURE_RESTIC.to_owned()));
+    features.extend(advertised.has_unusable_restic.then(|| proto::node::FEATURE_RESTIC_UNUSABLE.to_owned()));
     features
 }
 

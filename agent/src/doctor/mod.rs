@@ -65,7 +65,7 @@ async fn restic(within: Duration) -> Option<Finding> {
     let why = timeout(within, Program::find()).await.ok()?.err()?;
     let finding = Finding::new("restic", Level::Warning, format!("{why}, so this host cannot use backup targets"));
     Some(match Program::file() {
-        Some(_) => finding.remedy("install restic 0.14 or later from https://restic.net"),
+        Some(_) => finding.remedy(proto::restic::HOW_TO_UPGRADE),
         None => with_package(finding, "restic"),
     })
 }

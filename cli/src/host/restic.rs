@@ -1,7 +1,9 @@
 //! Installs restic with the distribution's package manager. A host works without it, except for backups.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+use proto::restic::{HOW_TO_UPGRADE, VERSION_MIN, version_in};
 
 use super::supervisor::Supervisor;
 use crate::output::Terminal;
@@ -22,10 +24,24 @@ const INSTALLERS: [(&str, &str); 4] = [
 
 /// Does nothing on a host without units, or in a script of our Debian package, during which dpkg holds its lock.
 pub fn install(terminal: &mut Terminal, host: &Supervisor) {
-    if !host.has_units || is_installed("restic") || std::env::var_os("DPKG_MAINTSCRIPT_PACKAGE").is_some() {
+    if !host.has_units || std::env::var_os("DPKG_MAINTSCRIPT_PACKAGE").is_some() {
         return;
     }
-    let outcome = match INSTALLERS.iter().find(|(program, _)| is_installed(program)) {
+    if installed("restic").is_none() {
+        install_package(terminal);
+    }
+    terminal.notes(installed("restic").and_then(|file| too_old(&file)));
+}
+
+/// Ubuntu 22.04 has 0.12.
+fn too_old(file: &Path) -> Option<String> {
+    let output = Command::new(file).arg("version").stdin(Stdio::null()).output().ok()?;
+    let (major, minor) = version_in(&String::from_utf8_lossy(&output.stdout)).filter(|found| *found < VERSION_MIN)?;
+    Some(format!("this host has restic {major}.{minor}, but backups need 0.14 or later; {HOW_TO_UPGRADE}"))
+}
+
+fn install_package(terminal: &mut Terminal) {
+    let outcome = match INSTALLERS.iter().find(|(program, _)| installed(program).is_some()) {
         Some((program, script)) => {
             terminal.say(&format!("installing restic with {program}, for backups"));
             run(script)
@@ -46,6 +62,20 @@ fn run(script: &str) -> Result<(), String> {
     if output.status.success() { Ok(()) } else { Err(cause()) }
 }
 
-fn is_installed(program: &str) -> bool {
-    PROGRAM_DIRS.iter().any(|dir| Path::new(dir).join(program).is_file())
+fn installed(program: &str) -> Option<PathBuf> {
+    PROGRAM_DIRS.iter().map(|dir| Path::new(dir).join(program)).find(|file| file.is_file())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_package_that_is_too_old_is_named() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = "for v in 12 14; do printf '#!/bin/sh\\necho restic 0.%s.1\\n' $v >$v; chmod +x $v; done";
+        assert!(Command::new("sh").args(["-c", script]).current_dir(&dir).status().unwrap().success());
+        assert!(too_old(&dir.path().join("12")).unwrap().contains("has restic 0.12, but"));
+        assert_eq!(too_old(&dir.path().join("14")), None);
+    }
 }

@@ -23,6 +23,8 @@ pub const FEATURE_VOLUMES: &str = "volumes";
 pub const FEATURE_COPIES: &str = "copies";
 /// The host has restic, in a version that the agent can use.
 pub const FEATURE_RESTIC: &str = "restic";
+/// The host has a restic that the agent cannot use, so installing the distribution's package would not help.
+pub const FEATURE_RESTIC_UNUSABLE: &str = "restic-unusable";
 /// The agent runs on a server's host, which `node.role == manager` asks for.
 pub const FEATURE_SERVER_HOST: &str = "server-host";
 /// The agent was started with `--encrypt`. A feature, so that servers of every version keep it.

@@ -5,6 +5,7 @@ mod program;
 mod retries;
 mod snapshots;
 
+use proto::restic::SPARSE_SINCE;
 use proto::streams::Input;
 use proto::v1::restic_step::Command;
 use proto::v1::{MirrorResult, ResticRestore, ResticStep};
@@ -21,7 +22,6 @@ use process::{NO_BUCKET, Options, Restic};
 pub use program::Program;
 use snapshots::exclusive;
 
-const SPARSE_SINCE: (u32, u32) = (0, 15);
 const NO_CONFIG: &str = "unable to open config file";
 
 /// Only a restore and the backup of a mirror use `name`.

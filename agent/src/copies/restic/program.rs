@@ -1,5 +1,6 @@
 //! Finds restic on this host.
 
+use proto::restic::{VERSION_MIN, Version, version_in};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -7,13 +8,12 @@ use tokio::process::Command;
 
 use crate::copies::step::{Result, problem};
 
-const VERSION_MIN: (u32, u32) = (0, 14);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct Program {
     file: PathBuf,
-    pub version: (u32, u32),
+    pub version: Version,
 }
 
 impl Program {
@@ -53,20 +53,4 @@ async fn output_of(file: &Path, words: &[&str]) -> Option<String> {
     let mut command = Command::new(file);
     command.args(words).env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
     String::from_utf8(tokio::time::timeout(ANSWER_WITHIN, command.output()).await.ok()?.ok()?.stdout).ok()
-}
-
-fn version_in(said: &str) -> Option<(u32, u32)> {
-    let mut numbers = said.strip_prefix("restic ")?.split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn versions_are_compared_as_numbers() {
-        let said = ["restic 0.9.6 compiled", "restic 0.14.0 compiled", "restic 1.0.0-dev", "usage"];
-        assert_eq!(said.map(|said| version_in(said) >= Some(VERSION_MIN)), [false, true, true, false]);
-    }
 }

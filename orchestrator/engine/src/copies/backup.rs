@@ -2,7 +2,8 @@
 
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::needs::Permission;
-use proto_model::node::{FEATURE_RESTIC, FEATURE_SERVER_HOST};
+use proto_model::node::{FEATURE_RESTIC, FEATURE_RESTIC_UNUSABLE, FEATURE_SERVER_HOST};
+use proto_model::restic::HOW_TO_UPGRADE;
 use proto_model::revision::{Time, Wall};
 use proto_model::spec::{BackupPolicy, Cron, Retention};
 use proto_schedule::Schedule;
@@ -121,7 +122,9 @@ pub fn check(state: &State, project: &ProjectName, name: &str, node: NodeId) -> 
 pub fn check_node(node: &Node, location: &str) -> Result<(), String> {
     let (host, has) = (&node.info.hostname, |feature: &str| node.info.features.contains(feature));
     let uses_host = !NETWORK_SCHEMES.iter().any(|scheme| location.starts_with(scheme));
-    if !has(FEATURE_RESTIC) {
+    if has(FEATURE_RESTIC_UNUSABLE) {
+        Err(format!("the restic on {host} is older than 0.14, or does not work; {HOW_TO_UPGRADE}"))
+    } else if !has(FEATURE_RESTIC) {
         Err(format!(
             "{host} does not have restic 0.14 or later; install it there, for example with `apt-get install restic`"
         ))
