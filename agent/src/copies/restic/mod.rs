@@ -1,5 +1,6 @@
 //! Backups off the cluster, by the host's restic 0.14 or later. It only ever reads and writes mirrors, never volumes.
 
+mod losses;
 mod process;
 mod program;
 mod retries;
@@ -14,7 +15,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::step::{AGENT_TOO_OLD, CopyError, LeaderStream, Result, problem, unless_cancelled};
+use super::step::{AGENT_TOO_OLD, CopyError, LeaderStream, Result, blocking, problem, unless_cancelled};
 use super::storage::{Mirror, Purpose, Storage, check_file_name, create_dir, save};
 use super::swap::{DirectoryId, sync};
 pub(super) use process::Limits;
@@ -41,7 +42,9 @@ pub(super) async fn perform(
         Command::List(_) => result.snapshots = snapshots::list(&restic).await?,
         Command::Backup(backup) if backup.file_name.is_empty() => {
             let mirror = storage.open(name, Purpose::Other, cancel).await?;
-            result = snapshots::backup(&restic, &mirror.whole_copy(backup.generation).await?.dir, &backup).await?;
+            let (dir, version) = (mirror.whole_copy(backup.generation).await?.dir, restic.program.version);
+            result = snapshots::backup(&restic, &dir, &backup).await?;
+            result.warnings.extend(blocking(move || losses::warnings(&dir, version)).await.unwrap_or_default());
         }
         Command::Backup(backup) => {
             let temporary = storage.temporary().await?;
