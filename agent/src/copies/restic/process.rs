@@ -39,6 +39,14 @@ const RESERVED: [&str; 4] = ["PATH", "LD_", "RESTIC_PASSWORD", "RESTIC_REPOSITOR
 /// Newer versions retry for a quarter of an hour after this.
 pub const NO_BUCKET: &str = "bucket does not exist";
 
+/// How S3 refuses an access key or its secret. restic retries that until it times out.
+const WRONG_KEYS: [&str; 4] = [
+    "signature we calculated does not match",
+    "SignatureDoesNotMatch",
+    "Key Id you provided does not exist",
+    "InvalidAccessKeyId",
+];
+
 /// How much CPU and time restic gets. Each command derives a key first, which is slow at low priority on a busy host.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
@@ -177,6 +185,13 @@ impl Restic {
         let (mut from, mut bytes, mut retries) = (BufReader::new(from), Vec::new(), Retries::default());
         while (&mut from).take(LINE_MAX_BYTES).read_until(b'\n', &mut bytes).await? > 0 {
             let text = redacted(plain_text(&std::mem::take(&mut bytes)), &self.repository);
+            if WRONG_KEYS.iter().any(|phrase| text.contains(phrase)) {
+                said.clear();
+                return Err(problem(
+                    "cannot sign in, because the storage refuses the access key or its secret; check \
+                     AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+                ));
+            }
             match retries.note(&text, Instant::now()).filter(|_| !text.contains(NO_BUCKET)) {
                 Some(Outage::Begins(cause)) => {
                     self.warn(format!("restic cannot use the storage, and will retry for about a minute: {cause:.200}"))
