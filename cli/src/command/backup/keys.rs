@@ -8,6 +8,7 @@ use std::path::Path;
 use zeroize::Zeroizing;
 
 use crate::args::TargetAddArgs;
+use crate::command::volume::copy_progress::warn;
 use crate::exit::{Failure, cannot};
 use crate::platform::files;
 use crate::session::Session;
@@ -55,14 +56,23 @@ pub(super) fn create_password(session: &mut Session, file: &Path) -> Result<Stri
     Ok(password)
 }
 
-pub(super) fn environment(session: &Session, args: &TargetAddArgs) -> Result<BTreeMap<String, String>, Failure> {
+pub(super) fn environment(session: &mut Session, args: &TargetAddArgs) -> Result<BTreeMap<String, String>, Failure> {
     let mut all = BTreeMap::new();
     for file in &args.env_file {
         let bytes = read(session, file)?;
-        let lines = (1..).zip(text(&bytes, file)?.lines().map(str::trim));
+        let lines = text(&bytes, file)?.lines().flat_map(|line| line.split('\r'));
+        let lines = (1..).zip(lines.map(str::trim));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')) {
             let wrong = || Failure::refused(format!("{}:{number}: expected NAME=VALUE", file.display()));
             let (name, value) = assignment(line).ok_or_else(wrong)?;
+            if has_comment(line) {
+                let text = format!(
+                    "{}:{number}: the `#` and the text after it are part of the value of {name}. If they are a \
+                     comment, move it to a line of its own; otherwise put the value in quotes",
+                    file.display()
+                );
+                warn(session, &text);
+            }
             all.insert(name.to_owned(), value.to_owned());
         }
     }
@@ -85,10 +95,23 @@ fn assignment(line: &str) -> Option<(&str, &str)> {
     let (name, value) = line.strip_prefix("export ").unwrap_or(line).split_once('=')?;
     let (name, value) = (name.trim(), value.trim());
     let value = match value.chars().next() {
-        Some(quote @ ('"' | '\'')) => value[1..].strip_suffix(quote)?,
+        Some(quote @ ('"' | '\'')) => {
+            let commented = value[1..].split_once(quote).filter(|(_, rest)| starts_comment(rest));
+            commented.map(|(value, _)| value).or(value[1..].strip_suffix(quote))?
+        }
         _ => value,
     };
     is_name(name).then_some((name, value))
+}
+
+fn starts_comment(text: &str) -> bool {
+    text.starts_with([' ', '\t']) && text.trim_start().starts_with('#')
+}
+
+/// Whether a shell would take the end of an unquoted value for a comment.
+fn has_comment(line: &str) -> bool {
+    let value = line.split_once('=').map_or("", |(_, value)| value);
+    !value.trim_start().starts_with(['"', '\'']) && (value.contains(" #") || value.contains("\t#"))
 }
 
 fn is_name(text: &str) -> bool {

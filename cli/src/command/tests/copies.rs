@@ -161,3 +161,16 @@ async fn a_snapshot_from_after_an_empty_start_is_restored_only_by_its_id() {
     check(&mut world, "backup restore blog --snapshot b3", 0, &["blog/db was replaced by an empty one"]).await;
     assert_eq!(restored(&world), ["a2 files", "b3 db"]);
 }
+
+#[tokio::test]
+async fn a_file_of_keys_may_have_any_line_ends_and_a_doubtful_comment_is_named() {
+    let mut world = world();
+    std::fs::write(world.session.dir.join("keys"), "# S3\rA=1 # first\rB='2 # 3' # it's quoted\r\nC=$4#\n").unwrap();
+    let line = "backup target add offsite /repo --new-password-file pw --env-file keys";
+    check(&mut world, line, 0, &["keys:2: the `#`", "of A."]).await;
+    assert_eq!(world.err.text().matches("warning").count(), 1);
+    let calls = world.copies.script().calls.clone();
+    let [CopyCall::PutTarget(request)] = &calls[..] else { panic!("{calls:?}") };
+    let values = Vec::from_iter(request.repository.clone().unwrap().environment.into_values());
+    assert_eq!(values, ["1 # first", "2 # 3", "$4#"]);
+}
