@@ -105,17 +105,18 @@ async fn between_hooks(
     step: &CaptureStep,
     copy: impl Future<Output = Result<Report>>,
 ) -> Result<MirrorResult> {
+    let mut warnings = Vec::new();
     let copied = async {
         for hook in &step.before {
-            hooks::run(context, "before", hook, &context.cancel).await?;
+            warnings.extend(hooks::run(context, "before", hook, &context.cancel).await?);
         }
         copy.await
     };
-    let (copied, mut warnings) = (copied.await, Vec::new());
+    let copied = copied.await;
     // They undo what the others have done, so they run in any case.
     for hook in &step.after {
         let ran = hooks::run(context, "after", hook, &CancellationToken::new()).await;
-        warnings.extend(ran.err().map(|error| error.to_string()));
+        warnings.extend(ran.unwrap_or_else(|error| Some(error.to_string())));
     }
     let report = copied.map_err(|error| problem([&[error.to_string()], &warnings[..]].concat().join("; ")))?;
     let (pause_ms, age_ms) = (report.pause.as_millis() as u64, report.taken_at.elapsed().as_millis() as u64);
