@@ -34,7 +34,7 @@ pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
     let mut table = Table::new(&["NAME", "SCHEDULE", "LAST RUN", "ENDED", "ACTIVE", "NEXT", "IMAGE", "REASON"]);
     let end = |run: &Run<'_>| run.record.finished_at_unix_ms.unwrap_or(run.record.created_at_unix_ms);
     for service in runs::jobs(snapshot) {
-        let last = runs::of(service).filter(|run| !run.is_active()).max_by_key(end);
+        let last = runs::of(service).filter(|run| !run.is_active() && !run.record.other_command).max_by_key(end);
         let told = runs::of(service).rfind(|run| run.is_active() && !run.record.reason.is_empty()).or(last);
         table.row(vec![
             service.key.as_ref().map(full).unwrap_or_default().into(),
@@ -63,7 +63,8 @@ pub fn runs_table<'a>(runs: impl Iterator<Item = Run<'a>>, now_unix_ms: u64) -> 
             if record.retry > 0 { record.retry.to_string().into() } else { "".into() },
             age(now_unix_ms.saturating_sub(record.created_at_unix_ms)).into(),
             record.started_at_unix_ms.map(|start| age(end.saturating_sub(start))).unwrap_or_default().into(),
-            record.reason.as_str().into(),
+            if record.other_command && record.reason.is_empty() { "ran another command" } else { &record.reason }
+                .into(),
         ]);
     }
     table

@@ -19,6 +19,7 @@ pub(super) fn job(state: &State, job: &Service) -> Option<v1::Job> {
         exit_code: run.exit_code,
         node: run.node.map(|node| state.node_name(node)).unwrap_or_default(),
         retry: run.order.retry,
+        other_command: run.order.has_other_command,
     });
     let next_unix_ms = record.and_then(|record| jobs::timetable::next(job, record)).map(|at| at.0);
     Some(v1::Job { spec: Some(spec.into()), next_unix_ms, runs: runs.collect() })

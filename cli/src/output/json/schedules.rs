@@ -41,6 +41,7 @@ pub struct Run {
     exit_code: Option<i32>,
     node: String,
     retry: u32,
+    other_command: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     scheduled_at: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -101,6 +102,7 @@ impl From<runs::Run<'_>> for Run {
             exit_code: record.exit_code,
             node: record.node.clone(),
             retry: record.retry,
+            other_command: record.other_command,
             scheduled_at: record.scheduled_unix_ms.and_then(rfc3339),
             created_at: rfc3339(record.created_at_unix_ms),
             started_at: record.started_at_unix_ms.and_then(rfc3339),

@@ -4,6 +4,7 @@ use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use proto_model::chain::shorten;
 use proto_model::command;
+use proto_model::compat::versions::OTHER_COMMANDS;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::label;
 use proto_model::revision::Wall;
@@ -23,7 +24,7 @@ use crate::outcome::Outcome;
 use crate::state::State;
 use crate::words::span;
 
-/// Of runs that have succeeded, have failed, were omitted, and of the rest, so that one kind never hides another.
+/// Of runs that have succeeded, have failed, were omitted, had another command, and of the rest, so that one kind never hides another.
 pub const RUNS_KEPT: usize = 5;
 /// With `concurrency: allow`.
 pub const OVERLAPPING_MAX: usize = 10;
@@ -182,7 +183,9 @@ pub(super) fn run(state: &mut State, key: &ServiceKey, name: &ServiceName, optio
     }
     advance(state, &job);
     let concurrency = spec.schedules.first().map(|schedule| schedule.concurrency).unwrap_or_default();
-    let order = RunOrder { concurrency, options: Some(Box::new(options.clone())), ..RunOrder::default() };
+    let has_other_command = state.version >= OTHER_COMMANDS && replaces_command(&job, options);
+    let order =
+        RunOrder { concurrency, has_other_command, options: Some(Box::new(options.clone())), ..RunOrder::default() };
     if let Some(other) = blocking_run(state, &job, &order) {
         let hint = format!(
             "wait for that run to finish, or cancel it with `{}`",
@@ -193,6 +196,11 @@ pub(super) fn run(state: &mut State, key: &ServiceKey, name: &ServiceName, optio
     request(state, &job, Some(name.clone()), order);
     advance(state, &job);
     done(state, true)
+}
+
+fn replaces_command(job: &Service, options: &RunOptions) -> bool {
+    let [own, asked] = [&RunOptions::default(), options].map(|options| one_off::spec(&job.spec, options).container);
+    (&own.entrypoint, &own.command) != (&asked.entrypoint, &asked.command)
 }
 
 /// `ctl delete service RUN`. `None` if that is not a run.
@@ -240,7 +248,8 @@ pub(super) fn resume_after_restore(state: &mut State) {
 fn request(state: &mut State, job: &Service, name: Option<ServiceName>, order: RunOrder) {
     add(state, job, name, RunOrder { batch: state.revision, ..order });
     for key in job.spec.depends_on.keys().map(|name| sibling(&job.key, name)) {
-        let idle = state.job(&key).filter(|record| record.active().next().is_none()).and(state.service(&key));
+        let is_idle = |record: &&Arc<JobRecord>| !record.regular().any(|run| run.state.is_active());
+        let idle = state.job(&key).filter(is_idle).and(state.service(&key));
         let may_run =
             |other: &&Arc<Service>| other.is_active() && other.spec.job.iter().all(|spec| !spec.forbids_manual);
         if let Some(other) = idle.filter(may_run).cloned() {
@@ -362,8 +371,8 @@ fn trim(state: &mut State, job: &Service) {
     all.reverse();
     all.retain(|run| {
         let node = run.order.only_on.filter(|_| nodes.contains(&run.order.only_on));
-        let count =
-            counts.entry((node, run.state == RunState::Succeeded, run.has_failed(), run.is_omitted())).or_insert(0);
+        let outcome = (run.state == RunState::Succeeded, run.has_failed(), run.is_omitted());
+        let count = counts.entry((node, (!run.order.has_other_command).then_some(outcome))).or_insert(0);
         *count += usize::from(!run.state.is_active());
         let most = if node.is_some() { 1 } else { RUNS_KEPT };
         *count <= most || run.state.is_active() || runs::service(state, &job.key, run).is_some()

@@ -23,14 +23,15 @@ pub fn reason(state: &State, job: &Service, run: &JobRun) -> String {
 
 /// The run that needs a person, if any. A failure counts until a later run has succeeded, unless a retry is under way.
 pub(super) fn trouble<'a>(state: &'a State, job: &Service) -> Option<(AlertKind, &'a JobRun)> {
-    let (all, nodes) = (&state.job(&job.key).filter(|_| job.is_active())?.runs, nodes_of_runs(state, job));
+    let all = Vec::from_iter(state.job(&job.key).filter(|_| job.is_active())?.regular());
+    let nodes = nodes_of_runs(state, job);
     let is_open = |(at, run): &(usize, &JobRun)| {
-        let mut later = all[at + 1..].iter().filter(|later| later.competes_with(&run.order));
+        let mut later = all[at + 1..].iter().copied().filter(|later| later.competes_with(&run.order));
         let settles = |later: &JobRun| later.state == RunState::Succeeded;
         (run.order.only_on.is_none() || nodes.contains(&run.order.only_on)) && !later.any(settles)
     };
     let newest = |kind, is_it: fn(&JobRun) -> bool| {
-        all.iter().enumerate().filter(|(_, run)| is_it(run)).rfind(is_open).map(|(_, run)| (kind, run))
+        all.iter().copied().enumerate().filter(|(_, run)| is_it(run)).rfind(is_open).map(|(_, run)| (kind, run))
     };
     newest(AlertKind::JobOverdue, |run| run.is_overdue && matches!(run.state, RunState::Waiting | RunState::Starting))
         .or_else(|| newest(AlertKind::JobFailed, JobRun::has_failed))
@@ -66,7 +67,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
             "{key} is a job, and {}",
             if record.active().next().is_some() { "has an active run" } else { "is idle" }
         ),
-        cause: notable.or(record.runs.last()).map_or_else(|| "the job has not run yet".to_owned(), line),
+        cause: notable.or(record.regular().next_back()).map_or_else(|| "the job has not run yet".to_owned(), line),
         next: notable.map_or_else(|| coming.clone(), |run| format!("{}; {coming}", advice(state, job, run))),
         detail: record.runs.iter().rev().take(RUNS_LISTED).filter(|_| record.runs.len() > 1).map(line).collect(),
     })
@@ -75,6 +76,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
 fn status(state: &State, run: &JobRun, wall: Wall) -> String {
     let on = run.node.map(|node| format!(" on {}", state.node_name(node))).unwrap_or_default();
     let when = ago(run.finished_at.unwrap_or(run.created_at), wall);
+    let on = if run.order.has_other_command { format!("{on} with another command") } else { on };
     match run.state {
         active if active.is_active() => format!("is {active}{on}"),
         RunState::Succeeded | RunState::Failed => format!("{}{on} {when}", run.state),

@@ -215,7 +215,7 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
         return (!is_met).then(|| Obstacle::Passing(format!("the run waits for `{name}` to be {condition}")));
     };
     // Only what had been requested by then is waited for, because a busy job may never be idle.
-    let counting = || record.runs.iter().filter(|other| !other.is_omitted() && !other.is_retried);
+    let counting = || record.regular().filter(|other| !other.is_omitted() && !other.is_retried);
     let batch = |batch| counting().filter(move |other| other.order.batch == batch);
     let batches = || counting().map(|other| other.order.batch);
     let awaited = batches().filter(|other| *other <= run.order.batch).max().unwrap_or_default();

@@ -65,6 +65,9 @@ pub struct RunOrder {
     pub retry: u32,
     /// Of `ctl run`. They may hold passwords, and are dropped at the end of the run.
     pub options: Option<Box<RunOptions>>,
+    /// `ctl run` has replaced the job's command or entrypoint, so the outcome says nothing about the job.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub has_other_command: bool,
 }
 
 /// From the leader, which alone evaluates schedules: the rules of time zones differ between versions.
@@ -92,6 +95,11 @@ impl JobRecord {
     /// The end of the range of `fired` that contains a time.
     pub fn fired_through(&self, time: Wall) -> Option<Wall> {
         self.fired.iter().find(|(first, last)| (*first..=*last).contains(&time)).map(|(_, last)| *last)
+    }
+
+    /// The runs of the job's own command.
+    pub fn regular(&self) -> impl DoubleEndedIterator<Item = &JobRun> {
+        self.runs.iter().filter(|run| !run.order.has_other_command)
     }
 
     pub fn active(&self) -> impl Iterator<Item = &JobRun> {

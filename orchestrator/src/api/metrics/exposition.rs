@@ -87,7 +87,7 @@ const OF_JOBS: &[Family<v1::Job>] = &[
         "wherry_job_last_success_timestamp_seconds",
         "Unix time of the job's last successful run; 0 if no run has succeeded.",
         |job| {
-            let good = job.runs.iter().filter(|run| run.state() == Some(RunState::Succeeded));
+            let good = job.runs.iter().filter(|run| run.state() == Some(RunState::Succeeded) && !run.other_command);
             good.filter_map(|run| run.finished_at_unix_ms).max().unwrap_or(0) as f64 / 1e3
         },
     ),

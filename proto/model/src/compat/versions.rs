@@ -71,3 +71,5 @@ pub const CONSOLE: u32 = 11;
 pub const SCALING: u32 = 11;
 /// Each project has a share of the pools, the events, the audit and the alert queues. Events name their project.
 pub const POOLS: u32 = 12;
+/// A job's run with another command does not count as a run of the job.
+pub const OTHER_COMMANDS: u32 = 12;

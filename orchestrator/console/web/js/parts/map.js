@@ -8,6 +8,7 @@ import { count, fullName } from "../core/format.js";
 import { findNode, toneOf, worstFirst } from "../data/states.js";
 import { icon } from "../ui/icons.js";
 import { aside, state } from "../ui/text.js";
+import { lastRun } from "./runs.js";
 
 const BOXES_IN_COLUMN_MAX = 24;
 
@@ -59,7 +60,7 @@ function serviceBox(service, row) {
   const { key, job, ready, replicas } = service;
   const box = { name: key.service, href: serviceAddress(key), links: [], row };
   return job
-    ? { ...box, kind: "job", note: "job", state: job.runs.at(-1)?.state ?? "idle" }
+    ? { ...box, kind: "job", note: "job", state: lastRun(job)?.state ?? "idle" }
     : { ...box, kind: "service", note: `${ready} of ${replicas} ready`, state: service.state };
 }
 

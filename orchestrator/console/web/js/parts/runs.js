@@ -18,6 +18,9 @@ export function scheduleOf(job) {
   return lines(crons ?? []) || "on request";
 }
 
+/** @param {Api.Job | undefined} job */
+export const lastRun = (job) => job?.runs.findLast((run) => !run.other_command);
+
 /** @param {Api.JobRun | undefined} run */
 export const runState = (run) => run && state(run.state, run.state === "running" ? "busy" : undefined);
 
@@ -29,7 +32,11 @@ export function runTable(snapshot, jobs) {
     rows: runs.sort((one, other) => Number(other.created_at_unix_ms) - Number(one.created_at_unix_ms)),
     key: (run) => `${run.project}/${run.name}`,
     columns: {
-      Run: (run) => [`${run.project}/${run.name}`, run.retry > 0 && h("small", `retry ${run.retry}`)],
+      Run: (run) => [
+        `${run.project}/${run.name}`,
+        run.retry > 0 && h("small", `retry ${run.retry}`),
+        run.other_command && h("small", "another command"),
+      ],
       State: runState,
       Reason: (run) => prose(run.reason),
       Host: (run) => hostLink(snapshot, run.node),

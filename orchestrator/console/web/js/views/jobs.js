@@ -1,7 +1,7 @@
 // The jobs of all projects, and their recent runs.
 
 import { fullName } from "../core/format.js";
-import { runState, runTable, scheduleOf } from "../parts/runs.js";
+import { lastRun, runState, runTable, scheduleOf } from "../parts/runs.js";
 import { searched, searchField } from "../ui/controls.js";
 import { empty, heading, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
@@ -23,7 +23,7 @@ export function open() {
         key: ({ key }) => fullName(key),
         columns: {
           Job: ({ key }) => serviceLink(snapshot, key),
-          "Last run": ({ job }) => runState(job?.runs.at(-1)) ?? "none yet",
+          "Last run": ({ job }) => runState(lastRun(job)) ?? "none yet",
           "Next run": (service) =>
             service.state === "running" ? age(service.job?.next_unix_ms) : state(service.state),
           Schedule: ({ job }) => scheduleOf(job),
