@@ -42,9 +42,9 @@ pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
 /// `40s ago on host-b`; empty for a volume without such copies.
 pub fn last_copy(snapshot: &v1::Snapshot, status: &Option<v1::CopyStatus>) -> String {
     let Some(status) = status else { return String::new() };
-    status
-        .taken_at_unix_ms
-        .map_or("none yet".to_owned(), |at| format!("{} on {}", ago(snapshot.at_unix_ms, at), status.place))
+    let mark = if status.outdated { " (outdated)" } else { "" };
+    let taken = |at| format!("{} on {}{mark}", ago(snapshot.at_unix_ms, at), status.place);
+    status.taken_at_unix_ms.map_or("none yet".to_owned(), taken)
 }
 
 /// What is wrong with a volume's standby copy and backup.

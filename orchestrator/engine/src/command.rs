@@ -293,7 +293,8 @@ impl Command {
             {
                 EXPORTS
             }
-            Command::StepJobs { .. } | Command::ChangeCopies { .. } => SCHEDULES,
+            Command::StepJobs { .. } => SCHEDULES,
+            Command::ChangeCopies { change } => change.version(),
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
                 ALERTS
             }

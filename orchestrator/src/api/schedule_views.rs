@@ -31,6 +31,7 @@ pub(super) fn copy_status(status: CopyStatus) -> v1::CopyStatus {
         taken_at_unix_ms: copy.map(|copy| copy.taken_at.0),
         bytes: copy.map_or(0, |copy| copy.bytes),
         pause_ms: copy.map_or(0, |copy| copy.pause_ms),
+        outdated: status.is_outdated,
         place: status.place,
         problem: status.problem.unwrap_or_default(),
     }

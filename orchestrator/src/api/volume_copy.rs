@@ -28,6 +28,10 @@ impl Api {
         let detail = format!("{} on {host}", if copy.write { "write" } else { "read" });
         let note = call.note(&copy.project, format!("volume/{}", copy.name), detail);
         self.change(&call, None, Command::NoteAccess { note }).await?;
+        let project = copy.project.parse().ok().filter(|_| copy.write);
+        if let Some(volume) = project.and_then(|project| state.record_on(&project, &copy.docker_name, node)) {
+            self.copier.announce_replacement(&Group::of_one(volume)).await?;
+        }
         let open = v1::StreamOpen { action: Some(Action::CopyVolume(copy)), ..Default::default() };
         let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
         Ok(self.relay(inputs, opened, host))

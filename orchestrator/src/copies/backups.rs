@@ -4,7 +4,6 @@ use proto::command;
 use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::spec::{BackupHook, BackupPolicy};
 use proto::streams::{CHUNK_BYTES, Input};
-use proto::task_state::Phase;
 use proto::v1::mirror_action::Step;
 use proto::v1::restic_step::Command as Restic;
 use proto::v1::{self, CaptureMode};
@@ -104,16 +103,14 @@ impl Copier {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
         let state = self.state();
         let now = group.in_state(&state);
-        let now = now.filter(|now| now.first().is_live()).ok_or(
-            "the volume was moved or removed before the backup started; if `ctl volume list` still shows \
-                it, run the backup again"
-                .to_owned(),
-        );
-        let checked = now
-            .and_then(|now| now.check_readable(&state).and(backup::check_complete(&state, &now)))
-            .and(backup::check(&state, group.project(), &policy.target, group.node()));
-        checked.map_err(Status::failed_precondition)?;
-        self.back_up(group, &BackupPolicy { keep: Default::default(), ..policy }, progress).await
+        let now = now.filter(|now| now.first().is_live()).ok_or_else(|| {
+            Status::failed_precondition(
+                "the volume was moved or removed before the backup started; if `ctl volume list` still shows it, run \
+                 the backup again",
+            )
+        })?;
+        backup::check_group(&state, &now, &policy.target).map_err(Status::failed_precondition)?;
+        self.back_up(&now, &BackupPolicy { keep: Default::default(), ..policy }, progress).await
     }
 
     /// The caller has claimed the mirror.
@@ -225,17 +222,13 @@ fn series(state: &State, of: &str) -> String {
 fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::TaskHook>, Status> {
     let locate = |hook: &BackupHook| {
         let key = ServiceKey { project: group.project().clone(), service: hook.service.clone() };
-        let running = state
-            .tasks_of(&key)
-            .filter(|t| t.node == group.node() && t.is_wanted() && t.status.phase == Phase::Running);
-        let task = running.min_by_key(|task| !task.status.is_ready()).map(|task| task.id.0);
-        let task = task.ok_or_else(|| {
+        let task = backup::task_for(state, group, hook).ok_or_else(|| {
             Status::failed_precondition(format!(
                 "a backup hook cannot run, because {key} is not running; see `{}`",
                 command!("ctl why {}", key)
             ))
         })?;
-        Ok(v1::TaskHook { task, hook: Some(hook.into()) })
+        Ok(v1::TaskHook { task: task.id.0, hook: Some(hook.into()) })
     };
     hooks.iter().map(locate).collect()
 }

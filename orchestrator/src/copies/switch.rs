@@ -10,11 +10,11 @@ use tonic::{Code, Status};
 
 use super::progress::Progress;
 use super::{Copier, volume_labels};
-use crate::engine::State;
 use crate::engine::copies::Group;
 use crate::engine::copies::promotion::Promotion;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, CopyKind, Mirror, SwitchCause};
+use crate::engine::{CONTENTS, State};
 
 const PROLONG_EVERY: Duration = Duration::from_secs(2);
 /// How long an operator waits for an agent that has died in an install. Later it finishes that by itself.
@@ -103,6 +103,9 @@ impl Copier {
             if group.first().standby.mirror().is_some_and(|standby| standby.is_at(&mirror)) {
                 self.commit(CopyChange::UseUpStandby { set: group.set() }).await?;
             }
+            if matches!(cause, SwitchCause::Restore | SwitchCause::Import) && mirror.node == group.node() {
+                self.announce_replacement(group).await?;
+            }
             self.install(&mirror, targets, progress).await.map(|previous| (mirror, previous))
         });
         let installed = tokio::select! {
@@ -119,6 +122,14 @@ impl Copier {
             let _ = self.commit(CopyChange::Unlock { set: group.set() }).await;
         }
         switched
+    }
+
+    /// Must precede every write that replaces the content of volumes where they are.
+    pub(crate) async fn announce_replacement(&self, group: &Group) -> Result<(), Status> {
+        if self.state().version() < CONTENTS {
+            return Ok(());
+        }
+        self.commit(CopyChange::Replace { set: group.set() }).await
     }
 
     async fn prolong(&self, group: &Group) -> Status {

@@ -28,6 +28,19 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
         "the standby copy on {place} is {age} old. If you switch to it, the data written since then will be \
          missing. The original volume {title} is not deleted"
     ));
+    let is_outdated = |other: &&v1::Volume| {
+        let is_same_copy = |copy: &v1::CopyStatus| copy.place == *place && copy.taken_at_unix_ms == Some(at);
+        other.project == volume.project
+            && other.standby.as_ref().is_some_and(|copy| copy.outdated && is_same_copy(copy))
+    };
+    for other in before.volumes.iter().filter(is_outdated) {
+        let text = format!(
+            "the data of {} was replaced after this copy was taken, for example by a restore. The copy has the data \
+             from before that",
+            crate::output::volumes::title(other)
+        );
+        copy_progress::warn(session, &text);
+    }
     agree(session, yes, "Switch to the standby copy?")?;
     let request = v1::PromoteVolumeRequest { project: volume.project.clone(), volume: chosen.api_name() };
     copy_progress::follow(session, client, CopyCall::Promote(request)).await?;

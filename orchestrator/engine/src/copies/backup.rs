@@ -5,13 +5,15 @@ use proto_model::needs::Permission;
 use proto_model::node::{FEATURE_RESTIC, FEATURE_RESTIC_UNUSABLE, FEATURE_SERVER_HOST};
 use proto_model::restic::HOW_TO_UPGRADE;
 use proto_model::revision::{Time, Wall};
-use proto_model::spec::{BackupPolicy, Cron, Retention};
+use proto_model::spec::{BackupHook, BackupPolicy, Cron, Retention};
+use proto_model::task_state::Phase;
 use proto_schedule::Schedule;
+use std::sync::Arc;
 
 use super::group::{Group, groups};
 use super::promotion;
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog};
-use crate::model::{Node, Release, Volume};
+use crate::model::{Node, Release, Task, Volume};
 use crate::placement::filter::usable;
 use crate::state::State;
 
@@ -47,6 +49,47 @@ fn merge(mut one: BackupPolicy, other: BackupPolicy) -> BackupPolicy {
     };
     let keeps_all = [a, b].contains(&Retention::default());
     BackupPolicy { keep: if keeps_all { Retention::default() } else { keep }, ..one }
+}
+
+/// The policy to back the group up by, if it is time. Content that no backup has is saved ahead of the schedule, and
+/// then no snapshot is removed: the replacement may have been a mistake.
+pub(super) fn due_policy(
+    state: &State,
+    group: &Group,
+    policy: BackupPolicy,
+    now: Time,
+    wall: Wall,
+) -> Option<BackupPolicy> {
+    let mut volumes = group.volumes().iter();
+    let is_scheduled = volumes.any(|v| is_due(&v.backups, &policy.schedule, due(state, v, &policy, wall), now, wall));
+    let is_early = !is_scheduled
+        && group.is_outdated(CopyKind::Backup)
+        && group.volumes().iter().all(|volume| volume.backups.failure.is_none())
+        && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook));
+    let keep = if is_early { Retention::default() } else { policy.keep };
+    let is_possible = || check_group(state, group, &policy.target).is_ok();
+    ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
+}
+
+/// Everything that can be known to keep the group from being saved to a target.
+pub fn check_group(state: &State, group: &Group, target: &str) -> Result<(), String> {
+    group.check_readable(state).and(check_complete(state, group)).and(check(
+        state,
+        group.project(),
+        target,
+        group.node(),
+    ))
+}
+
+/// The task in whose container a hook runs.
+pub fn task_for<'a>(state: &'a State, group: &Group, hook: &BackupHook) -> Option<&'a Arc<Task>> {
+    let is_of_service = |task: &Task| task.service.project == *group.project() && task.service.service == hook.service;
+    let runs = |task: &&Arc<Task>| is_of_service(task) && task.is_wanted() && task.status.phase == Phase::Running;
+    state.tasks_on(group.node()).filter(runs).min_by_key(|task| !task.status.is_ready())
+}
+
+fn is_ready_for(state: &State, group: &Group, hook: &BackupHook) -> bool {
+    task_for(state, group, hook).is_some_and(|task| task.status.is_ready())
 }
 
 /// Refuses while only some volumes of a service have been restored. Their snapshot would hide the last whole one.

@@ -4,6 +4,7 @@ use proto_model::digest::sha256_hex;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::inventory::DataCheck;
 use proto_model::node::FEATURE_COPIES;
+use proto_model::revision::Uid;
 use proto_model::spec::MAX_PAUSE_DEFAULT_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,13 +106,20 @@ impl Group {
         self.0.iter().any(|volume| volume.docker_name == docker_name)
     }
 
+    /// Whether the last copy of this kind holds, for some volume, content that has been replaced since.
+    pub fn is_outdated(&self, kind: CopyKind) -> bool {
+        self.0.iter().any(|volume| volume.is_outdated(kind))
+    }
+
     pub fn title(&self) -> String {
         Vec::from_iter(self.0.iter().map(|volume| volume.key.title())).join(", ")
     }
 
     pub fn set(&self) -> VolumeSet {
         let volumes = self.0.iter().map(|volume| (volume.docker_name.clone(), volume.uid)).collect();
-        VolumeSet { project: self.project().clone(), node: self.node(), volumes }
+        let replaced = self.0.iter().filter(|volume| volume.content != Uid::default());
+        let contents = replaced.map(|volume| (volume.docker_name.clone(), volume.content)).collect();
+        VolumeSet { project: self.project().clone(), node: self.node(), volumes, contents }
     }
 
     /// Stays the same through moves, and changes if a volume is created anew. So the copies of an empty successor never

@@ -4,6 +4,7 @@
 //! - The volumes of one service are copied in one pause, and change their node in one log entry.
 //! - A volume that is missing or lost is never copied, and its standby copy is never dropped.
 //! - A promotion is automatic only when no fenced writer can still run, and the copy is young enough.
+//! - A copy of content that has been replaced is never promoted automatically, and a new one is due at once.
 
 pub mod backup;
 mod group;
@@ -56,18 +57,8 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
     let unwanted = state.volumes().filter(|volume| standby::is_unwanted(state, volume));
     work.extend(unwanted.map(|volume| Work::DropStandby(Group::of_one(volume))));
     for (group, policy) in backup::all(state) {
-        let mut volumes = group.volumes().iter();
-        let is_due = volumes
-            .any(|v| backup::is_due(&v.backups, &policy.schedule, backup::due(state, v, &policy, wall), now, wall));
-        if is_due
-            && group
-                .check_readable(state)
-                .and(backup::check_complete(state, &group))
-                .and(backup::check(state, group.project(), &policy.target, group.node()))
-                .is_ok()
-        {
-            work.push(Work::Backup(group, policy));
-        }
+        let policy = backup::due_policy(state, &group, policy, now, wall);
+        work.extend(policy.map(|policy| Work::Backup(group, policy)));
     }
     let targets = state.backup_targets().filter(|(_, t)| {
         t.state_schedule

@@ -5,8 +5,9 @@ use proto_model::revision::Time;
 use std::sync::Arc;
 
 use super::group::Group;
+use super::standby::OUTDATED;
 use crate::failover::lease_end;
-use crate::model::copies::Mirror;
+use crate::model::copies::{CopyKind, Mirror};
 use crate::model::{Brake, Reachability, Service, Volume};
 use crate::state::State;
 use crate::words::span;
@@ -44,6 +45,9 @@ pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
 
 /// From when on it happens by itself, or why it does not.
 pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Result<Time, String> {
+    if group.is_outdated(CopyKind::Standby) {
+        return Err(OUTDATED.to_owned());
+    }
     let node = state.node(group.node()).ok_or("its node was removed")?;
     let Reachability::Down { since, since_wall } = node.reachability else { return Err("its node is up".to_owned()) };
     let writes = |s: &&Arc<Service>| {

@@ -7,6 +7,7 @@ use super::backup::{check_node, restore_subject};
 use super::group::{Group, takes_copies};
 use super::standby::would_be_wasted;
 use crate::model::Volume;
+use crate::model::copies::CopyKind;
 use crate::state::State;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,7 +41,8 @@ pub fn destination(
     let live = Vec::from_iter(records.filter(|volume| volume.is_live()).map(|volume| &**volume));
     // With both nodes lost, the standby copy is neither of use nor in danger: it stays with the abandoned record.
     let is_at_hand = |volume: &Volume| volume.standby.mirror().is_some_and(|mirror| state.is_node_up(mirror.node));
-    let lost = live.iter().filter(|volume| state.is_volume_lost(volume) && !volume.standby.is_used_up);
+    let has_current = |volume: &Volume| !volume.standby.is_used_up && !volume.is_outdated(CopyKind::Standby);
+    let lost = live.iter().filter(|volume| state.is_volume_lost(volume) && has_current(volume));
     for volume in lost.filter(|volume| state.is_node_up(volume.key.node) || is_at_hand(volume)) {
         would_be_wasted(state, volume).map_or(Ok(()), |why| Err(format!("volume {} {why}", volume.key.title())))?;
     }

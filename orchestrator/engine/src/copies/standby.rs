@@ -7,30 +7,35 @@ use proto_model::revision::{Time, Wall};
 
 use super::group::{Group, takes_copies};
 use crate::model::Volume;
-use crate::model::copies::CopyLog;
+use crate::model::copies::{CopyKind, CopyLog};
 use crate::state::State;
 
 /// After the first failure. Later attempts keep to the interval, because each may pause the service.
 const FIRST_RETRY_MS: u64 = 5_000;
+pub(crate) const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
 
 /// The node to copy to, if it is time.
 pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option<NodeId> {
     let every_ms = group.volumes().iter().filter_map(|v| Some(state.copy_policy(v)?.standby?.every_ms)).min()?;
     let must_move =
         |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));
+    let is_useless = group.is_outdated(CopyKind::Standby);
     let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
         (Some(failure), _) if failure.in_a_row == 1 || is_failed_promotion(&failure.cause) => {
             now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS)
         }
         (Some(failure), _) => now.since_ms(failure.at) >= every_ms,
         (None, copy) => {
-            log.is_used_up || must_move(log) || copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms)
+            is_useless
+                || log.is_used_up
+                || must_move(log)
+                || copy.as_ref().is_none_or(|copy| copy.age_ms(now, wall) >= every_ms)
         }
     };
     // A node that only restarts is not worth a whole new copy.
     let away_since = group.first().standby.mirror().and_then(|mirror| state.node(mirror.node)?.down_since());
     if !group.volumes().iter().any(|volume| is_due(&volume.standby))
-        || away_since.is_some_and(|at| now.since_ms(at) < every_ms)
+        || !is_useless && away_since.is_some_and(|at| now.since_ms(at) < every_ms)
     {
         return None;
     }
@@ -84,8 +89,9 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
     } else {
         String::new()
     };
+    let outdated = if volume.is_outdated(CopyKind::Standby) { format!(" ({OUTDATED})") } else { String::new() };
     Some(format!(
-        "has a standby copy on {host}; run `{rescue}`{when}{restore}, or apply the file without `standby` to discard \
+        "has a standby copy on {host}{outdated}; run `{rescue}`{when}{restore}, or apply the file without `standby` to discard \
          that copy too"
     ))
 }

@@ -23,11 +23,16 @@ pub struct CopyStatus {
     pub problem: Option<String>,
     /// A standby copy that could be promoted now, and is not too old for that.
     pub is_recent: bool,
+    /// `last_good` holds content that has been replaced since.
+    pub is_outdated: bool,
 }
 
 impl CopyStatus {
     pub(super) fn age(&self, wall: Wall) -> String {
         match &self.last_good {
+            Some(copy) if self.is_outdated => {
+                format!("the last copy was taken {}, before the data was replaced", ago(copy.taken_at, wall))
+            }
             Some(copy) => format!("the last good copy was taken {}", ago(copy.taken_at, wall)),
             None => "there is no copy yet".to_owned(),
         }
@@ -50,7 +55,8 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
     let problem = (backup::check(state, &volume.key.project, &policy.target, volume.key.node).err())
         .or_else(|| group.check_readable(state).and(backup::check_complete(state, &group)).err().filter(|_| is_due))
         .or_else(|| backup_problem(&volume.backups, due, wall));
-    Some(CopyStatus { place, last_good: volume.backups.last_good.clone(), problem, is_recent: false })
+    let (last_good, is_outdated) = (volume.backups.last_good.clone(), volume.is_outdated(kind));
+    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated })
 }
 
 fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> CopyStatus {
@@ -71,7 +77,9 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
             .map(|why| format!("promoting the standby copy would not help, because {why}")),
         None => standby::choose_node(state, &group).err(),
     };
+    let is_outdated = last_good.is_some() && volume.is_outdated(CopyKind::Standby);
     let late = match &last_good {
+        Some(_) if is_outdated => Some(standby::OUTDATED.to_owned()),
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
             .then(|| format!("the standby copy is older than its `max_age` of {}", span(max_age_ms))),
         None if is_used_up => Some("an interrupted promotion or move has left the standby copy unusable".to_owned()),
@@ -80,14 +88,16 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     };
     let is_recent = last_good.is_some() && unusable.is_none() && late.is_none();
     let problem = unusable.or(log.failure.as_ref().map(|failure| failure.cause.clone())).or(late);
-    CopyStatus { place: node.map(|node| node.info.hostname.clone()).unwrap_or_default(), last_good, problem, is_recent }
+    let place = node.map(|node| node.info.hostname.clone()).unwrap_or_default();
+    CopyStatus { place, last_good, problem, is_recent, is_outdated }
 }
 
 /// The same for the cluster's state in a target.
 pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopyStatus> {
     let log = target.state_schedule.as_ref().map(|_| &target.state_backups)?;
     let problem = backup_problem(log, backup::state_due(target, wall), wall);
-    Some(CopyStatus { place: name.to_owned(), last_good: log.last_good.clone(), problem, is_recent: false })
+    let (place, last_good) = (name.to_owned(), log.last_good.clone());
+    Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false })
 }
 
 fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {
@@ -104,6 +114,7 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     let taken = |log: &CopyLog| log.last_good.as_ref().map(|copy| ago(copy.taken_at, wall));
     // A restored State does not know the backups that were made after it.
     let newer = if state.recovery().is_some() { ", or a newer backup" } else { "" };
+    let newer = if volume.is_outdated(CopyKind::Backup) { ", before the volume's data was replaced" } else { newer };
     let restore = taken(&volume.backups).map(|when| {
         format!(
             "`{}` lets the service continue from the backup that was taken {when}{newer}",
@@ -135,9 +146,10 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
             )
         }
     };
-    Some(match restore.filter(|_| is_doubtful) {
-        Some(restore) => format!("{promote}; if the copy is unusable, {restore}"),
-        None => promote,
+    Some(match restore {
+        Some(restore) if is_doubtful => format!("{promote}; if the copy is unusable, {restore}"),
+        Some(restore) if found.group.is_outdated(CopyKind::Standby) => format!("{promote}. Instead, {restore}"),
+        _ => promote,
     })
 }
 

@@ -9,7 +9,8 @@ use proto_model::id::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::copies::{Group, backup, promotion, restore};
+use crate::copies::{Group, backup, promotion, restore, standby};
+use crate::model::copies::CopyKind;
 use crate::model::{Need, Service, Tie, Volume};
 use crate::placement::location::{Location, locate};
 use crate::state::State;
@@ -94,13 +95,15 @@ fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
 fn step(state: &State, volume: &Volume) -> (u8, String) {
     let promote = |volume: &Volume| format!("run `{}`", command!("ctl volume promote {}", volume.key.title()));
     let standby_node = volume.standby.mirror().and_then(|mirror| state.node(mirror.node));
+    let is_outdated = volume.is_outdated(CopyKind::Standby);
     match (promotion::of(state, volume), standby_node) {
-        (Ok(found), _) => (0, promote(found.group.first())),
+        (Ok(found), _) if !is_outdated => (0, promote(found.group.first())),
         // The command says what is in its way.
-        (Err(_), Some(node)) if node.is_up() => (0, promote(volume)),
+        (Err(_), Some(node)) if node.is_up() && !is_outdated => (0, promote(volume)),
         _ if restore::has_backups(state, volume) => {
             (1, format!("run `{}`", command!("ctl backup restore {}", backup::restore_subject(state, volume))))
         }
+        (_, Some(node)) if node.is_up() => (0, format!("{} ({})", promote(volume), standby::OUTDATED)),
         (Err(_), Some(node)) => (0, format!("{} once {} is back", promote(volume), node.info.hostname)),
         _ if let Some(step) = from_own_backup(state, volume) => (2, step),
         _ => (3, format!("give up the data that Wherry cannot restore with {}", abandon_command(state, volume))),

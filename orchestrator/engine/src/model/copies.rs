@@ -1,10 +1,11 @@
 //! What the cluster remembers of standby copies and backups: when, where and how large, and never the data.
 
+use proto_model::compat::versions::{CONTENTS, SCHEDULES};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{Cron, Retention};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcomes of one kind of copy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +18,9 @@ pub struct CopyLog {
     /// because a promotion can be repeated.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub is_used_up: bool,
+    /// The `Volume::content` that `last_good` holds.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub content: Uid,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +91,9 @@ pub struct VolumeSet {
     pub project: ProjectName,
     pub node: NodeId,
     pub volumes: Vec<(String, Uid)>,
+    /// The `Volume::content` of those whose content has ever been replaced, from before the work on them began.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub contents: BTreeMap<String, Uid>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -137,6 +144,10 @@ pub enum CopyChange {
     UseUpStandby {
         set: VolumeSet,
     },
+    /// Their content is about to be replaced where they are. It is said beforehand, since nobody may hear the outcome.
+    Replace {
+        set: VolumeSet,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +156,17 @@ pub enum SwitchCause {
     Move,
     Promotion,
     Restore,
+}
+
+impl CopyChange {
+    /// The oldest version of State that has this change.
+    pub fn version(&self) -> u32 {
+        match self {
+            CopyChange::Replace { .. } => CONTENTS,
+            // A set has `contents` only if State has them.
+            _ => SCHEDULES,
+        }
+    }
 }
 
 impl CopyLog {

@@ -96,6 +96,9 @@ pub struct Volume {
     /// The copy of the services that have only one. A global service may mount the same name on all other nodes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_primary: bool,
+    /// Changes when its content is replaced: by a restore, a promotion or `ctl volume use`. See `content_id`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub content: Uid,
     #[serde(default, skip_serializing_if = "is_default")]
     pub standby: Box<CopyLog>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -114,6 +117,17 @@ impl Volume {
             CopyKind::Standby => &self.standby,
             CopyKind::Backup => &self.backups,
         }
+    }
+
+    /// Identifies what it holds. Writes and moves do not change that.
+    pub fn content_id(&self) -> Uid {
+        self.uid.max(self.content)
+    }
+
+    /// Whether the last good copy of this kind holds content that has been replaced since.
+    pub fn is_outdated(&self, kind: CopyKind) -> bool {
+        let log = self.copy_log(kind);
+        log.last_good.is_some() && log.content != self.content
     }
 
     pub fn is_path(&self) -> bool {

@@ -28,6 +28,7 @@ impl State {
             has_inherited_data: false,
             last_slot: None,
             is_primary: false,
+            content: Default::default(),
             standby: Box::default(),
             backups: Box::default(),
             created_at: self.wall,

@@ -73,3 +73,6 @@ pub const SCALING: u32 = 11;
 pub const POOLS: u32 = 12;
 /// A job's run with another command does not count as a run of the job.
 pub const OTHER_COMMANDS: u32 = 12;
+/// A volume's content has an identity, which its copies record. Nodes report their standby copies, and rollbacks bring
+/// the settings of copies back.
+pub const CONTENTS: u32 = 12;

@@ -6,11 +6,12 @@ use proto_model::inventory::{Found, describe, is_path};
 use std::sync::Arc;
 
 use super::by_key;
-use super::edit::{abandon, forget, new_record, retry_blocked, update};
+use super::edit::{abandon, forget, new_record, replace_content, retry_blocked, update};
 use super::records::follow_manifest;
 use crate::apply::{Refused, done};
 use crate::command::VolumeAction;
 use crate::copies::standby::would_be_wasted;
+use crate::model::copies::CopyKind;
 use crate::model::volume::title;
 use crate::model::{Volume, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
@@ -24,7 +25,8 @@ pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: Volum
     let checked = match state.has_inventories() {
         true => record(state, key, action).and_then(|volume| {
             // An archive is about to be restored, and the next pass would copy it over the standby copy.
-            let is_replaced = action == VolumeAction::Lock && state.is_missing(&volume);
+            let is_replaced =
+                action == VolumeAction::Lock && state.is_missing(&volume) && !volume.is_outdated(CopyKind::Standby);
             would_be_wasted(state, &volume).filter(|_| is_replaced).map_or(Ok(()), Err)?;
             check(state, &volume, action).map(|()| volume)
         }),
@@ -45,7 +47,11 @@ pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: Volum
         VolumeAction::Remove | VolumeAction::ForceRemove => remove(state, &volume),
         VolumeAction::Lock => update(state, key, |volume| volume.locked_until = Some(until)),
         VolumeAction::Unlock => update(state, key, |volume| volume.locked_until = None),
-        VolumeAction::MoveTo(node) => move_to(state, key, node),
+        VolumeAction::MoveTo(node) => {
+            // ctl has written an archive there, which need not be of this volume.
+            let moved = move_to(state, key, node);
+            replace_content(state, &moved);
+        }
         VolumeAction::Use | VolumeAction::UseEmpty => choose(state, &volume, action == VolumeAction::UseEmpty),
     }
     follow_manifest(state, &key.project);
@@ -221,8 +227,12 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
 
 fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let (key, name) = (&chosen.key, &chosen.docker_name);
+    let is_other_data = empty || chosen.abandoned || state.is_missing(chosen);
+    if is_other_data {
+        replace_content(state, key);
+    }
     if state.copies(&key.project, name).iter().any(|copy| copy.backups.last_good.is_some() || copy.has_inherited_data)
-        && (empty || chosen.abandoned || state.is_missing(chosen))
+        && is_other_data
     {
         // These are other data, whose snapshots must not push out those of the lost ones.
         let uid = state.uid();
@@ -248,7 +258,8 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     retry_blocked(state, key.node, name);
 }
 
-pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
+/// Returns the key of the new record.
+pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) -> VolumeKey {
     update(state, key, |volume| volume.locked_until = None);
     let source = (*state.volumes[key]).clone();
     let earlier = state.record_on(&key.project, &source.docker_name, node).filter(|_| state.has_inventories());
@@ -261,7 +272,7 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
         state.remove_volume(&earlier);
     }
     state.insert_volume(Volume {
-        key: target,
+        key: target.clone(),
         abandoned: false,
         is_new: false,
         labelled: false,
@@ -270,6 +281,7 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) {
     });
     state.record(key, "volume-moved", format!("to {}", state.node_name(node)));
     abandon(state, key);
+    target
 }
 
 pub(in crate::apply) fn end_lock(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {

@@ -1,10 +1,10 @@
 //! Records the copies that the leader has had made, and switches several volumes to one of them at once.
 
-use proto_model::revision::Time;
+use proto_model::revision::{Time, Uid};
 use std::sync::Arc;
 
 use super::actions::{check, move_to};
-use super::edit::{retry_blocked, update};
+use super::edit::{replace_content, retry_blocked, update};
 use super::records::follow_manifest;
 use crate::apply::{backup_targets, done};
 use crate::command::VolumeAction;
@@ -37,9 +37,10 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Copied { set, kind, outcome, warnings } => {
             for volume in records(state, set)? {
                 announce(state, (&volume.key).into(), *kind, volume.copy_log(*kind), outcome, warnings);
+                let content = set.contents.get(&volume.docker_name).copied().unwrap_or_default();
                 update(state, &volume.key, |volume| match kind {
-                    CopyKind::Standby => note(&mut volume.standby, outcome, now),
-                    CopyKind::Backup => note(&mut volume.backups, outcome, now),
+                    CopyKind::Standby => note(&mut volume.standby, outcome, content, now),
+                    CopyKind::Backup => note(&mut volume.backups, outcome, content, now),
                 });
             }
         }
@@ -53,7 +54,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
                 outcome,
                 warnings,
             );
-            note(&mut Arc::make_mut(&mut target).state_backups, outcome, now);
+            note(&mut Arc::make_mut(&mut target).state_backups, outcome, Uid::default(), now);
             state.backup_targets.insert(name.clone(), target);
         }
         CopyChange::DropStandby { set } => {
@@ -70,6 +71,9 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::UseUpStandby { set } => records(state, set)?
             .iter()
             .for_each(|volume| update(state, &volume.key, |volume| volume.standby.is_used_up = true)),
+        CopyChange::Replace { set } => {
+            records(state, set)?.iter().for_each(|volume| replace_content(state, &volume.key))
+        }
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
@@ -96,10 +100,10 @@ fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
         .collect())
 }
 
-fn note(log: &mut CopyLog, outcome: &CopyOutcome, at: Time) {
+fn note(log: &mut CopyLog, outcome: &CopyOutcome, content: Uid, at: Time) {
     let in_a_row = log.failure.take().map_or(1, |failure| failure.in_a_row.saturating_add(1));
     match outcome {
-        Ok(copy) => (log.last_good, log.is_used_up) = (Some(copy.clone()), false),
+        Ok(copy) => *log = CopyLog { last_good: Some(copy.clone()), content, ..CopyLog::default() },
         Err(cause) => log.failure = Some(CopyFailure { cause: cause.clone(), at, in_a_row }),
     }
 }
@@ -176,6 +180,7 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
         if volume.standby.mirror().is_some_and(|used| used.is_at(to)) {
             update(state, &volume.key, |volume| *volume.standby = CopyLog::default());
         }
+        let mut key = volume.key.clone();
         if to.node == set.node {
             // Something else may have created the volume again, without labels.
             let labelled = state.found(to.node, &volume.docker_name).is_some_and(|found| found.labelled);
@@ -184,9 +189,25 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
             });
             retry_blocked(state, to.node, &volume.docker_name);
         } else {
-            move_to(state, &volume.key, to.node);
+            key = move_to(state, &volume.key, to.node);
+        }
+        if cause != SwitchCause::Move {
+            replace_content(state, &key);
+        }
+        if is_in_backups(&volume, cause) {
+            update(state, &key, |volume| volume.backups.content = volume.content);
         }
     }
     follow_manifest(state, &set.project);
     Ok(())
+}
+
+/// Whether the backups have the content that a switch brings. `volume` is the record from before it.
+fn is_in_backups(volume: &Volume, cause: SwitchCause) -> bool {
+    volume.backups.last_good.is_some()
+        && match cause {
+            SwitchCause::Restore => true,
+            SwitchCause::Promotion => volume.standby.content == volume.backups.content,
+            SwitchCause::Move => false,
+        }
 }

@@ -2,6 +2,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::compat::causes::Cause;
+use proto_model::compat::versions::CONTENTS;
 use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;
@@ -25,6 +26,14 @@ pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
     let is_backed_up = state.copy_policy(&volume).is_some_and(|policy| policy.backup.is_some());
     let has_inherited_data = is_backed_up && found.is_some_and(|found| !found.is_empty);
     Volume { is_new, labelled, directory_id, has_inherited_data, ..volume }
+}
+
+/// From now on the volume's copies are of other data. Earlier failures must not delay the new copies.
+pub(super) fn replace_content(state: &mut State, key: &VolumeKey) {
+    let content = state.uid();
+    if state.version() >= CONTENTS {
+        update(state, key, |volume| (volume.content, volume.standby.failure) = (content, None));
+    }
 }
 
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {

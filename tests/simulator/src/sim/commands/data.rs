@@ -45,8 +45,8 @@ fn volume_key(draw: &Draw<'_>) -> VolumeKey {
 
 pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
-    // The last choice is a promotion.
-    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 13) };
+    // Choice 13 is a promotion.
+    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 14) };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
 }
 
@@ -54,7 +54,12 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
     let (name, warnings) = (draw.word(&["vault", "vault", "attic"]), Vec::from_iter(draw.maybe(200, || draw.text())));
     let set = match draw.volume() {
         Some(volume) => Group::of_one(volume).set(),
-        None => VolumeSet { project: draw.project(), node: draw.node(), volumes: vec![(draw.text(), Uid::default())] },
+        None => VolumeSet {
+            project: draw.project(),
+            node: draw.node(),
+            volumes: vec![(draw.text(), Uid::default())],
+            contents: Default::default(),
+        },
     };
     let mirror = Mirror { node: draw.node(), name: "standby".to_owned(), generation: draw.state.revision() };
     match choice {
@@ -77,6 +82,7 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         7 => CopyChange::UseUpStandby { set },
         8 | 9 => CopyChange::Lock { set, prolong: draw.flip() },
         10 => CopyChange::Unlock { set },
+        14 => CopyChange::Replace { set },
         _ => {
             let cause = [SwitchCause::Move, SwitchCause::Promotion, SwitchCause::Restore][choice as usize % 3];
             CopyChange::Switch { set, to: mirror, cause, previous: warnings }
