@@ -61,7 +61,7 @@ mod tests;
 mod walk;
 
 pub use pass::{Mode, Report, Source, Stamp, Writers};
-pub use receiver::{data_dir, receive, settle};
+pub use receiver::{data_dir, is_complete, receive, settle};
 pub use sender::send;
 pub use size::Size;
 pub use space::spare_bytes;

@@ -87,6 +87,10 @@ impl Copies {
                 step.keep.extend(marks.list()?.into_iter().map(|mark| mark.mirror));
                 blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
             }
+            Step::LookUp(step) => {
+                let complete = blocking(move || Ok(storage.look_up(step.mirrors))).await?;
+                Ok(MirrorResult { complete, ..MirrorResult::default() })
+            }
             Step::Restic(step) => {
                 Box::pin(restic::perform(&storage, &name, &owner, step, restic::Limits::ON_NODE, leader, cancel)).await
             }

@@ -132,6 +132,16 @@ impl Storage {
         result
     }
 
+    /// Whether each mirror has a complete copy of its generation. Those in use are left out. Blocks.
+    pub fn look_up(&self, generations: BTreeMap<String, u64>) -> BTreeMap<String, bool> {
+        let look = |(name, generation): (String, u64)| {
+            let mirror = Mirror { dir: self.dir.join(&name), turn: Some(self.try_turn(&name)?), temporary_in: None };
+            let is_unused = !mirror.install_journal().exists();
+            Some((name, is_unused && agent_mirror::is_complete(&mirror.root(), generation).unwrap_or(false)))
+        };
+        generations.into_iter().filter(|(name, _)| is_mirror_name(name)).filter_map(look).collect()
+    }
+
     fn remove_if_empty(&self) {
         // While this is locked, no step begins to create its directory.
         let queues = self.queues();

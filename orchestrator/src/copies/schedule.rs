@@ -1,4 +1,5 @@
-//! The leader's loop: starts the work that is due, and has nodes delete the mirrors that nothing needs.
+//! The leader's loop: starts the work that is due, asks nodes for their standby copies, and has them delete the mirrors
+//! that nothing needs.
 
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
@@ -9,6 +10,7 @@ use proto::node::FEATURE_COPIES;
 use proto::v1;
 use proto::v1::mirror_action::Step;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
@@ -18,7 +20,7 @@ use super::claims::{Claim, Claims};
 use super::progress::Progress;
 use super::{Copier, NO_MIRROR};
 use crate::engine::State;
-use crate::engine::copies::{self, Group, Work};
+use crate::engine::copies::{self, Group, Work, standby};
 use crate::engine::model::copies::{CopyChange, CopyKind};
 use crate::leading;
 
@@ -29,6 +31,8 @@ const PAUSE_PER_WORK: u32 = 20;
 const AT_ONCE: usize = 4;
 /// Agents need a moment to find a new leader, and a copy that is asked for before then would count as failed.
 const SESSIONS_AWAITED: Duration = Duration::from_secs(3);
+/// How often nodes are asked whether they still have their standby copies.
+const LOOK_UP_EVERY: Duration = Duration::from_secs(15);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 impl Copier {
@@ -40,12 +44,17 @@ impl Copier {
         sleep(SESSIONS_AWAITED).await;
         self.expect_leftovers(&self.state());
         let (mut states, mut running) = (self.raft.state(), FuturesUnordered::new());
+        let mut next_look_up = Instant::now();
         loop {
             let (state, began) = (states.borrow_and_update().clone(), Instant::now());
             running.extend(
                 copies::due(&state, self.now(), self.clock.wall()).into_iter().filter_map(|work| self.begin(work)),
             );
             running.extend(self.sweeps(&state));
+            if began >= next_look_up && !state.is_paused() {
+                running.extend(self.look_ups(&state));
+                next_look_up = began + LOOK_UP_EVERY;
+            }
             let is_idle = !copies::is_in_use(&state) && self.claims.mirrors().is_empty();
             drop(state);
             let pause = sleep(LOOK_EVERY.max(began.elapsed() * PAUSE_PER_WORK));
@@ -112,6 +121,29 @@ impl Copier {
                 self.record(&found.group, CopyKind::Standby, Err(failure)).await.map(drop)
             }
         }
+    }
+
+    fn look_ups(&self, state: &Arc<State>) -> Vec<BoxFuture<'_, ()>> {
+        let mut look_ups: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for (node, mirrors) in standby::questions(state) {
+            let Some(claim) = self.claims.try_claim(&format!("look-up-{node}")) else { continue };
+            let asked = Arc::clone(state);
+            look_ups.push(Box::pin(async move {
+                match self.ask(node, NO_MIRROR, Step::LookUp(v1::LookUpStep { mirrors })).await {
+                    Ok(answer) => {
+                        for change in standby::after_answer(&asked, node, &answer.complete) {
+                            // The next answer brings it again.
+                            let _ = self.commit(change).await;
+                        }
+                    }
+                    Err(status) => {
+                        tracing::debug!(cause = status.message(), "cannot ask a node for its standby copies")
+                    }
+                }
+                drop(claim);
+            }));
+        }
+        look_ups
     }
 
     fn sweeps(&self, state: &State) -> Vec<BoxFuture<'_, ()>> {

@@ -21,6 +21,8 @@ pub const FEATURE_OVERLAY: &str = "overlay";
 pub const FEATURE_VOLUMES: &str = "volumes";
 /// Agent feature: it copies volumes while they are in use, and keeps such copies.
 pub const FEATURE_COPIES: &str = "copies";
+/// The agent reports which standby copies it has, and tests restores.
+pub const FEATURE_COPY_CHECKS: &str = "copy-checks";
 /// The host has restic, in a version that the agent can use.
 pub const FEATURE_RESTIC: &str = "restic";
 /// The host has a restic that the agent cannot use, so installing the distribution's package would not help.

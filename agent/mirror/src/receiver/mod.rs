@@ -22,7 +22,7 @@ use self::stage::Stage;
 pub use self::store::STEPS_UNTIL_CRASH;
 use self::store::{COMMIT_MARK, DATA, HEAD, Store, Version};
 use crate::codec::Decoder;
-use crate::error::{Context, ensure, invalid};
+use crate::error::{Context, ensure, if_present, invalid};
 use crate::index::Index;
 use crate::inode::create_private_dir;
 use crate::link::{BATCH_BYTES, CHANGES, COMMIT, DIGEST, DONE, FETCH, INDEX, Link};
@@ -60,6 +60,19 @@ pub fn settle(root: &Path) -> Result<Option<Stamp>> {
     }
     let version = recover(&Store::open(root)?).cannot("recover the copy in", root)?;
     Ok(version.and_then(|version| version.stamp))
+}
+
+/// Whether the mirror has a consistent copy of at least this generation. Unlike [`settle`], it changes nothing and
+/// takes no time, but looks only at the top of the copy.
+pub fn is_complete(root: &Path, generation: u64) -> Result<bool> {
+    let Some(store) = if_present(Store::open(root))? else { return Ok(false) };
+    // While a commit is being applied, the data is between two versions.
+    let (stamp, is_settled) = match store.stamp(COMMIT_MARK)? {
+        Some(stamp) => (Some(stamp), false),
+        None => (store.stamp(HEAD)?, true),
+    };
+    let has_data = |stamp: &Stamp| !is_settled || stamp.names.iter().all(|name| data_dir(root).join(name).is_dir());
+    Ok(stamp.is_some_and(|stamp| stamp.is_consistent && stamp.generation >= generation && has_data(&stamp)))
 }
 
 /// Returns what is intact of the copy. If that has no stamp, its digest may be stale.

@@ -86,12 +86,21 @@ impl Store {
         Inode::dir(&self.root.join(DATA))
     }
 
-    pub fn load(&self, mark: &str) -> Result<Option<Version>> {
+    /// The stamp of a mark, without its index.
+    pub fn stamp(&self, mark: &str) -> Result<Option<Stamp>> {
+        Ok(self.read_mark(mark)?.and_then(|(_, stamp)| stamp))
+    }
+
+    fn read_mark(&self, mark: &str) -> Result<Option<(Hash, Option<Stamp>)>> {
         let path = self.root.join(mark);
         let Some(bytes) = if_present(fs::read(&path)).cannot("read", &path)? else { return Ok(None) };
         let (mut d, _) = Record::open(&bytes).cannot("read", &path)?;
         let digest = d.array()?;
-        let stamp = if d.0.is_empty() { None } else { Some(d.stamp()?) };
+        Ok(Some((digest, if d.0.is_empty() { None } else { Some(d.stamp()?) })))
+    }
+
+    pub fn load(&self, mark: &str) -> Result<Option<Version>> {
+        let Some((digest, stamp)) = self.read_mark(mark)? else { return Ok(None) };
         let path = self.root.join(index_name(digest));
         let (index, actual) = fs::read(&path).and_then(|bytes| Index::decode(&bytes)).cannot("read", &path)?;
         ensure(actual == digest, "the file index does not have the expected checksum").cannot("read", &path)?;

@@ -144,7 +144,7 @@ impl Group {
             title: volume.key.title(),
             must_exist: true,
             labelled: volume.labelled,
-            has_standby: volume.standby.mirror().is_some(),
+            has_standby: volume.standby.present_mirror().is_some(),
             ..DataCheck::default()
         };
         self.0.iter().map(check).collect()

@@ -5,7 +5,6 @@ use proto_model::revision::Time;
 use std::sync::Arc;
 
 use super::group::Group;
-use super::standby::OUTDATED;
 use crate::failover::lease_end;
 use crate::model::copies::{CopyKind, Mirror};
 use crate::model::{Brake, Reachability, Service, Volume};
@@ -13,6 +12,7 @@ use crate::state::State;
 use crate::words::span;
 
 const RETRY_MS: u64 = 5_000;
+pub(crate) const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promotion {
@@ -28,6 +28,9 @@ pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
     let members = state.volumes_in(&volume.key.project).filter(|v| v.is_live() && v.standby.mirror() == Some(mirror));
     let group = Group::of(members.map(|v| &**v)).ok_or_else(|| format!("volume {title} has been abandoned"))?;
     let host = state.node_name(mirror.node);
+    if group.volumes().iter().any(|volume| volume.standby.is_missing) {
+        return Err(format!("{host} no longer has the standby copy of {title}"));
+    }
     group.check_stoppable(state)?;
     if !group.volumes().iter().any(|volume| state.is_volume_lost(volume)) {
         return Err(format!(

@@ -1,25 +1,30 @@
-//! When a standby copy is renewed, and on which node it is kept.
+//! When a standby copy is renewed, on which node it is kept, and whether that node still has it.
 
 use proto_model::command;
 use proto_model::compat::causes::is_failed_promotion;
+use proto_model::compat::versions::CONTENTS;
 use proto_model::id::NodeId;
+use proto_model::node::FEATURE_COPY_CHECKS;
 use proto_model::revision::{Time, Wall};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::group::{Group, takes_copies};
-use crate::model::Volume;
-use crate::model::copies::{CopyKind, CopyLog};
+use super::promotion::OUTDATED;
+use crate::model::copies::{CopyChange, CopyKind, CopyLog};
+use crate::model::{Node, Volume};
 use crate::state::State;
 
 /// After the first failure. Later attempts keep to the interval, because each may pause the service.
 const FIRST_RETRY_MS: u64 = 5_000;
-pub(crate) const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
 
 /// The node to copy to, if it is time.
 pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option<NodeId> {
     let every_ms = group.volumes().iter().filter_map(|v| Some(state.copy_policy(v)?.standby?.every_ms)).min()?;
     let must_move =
         |log: &CopyLog| log.mirror().is_some_and(|mirror| state.node(mirror.node).is_none_or(|node| node.draining));
-    let is_useless = group.is_outdated(CopyKind::Standby);
+    let is_useless =
+        group.is_outdated(CopyKind::Standby) || group.volumes().iter().any(|volume| volume.standby.is_missing);
     let is_due = |log: &CopyLog| match (&log.failure, &log.last_good) {
         (Some(failure), _) if failure.in_a_row == 1 || is_failed_promotion(&failure.cause) => {
             now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS)
@@ -54,11 +59,34 @@ pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
     // The first choice may be too small for the volume.
     let log = &group.first().standby;
     let failures =
-        log.failure.as_ref().filter(|_| log.last_good.is_none()).map_or(0, |failure| failure.in_a_row as usize);
+        log.failure.as_ref().filter(|_| log.present_mirror().is_none()).map_or(0, |failure| failure.in_a_row as usize);
     let turn = failures.checked_rem(others.len()).unwrap_or(0);
     others.rotate_left(turn);
     let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
     best.copied().ok_or_else(|| "no other node is ready to store a standby copy".to_owned())
+}
+
+/// For each node that can tell, the standby copies to ask it about, with their generations.
+pub fn questions(state: &State) -> BTreeMap<NodeId, BTreeMap<String, u64>> {
+    let can_tell = |node: &Arc<Node>| node.is_up() && node.info.features.contains(FEATURE_COPY_CHECKS);
+    let mirrors = state.volumes().filter_map(|volume| volume.standby.mirror());
+    let mut questions = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for mirror in mirrors.filter(|mirror| state.version() >= CONTENTS && state.node(mirror.node).is_some_and(can_tell))
+    {
+        questions.entry(mirror.node).or_default().insert(mirror.name.clone(), mirror.generation.0);
+    }
+    questions
+}
+
+/// What a node's answer changes. `asked` is the State of the question.
+pub fn after_answer(asked: &State, node: NodeId, complete: &BTreeMap<String, bool>) -> Vec<CopyChange> {
+    let change = |volume: &Arc<Volume>| {
+        let mirror = volume.standby.mirror().filter(|mirror| mirror.node == node && !volume.standby.is_used_up)?;
+        let is_missing = !*complete.get(&mirror.name)?;
+        let (set, mirror) = (Group::of_one(volume).set(), mirror.clone());
+        (is_missing != volume.standby.is_missing).then_some(CopyChange::StandbyReported { set, mirror, is_missing })
+    };
+    asked.volumes().filter_map(change).collect()
 }
 
 pub fn is_wanted(state: &State, volume: &Volume) -> bool {
@@ -75,8 +103,10 @@ pub(crate) fn is_unwanted(state: &State, volume: &Volume) -> bool {
 
 /// The refusal for giving a volume up while its standby copy could take over.
 pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> {
-    let mirror =
-        volume.standby.mirror().filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
+    let mirror = volume
+        .standby
+        .present_mirror()
+        .filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
     let (title, host) = (volume.key.title(), state.node_name(mirror.node));
     let when = if state.is_node_up(mirror.node) { "" } else { " once that node is back" };
     let rescue = match state.is_volume_lost(volume) {

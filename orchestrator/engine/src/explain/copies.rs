@@ -64,7 +64,7 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     let node = log.mirror().and_then(|mirror| state.node(mirror.node));
     // While the volume is lost, no new copy overwrites what a repeated promotion needs.
     let is_used_up = log.is_used_up && volume.locked_until.is_none() && !state.is_volume_lost(volume);
-    let last_good = node.and(log.last_good.clone()).filter(|_| !is_used_up);
+    let last_good = node.and(log.last_good.clone()).filter(|_| !is_used_up && !log.is_missing);
     let unusable = match node {
         _ if volume.locked_until.is_some() || volume.is_new => None,
         _ if let Err(why) = group.check_readable(state) => Some(why),
@@ -82,6 +82,9 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
         Some(_) if is_outdated => Some(standby::OUTDATED.to_owned()),
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
             .then(|| format!("the standby copy is older than its `max_age` of {}", span(max_age_ms))),
+        None if let Some(node) = node.filter(|_| log.is_missing) => {
+            Some(format!("{} no longer has the standby copy", node.info.hostname))
+        }
         None if is_used_up => Some("an interrupted promotion or move has left the standby copy unusable".to_owned()),
         None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
             .then(|| "the first standby copy has not finished".to_owned()),
@@ -121,7 +124,7 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
             command!("ctl backup restore {}", backup::restore_subject(state, volume))
         )
     });
-    let Some(when) = taken(&volume.standby) else { return restore };
+    let Some(when) = taken(&volume.standby).filter(|_| !volume.standby.is_missing) else { return restore };
     let found = match promotion::of(state, volume) {
         Ok(found) => found,
         Err(why) => return Some(Vec::from_iter([why].into_iter().chain(restore)).join("; ")),

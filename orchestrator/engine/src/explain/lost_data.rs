@@ -9,7 +9,7 @@ use proto_model::id::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::copies::{Group, backup, promotion, restore, standby};
+use crate::copies::{Group, backup, promotion, restore};
 use crate::model::copies::CopyKind;
 use crate::model::{Need, Service, Tie, Volume};
 use crate::placement::location::{Location, locate};
@@ -83,7 +83,8 @@ fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
     };
     // A node cannot be removed while one of its volumes has a standby copy or a backup, even if nothing mounts it.
     let has_copy = |volume: &Volume| {
-        (volume.standby.last_good.is_some() || restore::has_backups(state, volume)) && !has_other_copies(state, volume)
+        (volume.standby.present_mirror().is_some() || restore::has_backups(state, volume))
+            && !has_other_copies(state, volume)
     };
     let others = state.volumes().filter(|volume| volume.key.node == node && (pins_slot(volume) || has_copy(volume)));
     let by_key = BTreeMap::from_iter(mounted.chain(others).filter(|v| v.is_live()).map(|v| (&v.key, &**v)));
@@ -94,7 +95,7 @@ fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
 /// copy could take over.
 fn step(state: &State, volume: &Volume) -> (u8, String) {
     let promote = |volume: &Volume| format!("run `{}`", command!("ctl volume promote {}", volume.key.title()));
-    let standby_node = volume.standby.mirror().and_then(|mirror| state.node(mirror.node));
+    let standby_node = volume.standby.present_mirror().and_then(|mirror| state.node(mirror.node));
     let is_outdated = volume.is_outdated(CopyKind::Standby);
     match (promotion::of(state, volume), standby_node) {
         (Ok(found), _) if !is_outdated => (0, promote(found.group.first())),
@@ -103,7 +104,7 @@ fn step(state: &State, volume: &Volume) -> (u8, String) {
         _ if restore::has_backups(state, volume) => {
             (1, format!("run `{}`", command!("ctl backup restore {}", backup::restore_subject(state, volume))))
         }
-        (_, Some(node)) if node.is_up() => (0, format!("{} ({})", promote(volume), standby::OUTDATED)),
+        (_, Some(node)) if node.is_up() => (0, format!("{} ({})", promote(volume), promotion::OUTDATED)),
         (Err(_), Some(node)) => (0, format!("{} once {} is back", promote(volume), node.info.hostname)),
         _ if let Some(step) = from_own_backup(state, volume) => (2, step),
         _ => (3, format!("give up the data that Wherry cannot restore with {}", abandon_command(state, volume))),

@@ -21,6 +21,9 @@ pub struct CopyLog {
     /// The `Volume::content` that `last_good` holds.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub content: Uid,
+    /// The standby copy's node has reported that it lacks the copy. The record stays, as a disk may only be unmounted.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub is_missing: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,6 +151,12 @@ pub enum CopyChange {
     Replace {
         set: VolumeSet,
     },
+    /// What the mirror's node has reported. It is ignored if the volumes have a newer standby copy by now.
+    StandbyReported {
+        set: VolumeSet,
+        mirror: Mirror,
+        is_missing: bool,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -162,7 +171,7 @@ impl CopyChange {
     /// The oldest version of State that has this change.
     pub fn version(&self) -> u32 {
         match self {
-            CopyChange::Replace { .. } => CONTENTS,
+            CopyChange::Replace { .. } | CopyChange::StandbyReported { .. } => CONTENTS,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,
         }
@@ -175,6 +184,11 @@ impl CopyLog {
             CopyPlace::Mirror(mirror) => Some(mirror),
             CopyPlace::Target(_) => None,
         }
+    }
+
+    /// The same, unless its node lacks it.
+    pub fn present_mirror(&self) -> Option<&Mirror> {
+        self.mirror().filter(|_| !self.is_missing)
     }
 }
 

@@ -74,6 +74,9 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Replace { set } => {
             records(state, set)?.iter().for_each(|volume| replace_content(state, &volume.key))
         }
+        CopyChange::StandbyReported { set, mirror, is_missing } => {
+            records(state, set)?.iter().for_each(|volume| note_report(state, volume, mirror, *is_missing));
+        }
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
@@ -108,6 +111,18 @@ fn note(log: &mut CopyLog, outcome: &CopyOutcome, content: Uid, at: Time) {
     }
 }
 
+fn note_report(state: &mut State, volume: &Volume, mirror: &Mirror, is_missing: bool) {
+    if volume.standby.mirror() != Some(mirror) || volume.standby.is_used_up || volume.standby.is_missing == is_missing {
+        return;
+    }
+    update(state, &volume.key, |volume| (volume.standby.is_missing, volume.standby.failure) = (is_missing, None));
+    let host = state.node_name(mirror.node);
+    match is_missing {
+        true => state.record(&volume.key, "standby-missing", format!("{host} no longer has the standby copy")),
+        false => state.record(&volume.key, "standby-ready", format!("on {host}")),
+    }
+}
+
 /// A standby copy is renewed too often for an event each time.
 fn announce(
     state: &mut State,
@@ -124,7 +139,7 @@ fn announce(
         Ok(CopyPlace::Mirror(to))
             if before.failure.is_none()
                 && !before.is_used_up
-                && before.mirror().is_some_and(|was| was.node == to.node) =>
+                && before.present_mirror().is_some_and(|was| was.node == to.node) =>
         {
             None
         }
