@@ -16,6 +16,7 @@ mod conditions;
 mod console;
 #[cfg(test)]
 mod console_tests;
+mod copy_policies;
 #[cfg(test)]
 mod event_tests;
 #[cfg(test)]

@@ -271,7 +271,7 @@ fn spec_hash(
 
 pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec: ProjectSpec, origin: Origin) {
     if let Some(present) = present.filter(|_| origin != Origin::Applied) {
-        restore_copy_policies(present, &mut spec);
+        super::copy_policies::restore(state, present, &mut spec);
     }
     let number = next_release(present);
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();
@@ -302,14 +302,6 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     state.record(&name, "project-applied", format!("release {number}"));
     state.projects.insert(name.clone(), Arc::new(project));
     super::volume::follow_manifest(state, &name);
-}
-
-/// A volume that a rollback brings back is copied as it was before.
-fn restore_copy_policies(present: &Project, spec: &mut ProjectSpec) {
-    for key in spec.volumes.keys().filter(|key| !present.volumes().contains_key(*key)) {
-        let last = present.releases.iter().rfind(|release| release.spec.volumes.contains_key(key));
-        spec.copies.extend(last.and_then(|release| Some((key.clone(), release.spec.copies.get(key)?.clone()))));
-    }
 }
 
 pub(super) fn mark_removing(state: &mut State, service: &Service) {

@@ -38,8 +38,13 @@ pub fn groups(state: &State, kind: CopyKind) -> Vec<Group> {
 fn connected(state: &State, project: &ProjectName, volumes: &[&Volume]) -> Vec<Group> {
     let index = BTreeMap::from_iter(volumes.iter().enumerate().map(|(at, volume)| (&volume.docker_name, at)));
     let mut labels = Vec::from_iter(0..volumes.len());
-    for service in state.services_of(project).filter(|service| service.volumes.len() > 1 && !service.is_one_off()) {
-        let names = service.volumes.iter().map(|(key, volume)| volume.name_in_docker(project, key));
+    let mounted = state.services_of(project).filter(|service| !service.is_one_off()).flat_map(|service| {
+        let earlier = service.rollout.iter().filter(|r| !r.is_done() && r.back.is_none()).flat_map(|r| &r.from);
+        let tasks = service.is_updating().then(|| state.tasks_of(&service.key)).into_iter().flatten();
+        earlier.map(|from| &from.volumes).chain(tasks.map(|task| &task.volumes)).chain([&service.volumes])
+    });
+    for together in mounted.filter(|together| together.len() > 1) {
+        let names = together.iter().map(|(key, volume)| volume.name_in_docker(project, key));
         let joined = BTreeSet::from_iter(names.filter_map(|name| Some(labels[*index.get(&name)?])));
         let Some(first) = joined.first() else { continue };
         labels.iter_mut().filter(|label| joined.contains(label)).for_each(|label| *label = *first);

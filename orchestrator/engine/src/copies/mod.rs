@@ -35,7 +35,9 @@ pub enum Work {
 
 /// Whether time alone can bring work.
 pub fn is_in_use(state: &State) -> bool {
-    state.backup_targets().next().is_some() || state.projects().any(|project| !project.spec().copies.is_empty())
+    state.backup_targets().next().is_some()
+        || state.projects().any(|project| !project.spec().copies.is_empty())
+        || state.volumes().any(|volume| state.copy_policy(volume).is_some())
 }
 
 /// What is due now, the most urgent first. The same work is returned until its outcome is recorded.

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::is_default;
+use super::service::volumes_used;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -108,4 +109,27 @@ impl Project {
     pub fn volumes(&self) -> &BTreeMap<String, VolumeSpec> {
         &self.spec().volumes
     }
+
+    /// The newest spec in which a service has mounted this Docker volume, and the volume's key there.
+    pub fn last_mounting(&self, service: &ServiceName, docker_name: &str) -> Option<(&ProjectSpec, String)> {
+        self.releases.iter().rev().find_map(|release| {
+            let (key, _) = mounted_volumes(&release.spec, service).into_iter().find(|(_, name)| name == docker_name)?;
+            Some((&*release.spec, key))
+        })
+    }
+}
+
+/// From the key of each volume that a service mounts to its name in Docker.
+pub fn mounted_volumes(spec: &ProjectSpec, service: &ServiceName) -> BTreeMap<String, String> {
+    let mounts = spec.services.get(service).into_iter().flat_map(|service| &service.container.mounts);
+    let named = |key: &str| Some((key.to_owned(), spec.volumes.get(key)?.name_in_docker(&spec.name, key)));
+    mounts.filter_map(|mount| named(mount.volume()?)).collect()
+}
+
+/// Gives a service the definition and the volumes that it has in `earlier`, if it is there.
+pub fn restore_service(spec: &mut ProjectSpec, earlier: &ProjectSpec, name: &ServiceName) {
+    let Some(before) = earlier.services.get(name) else { return };
+    spec.volumes.extend(volumes_used(before, &earlier.volumes));
+    spec.networks.extend(before.networks.iter().cloned());
+    spec.services.insert(name.clone(), before.clone());
 }

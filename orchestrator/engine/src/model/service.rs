@@ -106,7 +106,7 @@ impl Service {
         self.spec.container.mounts.iter().any(is_it)
     }
 
-    /// The same for the spec that an unfinished update would go back to.
+    /// Like `mounts`, for the spec that an unfinished update would go back to.
     pub fn would_mount_after_rollback(&self, name: &str) -> bool {
         let from = self.rollout.as_ref().filter(|r| !r.is_done() && r.back.is_none()).and_then(|r| r.from.as_ref());
         from.is_some_and(|from| {

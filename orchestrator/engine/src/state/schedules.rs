@@ -5,10 +5,10 @@ use proto_model::spec::CopyPolicy;
 use proto_model::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 
-use super::State;
-use crate::model::Volume;
+use super::{CONTENTS, State};
 use crate::model::copies::{BackupTarget, VolumeSet};
 use crate::model::job::{JobRecord, JobRun};
+use crate::model::{Project, Service, Volume};
 
 impl State {
     pub fn jobs(&self) -> impl Iterator<Item = (&ServiceKey, &Arc<JobRecord>)> {
@@ -56,7 +56,26 @@ impl State {
     /// What the manifest of the volume's own project asks for. A project cannot have another's volume copied.
     pub fn copy_policy(&self, volume: &Volume) -> Option<&CopyPolicy> {
         let project = self.project(&volume.key.project).filter(|project| project.deletion.is_none())?;
-        project.spec().copies.get(&volume.key.name).filter(|_| volume.is_live() && !volume.external)
+        let policy = project.spec().copies.get(&volume.key.name).or_else(|| self.policy_before_update(project, volume));
+        policy.filter(|_| volume.is_live() && !volume.external)
+    }
+
+    /// A volume that an update leaves is copied as before until the update is done: old tasks may still write to it,
+    /// and a rollback would return to it.
+    fn policy_before_update<'a>(&self, project: &'a Project, volume: &Volume) -> Option<&'a CopyPolicy> {
+        if self.version() < CONTENTS || project.releases.iter().all(|release| release.spec.copies.is_empty()) {
+            return None;
+        }
+        let name = &volume.docker_name;
+        let still_needs = |service: &Service| {
+            service.would_mount_after_rollback(name) || self.tasks_of(&service.key).any(|task| task.mounts(name))
+        };
+        let mut leaving =
+            self.services_of(&project.name).filter(|s| s.is_updating() && !s.mounts(name) && still_needs(s));
+        leaving.find_map(|service| {
+            let (spec, key) = project.last_mounting(&service.key.service, name)?;
+            spec.copies.get(&key)
+        })
     }
 
     /// `None` unless all of them are still there.
