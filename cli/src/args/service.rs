@@ -75,6 +75,9 @@ pub struct RolloutUndoArgs {
     /// The release to roll back to [default: the release that was running before the current release]
     #[arg(long, alias = "to-revision", value_name = "N")]
     pub to_release: Option<u64>,
+    /// Do not ask for confirmation if a service would get other data
+    #[arg(long, short)]
+    pub yes: bool,
     #[command(flatten)]
     pub scope: InProject,
     #[command(flatten)]

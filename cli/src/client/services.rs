@@ -104,6 +104,20 @@ impl Client {
         self.read("listing the volumes", request, call).await
     }
 
+    /// Empty if the server is too old to tell.
+    pub async fn preview_undo(&self, project: &str, service: &str) -> Result<v1::PreviewUndoResponse, CallError> {
+        let request = v1::PreviewUndoRequest { project: project.to_owned(), service: service.to_owned() };
+        let this = self.clone();
+        let call = async move |_, request| match this.node_history().preview_undo(request).await {
+            // The undo itself says better that there is no such project.
+            Err(status) if matches!(status.code(), tonic::Code::Unimplemented | tonic::Code::NotFound) => {
+                Ok(tonic::Response::new(v1::PreviewUndoResponse::default()))
+            }
+            answer => answer,
+        };
+        self.read("comparing the releases", request, call).await
+    }
+
     fn services(&self) -> ServicesClient<Channel> {
         ServicesClient::new(self.transport.channel())
     }

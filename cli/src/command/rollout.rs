@@ -10,6 +10,8 @@ use proto::{command, v1};
 
 use crate::args::{Format, InProject, RolloutArgs, RolloutCommand, RolloutShowArgs, RolloutSteerArgs, RolloutUndoArgs};
 use crate::client::Client;
+use crate::command::delete::agree;
+use crate::command::volume::copy_progress::warn;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, full};
@@ -186,17 +188,34 @@ fn outcome(release: &v1::Release) -> &str {
     }
 }
 
+/// Returns the release to ask for: the one that the question was about, if there was a question.
+async fn confirm_other_data(
+    session: &mut Session,
+    client: &Client,
+    args: &RolloutUndoArgs,
+    project: &str,
+    service: &str,
+) -> Result<Option<u64>, Failure> {
+    let preview = client.preview_undo(project, service).await?;
+    let to = args.to_release.unwrap_or(preview.default_release);
+    let Some(effect) = preview.effects.iter().find(|effect| effect.release == to) else { return Ok(args.to_release) };
+    effect.other_data.iter().for_each(|sentence| warn(session, &one_line(sentence)));
+    agree(session, args.yes, &format!("Roll back to release {to}, with its data?")).map(|()| Some(to))
+}
+
 async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Failure> {
     let (client, project, only, answer) = match &args.service {
         Some(typed) => {
             let (client, _, service) = find(session, &args.scope, typed).await?;
             let key = service.key.unwrap_or_default();
-            let answer = client.steer(key.clone(), v1::RolloutAction::Undo, args.to_release).await?;
+            let to = confirm_other_data(session, &client, args, &key.project, &key.service).await?;
+            let answer = client.steer(key.clone(), v1::RolloutAction::Undo, to).await?;
             (client, key.project, Some(key.service), answer)
         }
         None => {
             let (client, project) = (session.client().await?, args.scope.project.clone().unwrap_or_default());
-            let answer = client.undo_project(&project, args.to_release).await?;
+            let to = confirm_other_data(session, &client, args, &project, "").await?;
+            let answer = client.undo_project(&project, to).await?;
             (client, project, None, answer)
         }
     };

@@ -204,6 +204,7 @@ calls! {
         GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
         ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| Filter(&mut r.project);
         CheckHosts           No  No  Yes No  No  No  Leader       CheckHostsRequest       |_| Nothing;
+        PreviewUndo          No  No  Yes Own Own No  Leader       PreviewUndoRequest      |r| One(&r.project);
     }
     "wherry.v1.Console" {
         GetCaller            No  No  Yes Yes Yes No  Here         GetCallerRequest        |_| Nothing;

@@ -50,6 +50,12 @@ impl History for Api {
         Ok(Response::new(self.volumes(request).await))
     }
 
+    async fn preview_undo(&self, request: Request<v1::PreviewUndoRequest>) -> Answer<v1::PreviewUndoResponse> {
+        let request = admit(request)?;
+        self.read_barrier().await?;
+        super::rollout::preview_undo(&self.present(), &request).map(Response::new)
+    }
+
     async fn check_hosts(&self, request: Request<v1::CheckHostsRequest>) -> Answer<v1::CheckHostsResponse> {
         let (action, before) = (Action::CheckHost(admit(request)?), now_ms());
         let hosts = self.ask_nodes(action).map(|(node, answer)| {

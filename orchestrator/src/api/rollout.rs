@@ -2,7 +2,7 @@
 
 use proto::compat::causes::{Cause, ROLLED_BACK_TO};
 use proto::convert::{parsed, required};
-use proto::id::{ProjectName, ServiceKey, Slot};
+use proto::id::{ProjectName, ServiceKey, ServiceName, Slot};
 use proto::spec::{ServiceMode, ServiceSpec};
 use proto::states::SlotState;
 use proto::v1;
@@ -14,11 +14,11 @@ use super::changes::{applied, invalid};
 use super::refusal::{both, missing};
 use super::spec::admit_undo;
 use crate::access::CallContext;
-use crate::engine::explain::canary;
 use crate::engine::explain::rollout::slots;
+use crate::engine::explain::{canary, undo};
 use crate::engine::model::{Origin, Project, Release, Rollout, Service};
 use crate::engine::reconcile::SlotProgress;
-use crate::engine::{Command, Outcome, State, Steer};
+use crate::engine::{Command, Outcome, Stamped, State, Steer, apply};
 
 // === impl Api ===
 
@@ -69,6 +69,34 @@ impl Api {
         let at_unix_ms = self.clock.wall().max(state.wall()).0;
         Ok(v1::GetHistoryResponse { at_unix_ms, releases: releases(project, service) })
     }
+}
+
+pub(super) fn preview_undo(state: &State, request: &v1::PreviewUndoRequest) -> Result<v1::PreviewUndoResponse, Status> {
+    let name: ProjectName = parsed("project", &request.project).map_err(invalid)?;
+    let only = Some(&request.service).filter(|service| !service.is_empty());
+    let only: Option<ServiceName> = only.map(|service| parsed("service", service)).transpose().map_err(invalid)?;
+    let project = state.project(&name).ok_or_else(|| Status::not_found(format!("project `{name}` does not exist")))?;
+    let effects = project.releases.iter().map(|release| v1::UndoEffect {
+        release: release.number,
+        other_data: undo::other_data(project.spec(), &release.spec, only.as_ref()),
+    });
+    let effects = effects.filter(|effect| !effect.other_data.is_empty()).collect();
+    let command = match only {
+        Some(service) => Command::SteerRollout {
+            service: ServiceKey { project: name.clone(), service },
+            how: Steer::Undo { to: None },
+        },
+        None => Command::UndoProject { project: name.clone(), to: None },
+    };
+    let mut after = state.clone();
+    apply(&mut after, &Stamped { at: state.clock(), wall: state.wall(), request: None, by: None, command });
+    let made =
+        after.project(&name).and_then(|after| after.releases.last()).filter(|made| made.number > project.release);
+    let default_release = match made.map(|made| &made.origin) {
+        Some(Origin::Undone { to, .. } | Origin::ProjectUndone { to }) => *to,
+        _ => 0,
+    };
+    Ok(v1::PreviewUndoResponse { default_release, effects })
 }
 
 /// The releases that changed this service's spec.

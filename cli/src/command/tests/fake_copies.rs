@@ -111,6 +111,10 @@ impl history_server::History for FakeCopies {
         Err(Status::unimplemented("tested with real servers"))
     }
 
+    async fn preview_undo(&self, _: Request<v1::PreviewUndoRequest>) -> Answer<v1::PreviewUndoResponse> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
     async fn check_hosts(&self, _: Request<v1::CheckHostsRequest>) -> Answer<v1::CheckHostsResponse> {
         Err(Status::unimplemented("tested with real servers"))
     }

@@ -1,11 +1,11 @@
 //! `ctl rollout undo`: makes a new release from an earlier one, for one service or for a whole project.
 
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
-use proto_model::spec::{ProjectSpec, ServiceSpec};
+use proto_model::spec::ServiceSpec;
 use std::sync::Arc;
 
 use super::release::{self, NewRelease};
-use crate::model::service::volumes_used;
+use crate::model::project::restore_service;
 use crate::model::{Origin, Project, Release, Service};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -36,7 +36,7 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
         Err(problem) => return Outcome::Rejected(Rejection::NoRollout { service: service.key.clone(), problem }),
     };
     let mut spec = (**project.spec()).clone();
-    restore(&mut spec, &release.spec, name, before);
+    restore_service(&mut spec, &release.spec, name);
     let origin = Origin::Undone { service: name.clone(), to: release.number };
     let notices = Vec::from_iter(skips.then(|| describe(name, release, before)));
     release::admit_and_put(state, Some(project), NewRelease { spec, origin, notices })
@@ -66,7 +66,7 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
     let (mut spec, mut notices) = ((*present).clone(), Vec::new());
     for service in changes(release) {
         let (before, key) = (&release.spec.services[&service], ServiceKey { project: name.clone(), service });
-        restore(&mut spec, &release.spec, &key.service, before);
+        restore_service(&mut spec, &release.spec, &key.service);
         notices.push(describe(&key.service, release, before));
         notices
             .extend(state.service(&key).filter(|s| s.is_stopped()).map(|_| format!("`{}` stays stopped", key.service)));
@@ -108,12 +108,6 @@ fn has_served(project: &Project, release: &Release, name: &ServiceName) -> bool 
         Some(word == "done" || word == "rolled-back" && matches!(other.origin, Origin::RolledBack { .. }))
     });
     !was_rolled_back(release.number) && verdict.unwrap_or(true)
-}
-
-fn restore(spec: &mut ProjectSpec, earlier: &ProjectSpec, name: &ServiceName, before: &ServiceSpec) {
-    spec.volumes.extend(volumes_used(before, &earlier.volumes));
-    spec.networks.extend(before.networks.iter().cloned());
-    spec.services.insert(name.clone(), before.clone());
 }
 
 fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String {

@@ -40,6 +40,7 @@ pub mod rollout;
 pub mod route;
 pub mod scaling;
 mod stopped;
+pub mod undo;
 mod unplaced;
 mod why;
 pub use global::NODES_LISTED_MAX;

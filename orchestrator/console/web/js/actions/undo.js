@@ -5,6 +5,7 @@ import { h, redraw } from "../core/dom.js";
 import { count, ctl, fullName, messageOf, shorten } from "../core/format.js";
 import { call } from "../data/api.js";
 import { toneOf } from "../data/states.js";
+import { icon } from "../ui/icons.js";
 import { empty, loaded } from "../ui/layout.js";
 import { age, prose, state } from "../ui/text.js";
 import { confirmChange } from "./confirm.js";
@@ -19,6 +20,7 @@ export function undoService(service) {
     name: fullName(service),
     effect: "The service gets the definition of an earlier release, in a rolling update.",
     target: [fullName(service)],
+    scope: service,
     async load() {
       const { releases } = await call("Control/GetHistory", { service });
       return releases.toReversed().map((release) => {
@@ -36,6 +38,7 @@ export function undoProject(project) {
     name: project,
     effect: "All services get the definitions of an earlier release. Those added or deleted since stay as they are.",
     target: ["-p", project],
+    scope: { project },
     async load() {
       const { releases } = await call("Console/GetReleases", { project });
       return releases.map((release, index) => ({
@@ -78,13 +81,16 @@ function isSafeDefault(candidates) {
  * @param {string} subject.name
  * @param {string} subject.effect
  * @param {string[]} subject.target How ctl names it.
+ * @param {{project: string, service?: string}} subject.scope
  * @param {() => Promise<Candidate[]>} subject.load The newest comes first.
  * @param {(fields: {request: Api.RequestId, to_release: string}) => Promise<Api.ApplyProjectResponse>} subject.send
  */
-async function undo({ name, effect, target, load, send }) {
+async function undo({ name, effect, target, scope, load, send }) {
   /** @type {{value: Candidate[] | undefined, error: string}} */
   const earlier = { value: undefined, error: "" };
   let chosen = "";
+  /** @type {Api.UndoEffect[]} */
+  let effects = [];
 
   /** @param {Candidate} candidate */
   function choice(candidate) {
@@ -102,6 +108,9 @@ async function undo({ name, effect, target, load, send }) {
         " ",
         h("span.muted", prose(what), ", ", age(candidate.at_unix_ms)),
         h("small", detail),
+        effects
+          .find(({ release }) => release === number)
+          ?.other_data.map((sentence) => h("small", h("span.state.warn", icon("warn")), " ", prose(sentence))),
       ),
       flaw && state(flaw),
     );
@@ -132,7 +141,8 @@ async function undo({ name, effect, target, load, send }) {
     },
   });
   try {
-    const [newest, ...others] = await load();
+    const [[newest, ...others], preview] = await Promise.all([load(), call("History/PreviewUndo", scope)]);
+    effects = preview.effects;
     earlier.value = others;
     // After a rollback or a restart, the last good release is the one that runs. The person must choose then.
     const repeatsEarlier = /rolled back|^restarted$/.test(newest?.what ?? "");
