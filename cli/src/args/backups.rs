@@ -137,6 +137,12 @@ pub struct BackupSubject {
 }
 
 impl BackupSubject {
+    pub fn list_request(&self, target: Option<&str>) -> v1::ListBackupsRequest {
+        let (project, volume, target) =
+            (self.project.clone(), self.volume.clone(), target.unwrap_or_default().to_owned());
+        v1::ListBackupsRequest { project, volume, target, ..Default::default() }
+    }
+
     pub fn is_in(&self, backup: &v1::BackupSnapshot) -> bool {
         (self.project.is_empty() || self.project == backup.project)
             && (self.volume.is_empty() || backup.volumes.contains_key(&self.volume))

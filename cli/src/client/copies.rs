@@ -97,10 +97,7 @@ impl Client {
         self.change("removing the target", request, async move |_, r| this.copies().remove_backup_target(r).await).await
     }
 
-    /// An empty `project` means all.
-    pub async fn backups(&self, project: &str, target: Option<&str>) -> Result<v1::ListBackupsResponse, CallError> {
-        let request =
-            v1::ListBackupsRequest { project: project.to_owned(), target: target.unwrap_or_default().to_owned() };
+    pub async fn backups(&self, request: v1::ListBackupsRequest) -> Result<v1::ListBackupsResponse, CallError> {
         let this = self.clone();
         let call = async move |_, request| this.copies().list_backups(request).await;
         self.unary("listing the backups", request, LIST_DEADLINE, false, call).await

@@ -1,4 +1,4 @@
-//! Has a node run restic: saves volumes and the cluster's state, lists, restores and checks.
+//! Has a node run restic: saves volumes and the cluster's state, restores and checks.
 
 use proto::command;
 use proto::id::{NodeId, ProjectName, ServiceKey};
@@ -36,7 +36,7 @@ pub fn sealed_text(repository: &v1::Repository) -> String {
 }
 
 impl Copier {
-    fn target(&self, name: &str) -> Result<Arc<BackupTarget>, Status> {
+    pub(super) fn target(&self, name: &str) -> Result<Arc<BackupTarget>, Status> {
         let unknown = || {
             Status::not_found(format!(
                 "there is no backup target `{name:.80}`; list the targets with `ctl backup target list`"
@@ -45,7 +45,12 @@ impl Copier {
         self.state().backup_target(name).cloned().ok_or_else(unknown)
     }
 
-    fn restic(&self, target: &BackupTarget, command: Restic) -> Result<Step, Status> {
+    pub(super) fn restic(&self, target: &BackupTarget, command: Restic) -> Result<Step, Status> {
+        let repository = Some(self.repository(target)?);
+        Ok(Step::Restic(v1::ResticStep { repository, command: Some(command), filter: None }))
+    }
+
+    pub(super) fn repository(&self, target: &BackupTarget) -> Result<v1::Repository, Status> {
         let unreadable = || {
             Status::failed_precondition(
                 "the credentials of the backup target cannot be read; add the target again with --replace",
@@ -54,41 +59,27 @@ impl Copier {
         let blob = self.state().blob(&target.repository).cloned().ok_or_else(unreadable)?;
         let content = self.sealer.unseal(&blob).map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (location, password, environment) = serde_json::from_str(&unsalted(&content)).map_err(|_| unreadable())?;
-        let repository = Some(v1::Repository { location, password, environment });
-        Ok(Step::Restic(v1::ResticStep { repository, command: Some(command) }))
+        Ok(v1::Repository { location, password, environment })
     }
 
     /// restic fails instead of waiting when it removes or checks snapshots beside another run.
-    async fn claim_repository(&self, target: &BackupTarget) -> Claim {
+    pub(super) async fn claim_repository(&self, target: &BackupTarget) -> Claim {
         self.claims.claim(&format!("repository-{}", proto::digest::short_hash(&target.location))).await
     }
 
-    fn any_node(&self, location: &str) -> Result<NodeId, Status> {
+    pub(super) fn any_node(&self, location: &str) -> Result<NodeId, Status> {
         backup::any_node(&self.state(), location).map_err(Status::failed_precondition)
     }
 
     /// Returns whether the repository is new.
     pub(crate) async fn open_repository(&self, repository: v1::Repository) -> Result<bool, Status> {
         let node = self.any_node(&repository.location)?;
-        let step = Step::Restic(v1::ResticStep { repository: Some(repository), command: Some(Restic::Init(true)) });
+        let step = Step::Restic(v1::ResticStep {
+            repository: Some(repository),
+            command: Some(Restic::Init(true)),
+            filter: None,
+        });
         Ok(self.ask(node, NO_MIRROR, step).await?.created)
-    }
-
-    pub(crate) async fn find(&self, request: &v1::RestoreBackupRequest) -> Result<v1::BackupSnapshot, Status> {
-        let mut listed = self.list(&request.target).await?.into_iter();
-        let found = listed.find(|snapshot| snapshot.id == request.snapshot && snapshot.project == request.project);
-        found.ok_or_else(|| {
-            Status::not_found("the project has no such snapshot; list the snapshots with `ctl backup list`")
-        })
-    }
-
-    pub(crate) async fn list(&self, name: &str) -> Result<Vec<v1::BackupSnapshot>, Status> {
-        let target = self.target(name)?;
-        // Any viewer can ask, and each answer is a process on a node.
-        let _turn = self.claims.claim(&format!("list-{}", proto::digest::short_hash(&name))).await;
-        let listed =
-            self.ask(self.any_node(&target.location)?, NO_MIRROR, self.restic(&target, Restic::List(true))?).await?;
-        Ok(snapshot_tags::read_all(name, &listed.snapshots))
     }
 
     pub(crate) async fn verify(&self, name: &str, read_data: bool, progress: &Progress) -> Result<(), Status> {

@@ -11,6 +11,7 @@
 
 mod backups;
 mod claims;
+mod listing;
 mod progress;
 mod schedule;
 mod snapshot_tags;
@@ -37,6 +38,7 @@ use crate::switchboard::Switchboard;
 use crate::switchboard::streams::NodeStream;
 pub(crate) use backups::{Restore, sealed_text};
 use claims::Claims;
+pub(crate) use listing::cut_list;
 pub(crate) use progress::Progress;
 
 /// Of a cause in State, which may quote restic or a hook.

@@ -26,6 +26,16 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     tags
 }
 
+/// Each argument may be empty.
+pub(super) fn filter(project: &str, volume: &str, id_prefix: &str) -> v1::ResticFilter {
+    v1::ResticFilter {
+        tag: project.parse::<ProjectName>().map(|project| format!("project={project}")).unwrap_or_default(),
+        tag_prefix: if volume.is_empty() { String::new() } else { format!("volume={volume}=") },
+        id_prefix: id_prefix.to_owned(),
+        only_id: false,
+    }
+}
+
 /// `None` for a snapshot that Wherry has not made. Anybody with the password can write tags, so names are checked.
 fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapshot> {
     let values =

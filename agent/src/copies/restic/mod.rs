@@ -39,7 +39,7 @@ pub(super) async fn perform(
     let mut result = MirrorResult::default();
     match step.command.ok_or_else(|| problem(AGENT_TOO_OLD))? {
         Command::Init(_) => result.created = init(&restic).await?,
-        Command::List(_) => result.snapshots = snapshots::list(&restic).await?,
+        Command::List(_) => result = snapshots::list(&restic, &step.filter.unwrap_or_default()).await?,
         Command::Backup(backup) if backup.file_name.is_empty() => {
             let mirror = storage.open(name, Purpose::Other, cancel).await?;
             let (dir, version) = (mirror.whole_copy(backup.generation).await?.dir, restic.program.version);

@@ -1,16 +1,20 @@
 //! Makes, lists and removes the snapshots of a repository.
 
-use proto::v1::{MirrorResult, ResticBackup, ResticSnapshot, Retention};
+use proto::v1::{MirrorResult, ResticBackup, ResticFilter, ResticSnapshot, Retention};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
 use super::process::{Options, Outcome, Restic};
 use crate::copies::step::{Result, problem};
+use crate::copies::storage::check_file_name;
 
 const TAG: &str = "--tag=wherry";
 const LIST_MAX: usize = 5_000;
+/// Of the older snapshots that are listed all the same.
+const OLDER_MAX: usize = 1_000;
 /// Bounds the length of a command line. The next backup removes more.
 const FORGET_MAX: usize = 1_000;
 /// Another node may be pruning. A lock that a dead host has left is stale after 30 minutes.
@@ -23,6 +27,9 @@ const PRUNE_EVERY: Duration = Duration::from_secs(22 * 3600);
 struct Snapshot {
     id: String,
     time: String,
+    /// The series.
+    #[serde(default)]
+    hostname: String,
     tags: Option<Vec<String>>,
 }
 
@@ -41,19 +48,42 @@ struct ForgetGroup {
     remove: Option<Vec<Snapshot>>,
 }
 
-pub async fn list(restic: &Restic) -> Result<Vec<ResticSnapshot>> {
-    find(restic, TAG, restic.quick()).await
+pub async fn list(restic: &Restic, filter: &ResticFilter) -> Result<MirrorResult> {
+    let selector = match (filter.only_id, filter.tag.as_str()) {
+        (true, _) => check_file_name(&filter.id_prefix).map(|()| filter.id_prefix.clone())?,
+        (false, "") => TAG.to_owned(),
+        (false, tag) => format!("{TAG},{tag}"),
+    };
+    let mut found = find(restic, &selector, restic.quick()).await?;
+    found.retain(|(_, snapshot)| snapshot.tags.iter().any(|tag| tag.starts_with(&filter.tag_prefix)));
+    let count = found.len();
+    let snapshots = cut(found, &filter.id_prefix);
+    Ok(MirrorResult { omitted: (count - snapshots.len()) as u64, snapshots, ..MirrorResult::default() })
 }
 
-async fn find(restic: &Restic, filter: &str, options: Options<'_>) -> Result<Vec<ResticSnapshot>> {
+/// Keeps the newest snapshots, those with the id that is asked for, and the newest one of each series.
+fn cut(oldest_first: Vec<(String, ResticSnapshot)>, id_prefix: &str) -> Vec<ResticSnapshot> {
+    let (mut series_seen, mut kept) = (BTreeSet::new(), Vec::new());
+    for (series, snapshot) in oldest_first.into_iter().rev() {
+        let is_needed = series_seen.insert(series) || !id_prefix.is_empty() && snapshot.id.starts_with(id_prefix);
+        if kept.len() < LIST_MAX || is_needed && kept.len() < LIST_MAX + OLDER_MAX {
+            kept.push(snapshot);
+        }
+    }
+    kept.reverse();
+    kept
+}
+
+/// Each with its series, oldest first.
+async fn find(restic: &Restic, selector: &str, options: Options<'_>) -> Result<Vec<(String, ResticSnapshot)>> {
     let found: Option<Vec<Snapshot>> =
-        parse(&restic.run(&["snapshots", "--no-lock", "--json", filter], options).await?)?;
-    let mut found = Vec::from_iter(found.into_iter().flatten().map(|Snapshot { id, time, tags }| {
+        parse(&restic.run(&["snapshots", "--no-lock", "--json", selector], options).await?)?;
+    let mut found = Vec::from_iter(found.into_iter().flatten().map(|Snapshot { id, time, hostname, tags }| {
         let at_unix_ms = time.parse().map_or(0, |at: jiff::Timestamp| at.as_millisecond().try_into().unwrap_or(0));
-        ResticSnapshot { id, at_unix_ms, tags: tags.unwrap_or_default() }
+        (hostname, ResticSnapshot { id, at_unix_ms, tags: tags.unwrap_or_default() })
     }));
-    found.sort_by_key(|snapshot| snapshot.at_unix_ms);
-    Ok(found.split_off(found.len().saturating_sub(LIST_MAX)))
+    found.sort_by_key(|(_, snapshot)| snapshot.at_unix_ms);
+    Ok(found)
 }
 
 /// Saves the entries of `dir` as the top level of a snapshot, and then applies the retention.
@@ -63,7 +93,8 @@ pub async fn backup(restic: &Restic, dir: &Path, backup: &ResticBackup) -> Resul
     }
     restic.run(&["unlock", "--cleanup-cache"], restic.quick()).await?;
     let summary = save(restic, dir, backup).await?;
-    let snapshots = find(restic, &summary.snapshot_id, Options::default()).await?;
+    let found = find(restic, &summary.snapshot_id, Options::default()).await?;
+    let snapshots = Vec::from_iter(found.into_iter().map(|(_, snapshot)| snapshot));
     let [made] = &snapshots[..] else { return Err(problem("restic cannot find the snapshot it saved; try again")) };
     let removed = remove_old(restic, backup, &made.id).await;
     let warnings = Vec::from_iter(removed.err().map(|why| format!("cannot remove old snapshots: {why}")));
@@ -139,4 +170,20 @@ fn parse<T: DeserializeOwned>(output: &[u8]) -> Result<T> {
     found.ok_or_else(|| {
         problem("cannot parse the output of this version of restic; report a bug that names the version")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cut_list_keeps_each_series_and_the_id_that_is_asked_for() {
+        let one = |series: &str, id: String| (series.to_owned(), ResticSnapshot { id, ..Default::default() });
+        let old = ["a1", "a2", "a3"].map(|id| one("ended", id.to_owned()));
+        let kept = cut(old.into_iter().chain((0..=LIST_MAX).map(|n| one("busy", n.to_string()))).collect(), "a1");
+        assert_eq!(Vec::from_iter(kept.iter().take(3).map(|snapshot| &*snapshot.id)), ["a1", "a3", "1"]);
+        assert_eq!(kept.len(), LIST_MAX + 2);
+        let many = (0..2 * LIST_MAX).map(|n| one(&n.to_string(), n.to_string()));
+        assert_eq!(cut(many.collect(), "").len(), LIST_MAX + OLDER_MAX);
+    }
 }

@@ -18,7 +18,7 @@ async fn run_with(dir: &Path, password: &str, command: Command, sent: Vec<Input>
     let repository = Some(Repository { location, password: password.into(), ..Default::default() });
     let (sender, inputs) = tokio::sync::mpsc::channel(8);
     sent.into_iter().for_each(move |input| sender.try_send(input).unwrap());
-    let step = ResticStep { repository, command: Some(command) };
+    let step = ResticStep { repository, command: Some(command), filter: None };
     let leader = LeaderStream { inputs, outputs: tokio::sync::mpsc::channel(1).0 };
     Box::pin(perform(&storage_in(dir), "m", "us", step, LIMITS, leader, &CancellationToken::new())).await
 }

@@ -17,7 +17,7 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     let (subject, format) = (args.subject.clone().unwrap_or_default(), args.output.format);
     let client = session.client().await?;
     let revision = client.snapshot("", 0).await?.revision;
-    let mut listed = client.backups(&subject.project, args.target.as_deref()).await?;
+    let mut listed = client.backups(subject.list_request(args.target.as_deref())).await?;
     listed.backups.retain(|backup| subject.is_in(backup));
     let item = |b: &v1::BackupSnapshot| {
         json!({
@@ -27,6 +27,14 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     };
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
     print(session, format, &list, &table(&listed.backups, format == Format::Wide))?;
+    let ctl = session.ctl();
+    session.terminal.notes((listed.omitted > 0).then(|| {
+        format!(
+            "the list is cut: {} older snapshots are not shown. Name a project or a volume to narrow it; `{ctl} backup \
+             restore PROJECT --snapshot ID` accepts the id of any snapshot",
+            listed.omitted
+        )
+    }));
     if !listed.problems.is_empty() {
         return Err(
             Failure::refused("the list is incomplete: a backup target could not be read").lines(listed.problems)

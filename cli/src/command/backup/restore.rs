@@ -22,7 +22,10 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     let client = session.client().await?;
     let before = client.snapshot("", 0).await?;
     let to_node = args.to.as_deref().map(|name| ready_node(name, &before)).transpose()?.unwrap_or_default().id;
-    let listed = client.backups(&args.subject.project, args.target.as_deref()).await?;
+    let snapshot = args.snapshot.clone().unwrap_or_default();
+    let listed = client
+        .backups(v1::ListBackupsRequest { snapshot, ..args.subject.list_request(args.target.as_deref()) })
+        .await?;
     let chosen = choose(args, &listed)?;
     let (project, keys) = destination(args, &chosen)?;
     session.terminal.say(table(&chosen, false).render(None).trim_end());

@@ -14,14 +14,12 @@ use crate::api::changes::invalid;
 use crate::api::nodes::named;
 use crate::api::refusal::wrong_field;
 use crate::api::{Answer, Api};
-use crate::copies::{Restore, volume_labels};
+use crate::copies::{Restore, cut_list, volume_labels};
 use crate::engine::State;
 use crate::engine::copies::{Group, backup};
 
 /// The server ends every unary call after 30 s.
 const LIST_WITHIN: Duration = Duration::from_secs(25);
-/// The newest ones, so that the answer fits a message.
-const LISTED_MAX: usize = 10_000;
 const VOLUME_NAME_MAX_BYTES: usize = 200;
 
 /// The targets that the caller may know of, or the one that it names.
@@ -45,19 +43,21 @@ pub(super) async fn list(
     request: v1::ListBackupsRequest,
 ) -> Result<v1::ListBackupsResponse, Status> {
     let names = targets(&*api.state_for_copies().await?, call, &request.target)?;
-    let answers = join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name)))).await;
+    let answers =
+        join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name, &request)))).await;
     let mut response = v1::ListBackupsResponse::default();
     for (name, answer) in names.iter().zip(answers) {
         match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
-            Ok(backups) => response.backups.extend(backups),
+            Ok(listed) => {
+                response.backups.extend(listed.backups);
+                response.omitted += listed.omitted;
+            }
             Err(status) => {
                 response.problems.push(format!("the backup target {name} cannot be read: {}", status.message()))
             }
         }
     }
-    response.backups.retain(|backup| request.project.is_empty() || backup.project == request.project);
-    response.backups.sort_by_key(|backup| backup.at_unix_ms);
-    response.backups.drain(..response.backups.len().saturating_sub(LISTED_MAX));
+    cut_list(&mut response, &request.snapshot);
     Ok(response)
 }
 
