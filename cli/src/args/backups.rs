@@ -40,6 +40,12 @@ pub enum BackupCommand {
         #[arg(long)]
         quick: bool,
     },
+    /// Let a restored cluster delete old snapshots from before its restore, as `keep` says
+    Adopt {
+        /// Do not ask for confirmation
+        #[arg(long, short)]
+        yes: bool,
+    },
 }
 
 #[derive(Debug, Subcommand)]

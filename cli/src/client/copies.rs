@@ -97,6 +97,11 @@ impl Client {
         self.change("removing the target", request, async move |_, r| this.copies().remove_backup_target(r).await).await
     }
 
+    pub async fn adopt_backups(&self) -> Result<v1::ChangeResponse, CallError> {
+        let (request, this) = (v1::AdoptBackupsRequest { request: self.next_id() }, self.clone());
+        self.change("adopting the backups", request, async move |_, r| this.copies().adopt_backups(r).await).await
+    }
+
     pub async fn backups(&self, request: v1::ListBackupsRequest) -> Result<v1::ListBackupsResponse, CallError> {
         let this = self.clone();
         let call = async move |_, request| this.copies().list_backups(request).await;

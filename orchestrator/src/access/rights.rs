@@ -189,6 +189,7 @@ calls! {
         RunBackup            No  No  Yes Own No  No  LeaderWatch  RunBackupRequest        |r| Filter(&mut r.project);
         RestoreBackup        No  No  Yes No  No  No  LeaderWatch  RestoreBackupRequest    |_| Nothing;
         VerifyBackups        No  No  Yes No  No  No  LeaderWatch  VerifyBackupsRequest    |_| Nothing;
+        AdoptBackups         No  No  Yes No  No  No  Leader       AdoptBackupsRequest     |_| Nothing;
     }
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);

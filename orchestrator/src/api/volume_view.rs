@@ -30,6 +30,7 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
         name: key.name.clone(),
         state: word.to_string(),
         created_at_unix_ms: volume.created_at.0,
+        content: volume.content_id().to_string(),
         mounted: tasks.iter().any(|task| !task.is_complete()),
         service: slot.as_ref().map(|(service, ..)| service.into()),
         slot: slot.as_ref().map_or(0, |(_, slot, _)| slot.0),

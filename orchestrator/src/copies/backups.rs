@@ -14,7 +14,7 @@ use super::claims::Claim;
 use super::progress::Progress;
 use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags};
 use crate::engine::State;
-use crate::engine::copies::{Group, backup, restore};
+use crate::engine::copies::{Group, backup, origin, restore};
 use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
 use crate::pki::salt::unsalted;
 use crate::restore::backup_file;
@@ -117,19 +117,18 @@ impl Copier {
         let (generation, mirror) = (step.generation, group.mirror_name(CopyKind::Backup.as_str()));
         let captured = self.ask(group.node(), &mirror, Step::Capture(step)).await?;
         // The capture may have waited for its turn. What a move has left behind must not become the newest snapshot.
-        if !group.in_state(&self.state()).is_some_and(|now| now.first().is_live()) {
+        if !group.in_state(&self.state()).is_some_and(|now| now.first().is_live() && now.set() == group.set()) {
             return Err(Status::failed_precondition(
-                "the volume was moved or removed during the backup, so nothing was saved; if `ctl volume list` still \
+                "the volume was moved, restored or removed during the backup, so nothing was saved; if `ctl volume list` still \
                  shows it, run the backup again",
             ));
         }
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, Some(group), &copy),
-            series: format!("{}-{:.8}", series(&state, group.project().as_str()), group.lineage()),
             keep: Some((&policy.keep).into()),
             generation,
-            ..Default::default()
+            ..in_series(&state, group.project().as_str(), Some(&group.lineage()))
         };
         let _repository = self.claim_repository(&target).await;
         let uploaded =
@@ -155,10 +154,9 @@ impl Copier {
         let copy = self.good_copy(CopyPlace::Target(name.to_owned()), &size);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, None, &copy),
-            series: series(&state, "cluster"),
             keep: Some((&target.state_keep).into()),
             file_name: STATE_FILE.to_owned(),
-            ..Default::default()
+            ..in_series(&state, "cluster", None)
         };
         let mut stream = self.open(node, NO_MIRROR, self.restic(&target, Restic::Backup(upload))?).await?;
         let send = async {
@@ -205,9 +203,11 @@ impl Copier {
     }
 }
 
-/// With the cluster's id, so that a new cluster never removes the snapshots that it is to be restored from.
-fn series(state: &State, of: &str) -> String {
-    format!("{of}-{}", state.cluster().map(|id| id.short()).unwrap_or_default())
+/// Each origin has a series of its own, so that no cluster removes the snapshots of another.
+fn in_series(state: &State, of: &str, lineage: Option<&str>) -> v1::ResticBackup {
+    let series = |epoch| origin::series(state, of, lineage, epoch);
+    let adopted_series = origin::adopted(state).into_iter().map(series).collect();
+    v1::ResticBackup { series: series(state.epoch()), adopted_series, ..Default::default() }
 }
 
 fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::TaskHook>, Status> {

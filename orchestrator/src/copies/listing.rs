@@ -46,7 +46,7 @@ impl Copier {
         let (repository, command) = (Some(self.repository(&target)?), Some(Restic::List(true)));
         let step = Step::Restic(v1::ResticStep { repository, command, filter: Some(filter) });
         let listed = self.ask(self.any_node(&target.location)?, NO_MIRROR, step).await?;
-        let backups = snapshot_tags::read_all(name, &listed.snapshots);
+        let backups = snapshot_tags::read_all(&self.state(), name, &listed.snapshots);
         Ok(v1::ListBackupsResponse { backups, omitted: listed.omitted, ..Default::default() })
     }
 }
@@ -56,7 +56,7 @@ pub fn cut_list(listed: &mut v1::ListBackupsResponse, id_prefix: &str) {
     listed.backups.sort_by_key(|backup| backup.at_unix_ms);
     let mut seen = BTreeSet::new();
     let ranks = listed.backups.iter().enumerate().rev().map(|(at, backup)| {
-        let is_newest = seen.insert((&backup.cluster, &backup.project, &backup.volumes));
+        let is_newest = seen.insert((&backup.origin, &backup.project, &backup.volumes));
         (is_newest || !id_prefix.is_empty() && backup.id.starts_with(id_prefix), at)
     });
     let (ranks, surplus) = (BTreeSet::from_iter(ranks), listed.backups.len().saturating_sub(LISTED_MAX));

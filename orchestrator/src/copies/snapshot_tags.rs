@@ -1,12 +1,15 @@
 //! The tags of restic's snapshots, from which a new cluster learns what a repository has. `docs/guides/backups.md` lists them.
 
 use proto::id::ProjectName;
+use proto::revision::Epoch;
 use proto::syntax::is_docker_name;
 use proto::v1;
 use std::collections::BTreeMap;
 
 use crate::engine::State;
 use crate::engine::copies::Group;
+use crate::engine::copies::origin::{self, FIRST_EPOCH, Provenance};
+use crate::engine::model::Volume;
 use crate::engine::model::copies::GoodCopy;
 
 const OF_STATE: &str = "cluster-state";
@@ -15,15 +18,28 @@ const OF_STATE: &str = "cluster-state";
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
     let mut tags =
         vec!["wherry".to_owned(), group.map_or(OF_STATE.to_owned(), |group| format!("project={}", group.project()))];
-    tags.extend(
-        group.iter().flat_map(|group| group.volumes()).map(|v| format!("volume={}={}", v.key.name, v.docker_name)),
-    );
+    for volume in group.iter().flat_map(|group| group.volumes()) {
+        let key = group.and_then(|group| earlier_key(state, group, volume)).or(volume.key.data_name());
+        let key = key.unwrap_or(&volume.key.name);
+        tags.extend([format!("volume={key}={}", volume.docker_name), format!("content={key}={}", volume.content_id())]);
+        if !volume.has_inherited_data {
+            tags.extend([format!("created={key}={}", volume.uid), format!("created-at={key}={}", volume.created_at.0)]);
+        }
+    }
     tags.extend(group.map(|group| format!("lineage={:.8}", group.lineage())));
-    let created = group.iter().flat_map(|group| group.volumes()).filter(|volume| !volume.has_inherited_data);
-    tags.extend(created.map(|volume| format!("created={}={}", volume.key.name, volume.uid)));
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
+    tags.extend((state.epoch() != FIRST_EPOCH).then(|| format!("epoch={}", state.epoch().0)));
+    tags.extend(origin::adopted(state).into_iter().map(|epoch| format!("succeeds={}", epoch.0)));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
     tags
+}
+
+/// During an update, the key of a volume may already mean another one.
+fn earlier_key<'a>(state: &'a State, group: &Group, volume: &Volume) -> Option<&'a str> {
+    let (name, project) = (volume.key.data_name()?, state.project(group.project())?);
+    let mut declared = project.releases.iter().rev().flat_map(|release| &release.spec.volumes);
+    let (key, _) = declared.find(|(key, declared)| declared.name_in_docker(&project.name, key) == name)?;
+    group.volumes().iter().all(|other| other.key.name != *key).then_some(key)
 }
 
 /// Each argument may be empty.
@@ -37,12 +53,23 @@ pub(super) fn filter(project: &str, volume: &str, id_prefix: &str) -> v1::Restic
 }
 
 /// `None` for a snapshot that Wherry has not made. Anybody with the password can write tags, so names are checked.
-fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapshot> {
+fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapshot> {
     let values =
         |name: &'static str| snapshot.tags.iter().filter_map(move |tag| tag.strip_prefix(name)?.strip_prefix('='));
     let number = |name| values(name).next()?.parse().ok();
-    let volumes = values("volume").filter_map(|value| value.split_once('='));
-    let volumes = volumes.filter(|(key, name)| is_docker_name(name) && is_docker_name(&format!("v{key}")));
+    let by_key = |name| {
+        let pairs = values(name).filter_map(|value| value.split_once('='));
+        let pairs = pairs.filter(|(key, value)| is_docker_name(value) && is_docker_name(&format!("v{key}")));
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    };
+    let epochs = |name| values(name).filter_map(|value| value.parse().ok().map(Epoch));
+    let cluster = values("cluster").find(|id| is_docker_name(id)).unwrap_or_default();
+    let epoch = epochs("epoch").next().unwrap_or(FIRST_EPOCH);
+    let provenance = match origin::provenance(state, cluster, epoch) {
+        Provenance::Own => v1::BackupProvenance::Own,
+        Provenance::Inherited => v1::BackupProvenance::Inherited,
+        Provenance::Foreign => v1::BackupProvenance::Foreign,
+    };
     let project = match snapshot.tags.iter().any(|tag| tag == OF_STATE) {
         true => String::new(),
         false => values("project").next()?.parse::<ProjectName>().ok()?.to_string(),
@@ -52,28 +79,43 @@ fn read(target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1::BackupSnapsho
         id: snapshot.id.clone(),
         at_unix_ms: number("taken").unwrap_or(snapshot.at_unix_ms),
         project,
-        volumes: volumes.map(|(key, name)| (key.to_owned(), name.to_owned())).collect(),
+        volumes: by_key("volume"),
+        contents: by_key("content"),
         bytes: number("bytes").unwrap_or_default(),
-        cluster: values("cluster").find(|id| is_docker_name(id)).unwrap_or_default().to_owned(),
+        cluster: cluster.to_owned(),
+        origin: origin::name(cluster, epoch),
+        provenance: provenance.into(),
+        succeeds: epochs("succeeds").map(|epoch| origin::name(cluster, epoch)).collect(),
         before_empty_start: BTreeMap::new(),
     })
 }
 
 /// Marks the snapshots of volumes that were created empty although they had snapshots. `all` is sorted by time.
-pub(super) fn read_all(target: &str, all: &[v1::ResticSnapshot]) -> Vec<v1::BackupSnapshot> {
-    let (mut newest, mut before_creation, mut backups) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
-    for snapshot in all {
-        let Some(mut backup) = read(target, snapshot) else { continue };
+pub(super) fn read_all(state: &State, target: &str, all: &[v1::ResticSnapshot]) -> Vec<v1::BackupSnapshot> {
+    let (mut backups, tags): (Vec<_>, Vec<_>) =
+        all.iter().filter_map(|snapshot| Some((read(state, target, snapshot)?, &snapshot.tags))).unzip();
+    let value =
+        |at: usize, name: &str, key: &str| tags[at].iter().find_map(|tag| tag.strip_prefix(&format!("{name}={key}=")));
+    // For each volume the places of its snapshots, and for each of its empty starts those that follow from it.
+    let (mut histories, mut starts) = (BTreeMap::<_, Vec<usize>>::new(), BTreeMap::<_, Vec<usize>>::new());
+    for (at, backup) in backups.iter().enumerate() {
         for key in backup.volumes.keys() {
-            let previous = newest.insert((backup.project.clone(), key.clone()), &snapshot.id);
-            let prefix = format!("created={key}=");
-            let Some(tag) = snapshot.tags.iter().find(|tag| tag.starts_with(&prefix)) else { continue };
-            let creation = (backup.cluster.clone(), backup.project.clone(), tag);
-            if let Some(id) = before_creation.entry(creation).or_insert(previous) {
-                backup.before_empty_start.insert(key.clone(), format!("{id:.8}"));
+            let volume = (backup.project.clone(), key.clone());
+            if let Some(uid) = value(at, "created", key) {
+                starts.entry((volume.clone(), backup.cluster.clone(), uid)).or_default().push(at);
             }
+            histories.entry(volume).or_default().push(at);
         }
-        backups.push(backup);
+    }
+    for ((volume, ..), places) in starts {
+        let (key, first, history) = (&volume.1, &backups[places[0]], &histories[&volume]);
+        let created_at = places.iter().find_map(|at| value(*at, "created-at", key)?.parse().ok()).unwrap_or(u64::MAX);
+        // What a rehearsal took while the volume existed is not its earlier data. Its own older snapshots may be gone.
+        let is_ancestor = |other: &v1::BackupSnapshot| other.cluster == first.cluster && other.origin <= first.origin;
+        let mut earlier = history[..history.partition_point(|at| *at < places[0])].iter().map(|at| &backups[*at]);
+        let Some(before) = earlier.rfind(|other| is_ancestor(other) || other.at_unix_ms < created_at) else { continue };
+        let id = format!("{:.8}", before.id);
+        places.into_iter().for_each(|at| drop(backups[at].before_empty_start.insert(key.clone(), id.clone())));
     }
     backups
 }
@@ -84,6 +126,7 @@ mod tests {
 
     fn with(tags: &str) -> Option<v1::BackupSnapshot> {
         read(
+            &State::empty(),
             "far",
             &v1::ResticSnapshot { id: "1".into(), at_unix_ms: 9, tags: tags.split(' ').map(Into::into).collect() },
         )
@@ -107,8 +150,24 @@ mod tests {
         let marks = |one: &v1::BackupSnapshot| {
             String::from_iter(one.before_empty_start.iter().map(|(key, id)| format!("{key}:{id}")))
         };
-        let found = Vec::from_iter(read_all("far", &Vec::from_iter(all)).iter().map(marks));
+        let found = Vec::from_iter(read_all(&State::empty(), "far", &Vec::from_iter(all)).iter().map(marks));
         assert_eq!(found, history.map(|(_, marks)| marks));
+    }
+
+    #[test]
+    fn a_rehearsal_is_not_taken_for_the_data_from_before_an_empty_start() {
+        let marks = |earlier: &str| {
+            let all = [earlier, "cluster=c taken=20 created=a=1", "cluster=c taken=30 created=a=1 created-at=a=5"].map(
+                |tags| {
+                    let tags = tags.split(' ').chain(["project=p", "volume=a=p_a"]).map(Into::into).collect();
+                    v1::ResticSnapshot { id: "x".into(), at_unix_ms: 0, tags }
+                },
+            );
+            read_all(&State::empty(), "far", &all).iter().map(|one| one.before_empty_start.len()).sum::<usize>()
+        };
+        let earlier =
+            ["cluster=other taken=10", "cluster=c epoch=7 taken=10", "cluster=other taken=4", "cluster=c taken=10"];
+        assert_eq!(earlier.map(marks), [0, 0, 2, 2]);
     }
 
     #[test]

@@ -130,8 +130,8 @@ pub fn exclusive() -> Options<'static> {
 /// Asks first what the retention would remove: after a clock was wrong, that can be the snapshot just made.
 async fn remove_old(restic: &Restic, backup: &ResticBackup, made: &str) -> Result<()> {
     let Some(keep) = backup.keep.filter(|keep| *keep != Retention::default()).map(keep_flags) else { return Ok(()) };
-    let mut words =
-        vec!["forget", "--dry-run", "--no-lock", "--json", "--host", &backup.series, TAG, "--group-by=host"];
+    let mut words = vec!["forget", "--dry-run", "--no-lock", "--json", TAG, "--group-by="];
+    words.extend(backup.adopted_series.iter().chain([&backup.series]).flat_map(|series| ["--host", series]));
     words.extend(keep.iter().map(String::as_str));
     let groups: Vec<ForgetGroup> = parse(&restic.run(&words, exclusive()).await?)?;
     let old = Vec::from_iter(

@@ -35,6 +35,7 @@ fn backup(series: &str, file_name: &str) -> Command {
         keep,
         tags,
         generation: GENERATION,
+        adopted_series: Vec::new(),
     })
 }
 

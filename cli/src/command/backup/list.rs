@@ -1,6 +1,6 @@
 //! `ctl backup list` and `ctl backup target list`. Their JSON is stable: fields may only be added.
 
-use proto::v1;
+use proto::v1::{self, BackupProvenance};
 use serde_json::{Value, json};
 
 use crate::args::{BackupListArgs, Format};
@@ -23,6 +23,7 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
         json!({
             "name": b.id, "target": b.target, "taken_at": rfc3339(b.at_unix_ms), "project": b.project,
             "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster, "before_empty_start": b.before_empty_start,
+            "origin": origin(b), "provenance": provenance(b), "contents": b.contents,
         })
     };
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
@@ -33,6 +34,13 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
             "the list is cut: {} older snapshots are not shown. Name a project or a volume to narrow it; `{ctl} backup \
              restore PROJECT --snapshot ID` accepts the id of any snapshot",
             listed.omitted
+        )
+    }));
+    let has_inherited = listed.backups.iter().any(|backup| backup.provenance() == BackupProvenance::Inherited);
+    session.terminal.notes((listed.awaits_adoption && has_inherited).then(|| {
+        format!(
+            "the snapshots from before this cluster was restored are never deleted. Once the original cluster is gone \
+             for good, an admin can run `{ctl} backup adopt`"
         )
     }));
     if !listed.problems.is_empty() {
@@ -51,10 +59,27 @@ pub(super) fn short_id(backup: &v1::BackupSnapshot) -> String {
     format!("{:.8}", backup.id)
 }
 
+/// An older server tells only the cluster.
+pub(super) fn origin(backup: &v1::BackupSnapshot) -> &str {
+    if backup.origin.is_empty() { &backup.cluster } else { &backup.origin }
+}
+
+fn provenance(backup: &v1::BackupSnapshot) -> &'static str {
+    match backup.provenance() {
+        BackupProvenance::Unspecified => "",
+        BackupProvenance::Own => "own",
+        BackupProvenance::Inherited => "inherited",
+        BackupProvenance::Foreign => "foreign",
+    }
+}
+
 pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
     let mut table = Table::new(&["SNAPSHOT", "TARGET", "TIME", "AGE", "SIZE", "CLUSTER", "CONTENT"]);
-    let shows_cluster = wide || backups.iter().any(|backup| backup.cluster != backups[0].cluster);
+    let is_other =
+        |b: &v1::BackupSnapshot| origin(b) != origin(&backups[0]) || b.provenance() == BackupProvenance::Foreign;
+    let shows_cluster = wide || backups.iter().any(is_other);
     for backup in backups {
+        let own = if backup.provenance() == BackupProvenance::Own { " (this one)" } else { "" };
         let mark = |key: &str| if backup.before_empty_start.contains_key(key) { " (started empty)" } else { "" };
         let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}{}", backup.project, mark(key))));
         table.row(vec![
@@ -63,7 +88,7 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
             rfc3339(backup.at_unix_ms).map(|time| format!("{time:.19}Z")).unwrap_or_default().into(),
             age_since(now_ms(), backup.at_unix_ms).into(),
             with_unit(backup.bytes).into(),
-            if shows_cluster { backup.cluster.as_str() } else { "" }.into(),
+            if shows_cluster { format!("{}{own}", origin(backup)) } else { String::new() }.into(),
             if backup.project.is_empty() { "the cluster's state".into() } else { volumes.join(", ").into() },
         ]);
     }

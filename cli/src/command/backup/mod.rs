@@ -7,6 +7,7 @@ mod target;
 
 use proto::v1;
 
+use super::delete::agree;
 use super::volume::copy_progress::{follow, too_old};
 use crate::args::{BackupCommand, BackupSubject, TargetCommand};
 use crate::client::copies::CopyCall;
@@ -21,12 +22,27 @@ pub async fn run(session: &mut Session, command: &BackupCommand) -> Result<Exit,
         BackupCommand::List(args) => list::snapshots(session, args).await,
         BackupCommand::Restore(args) => Box::pin(restore::run(session, args)).await,
         BackupCommand::Verify { target, quick } => verify(session, target.as_deref(), *quick).await,
+        BackupCommand::Adopt { yes } => adopt(session, *yes).await,
         BackupCommand::Run { subject } => {
             let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
             let client = session.client().await?;
             follow(session, &client, CopyCall::Backup(v1::RunBackupRequest { project, volume })).await
         }
     }
+}
+
+async fn adopt(session: &mut Session, yes: bool) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    agree(
+        session,
+        yes,
+        "Is the cluster that this one was restored from gone for good? Its old snapshots will be deleted.",
+    )?;
+    client.adopt_backups().await?;
+    session
+        .terminal
+        .line("from the next scheduled backup on, `keep` also applies to the snapshots from before the restore")?;
+    Ok(Exit::Done)
 }
 
 /// A damaged target does not keep the others from being checked.

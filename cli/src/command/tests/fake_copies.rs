@@ -86,6 +86,10 @@ impl copies_server::Copies for FakeCopies {
         Err(Status::unimplemented("tested with real servers"))
     }
 
+    async fn adopt_backups(&self, _: Request<v1::AdoptBackupsRequest>) -> Answer<v1::ChangeResponse> {
+        Err(Status::unimplemented("tested with real servers"))
+    }
+
     async fn remove_backup_target(&self, _: Request<v1::RemoveBackupTargetRequest>) -> Answer<v1::ChangeResponse> {
         Err(Status::unimplemented("tested with real servers"))
     }

@@ -1,4 +1,4 @@
-//! Defines and removes backup targets.
+//! Defines and removes backup targets, and adopts their snapshots.
 
 use std::sync::Arc;
 
@@ -41,6 +41,12 @@ pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
     Ok(())
 }
 
+pub(super) fn adopt_snapshots(state: &mut State) -> Result<(), String> {
+    let recovery = state.recovery.as_mut().ok_or("this cluster was never restored, so there is nothing to adopt")?;
+    Arc::make_mut(recovery).has_adopted_snapshots = true;
+    Ok(())
+}
+
 /// The name no longer leads to the repository that has them.
 fn forget_backups(state: &mut State, name: &str) {
     let place = CopyPlace::Target(name.to_owned());
@@ -56,6 +62,7 @@ pub(super) fn describe(change: &CopyChange) -> Option<(&'static str, &str, Strin
     match change {
         CopyChange::PutTarget { name, target, .. } => Some(("PutBackupTarget", name, target.location.clone())),
         CopyChange::RemoveTarget { name } => Some(("RemoveBackupTarget", name, String::new())),
+        CopyChange::AdoptSnapshots => Some(("AdoptBackups", "*", String::new())),
         _ => None,
     }
 }

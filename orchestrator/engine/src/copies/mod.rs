@@ -9,6 +9,7 @@
 pub mod backup;
 mod group;
 pub mod notices;
+pub mod origin;
 pub mod promotion;
 pub mod restore;
 pub mod standby;

@@ -110,6 +110,8 @@ pub enum CopyChange {
     RemoveTarget {
         name: String,
     },
+    /// Lets `keep` delete the snapshots from before the cluster was restored.
+    AdoptSnapshots,
     /// From the leader, as are the following. `warnings` become events.
     Copied {
         set: VolumeSet,
@@ -171,7 +173,7 @@ impl CopyChange {
     /// The oldest version of State that has this change.
     pub fn version(&self) -> u32 {
         match self {
-            CopyChange::Replace { .. } | CopyChange::StandbyReported { .. } => CONTENTS,
+            CopyChange::AdoptSnapshots | CopyChange::Replace { .. } | CopyChange::StandbyReported { .. } => CONTENTS,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,
         }

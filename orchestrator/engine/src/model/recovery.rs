@@ -36,6 +36,12 @@ pub struct Recovery {
     pub volumes: OrdMap<VolumeKey, String>,
     /// Tasks that wait for adoption.
     pub found: OrdMap<(NodeId, TaskId), Arc<FoundTask>>,
+    /// The epochs between the first one and that of `base` through which this State has come, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Epoch>,
+    /// An admin has said that the cluster which was restored is gone, so its snapshots are this cluster's to delete.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub has_adopted_snapshots: bool,
 }
 
 /// What a node knows of one task and its service.

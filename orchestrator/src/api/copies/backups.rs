@@ -42,7 +42,8 @@ pub(super) async fn list(
     call: &CallContext,
     request: v1::ListBackupsRequest,
 ) -> Result<v1::ListBackupsResponse, Status> {
-    let names = targets(&*api.state_for_copies().await?, call, &request.target)?;
+    let state = api.state_for_copies().await?;
+    let names = targets(&state, call, &request.target)?;
     let answers =
         join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name, &request)))).await;
     let mut response = v1::ListBackupsResponse::default();
@@ -58,6 +59,7 @@ pub(super) async fn list(
         }
     }
     cut_list(&mut response, &request.snapshot);
+    response.awaits_adoption = state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots);
     Ok(response)
 }
 

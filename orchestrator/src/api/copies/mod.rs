@@ -76,6 +76,12 @@ impl Copies for Api {
         changed(&self.change(&call, request.request, Command::ChangeCopies { change }).await?).map(Response::new)
     }
 
+    async fn adopt_backups(&self, request: Request<v1::AdoptBackupsRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        let change = Box::new(CopyChange::AdoptSnapshots);
+        changed(&self.change(&call, request.request, Command::ChangeCopies { change }).await?).map(Response::new)
+    }
+
     async fn get_backup_targets(
         &self,
         request: Request<v1::GetBackupTargetsRequest>,

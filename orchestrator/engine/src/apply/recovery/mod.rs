@@ -20,6 +20,7 @@ use proto_model::revision::{Epoch, Revision};
 
 use super::{done, node, server, status};
 use crate::command::Command;
+use crate::copies::origin::{self, EPOCHS_KEPT};
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
 use crate::model::{
@@ -27,7 +28,7 @@ use crate::model::{
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use proto_model::compat::versions::RECOVERY;
+use proto_model::compat::versions::{CONTENTS, RECOVERY};
 
 /// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
 const REVISION_GAP: u64 = 1_000_000_000;
@@ -78,6 +79,9 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     // A State that was still paused has learned nothing since its own base.
     let paused = state.recovery().filter(|recovery| recovery.is_paused());
     let base = paused.map_or((state.epoch, Revision(state.revision.0 - 1)), |recovery| recovery.base);
+    let mut earlier = origin::ancestors(state);
+    earlier.retain(|epoch| state.version >= CONTENTS && ![origin::FIRST_EPOCH, base.0].contains(epoch));
+    earlier.drain(..earlier.len().saturating_sub(EPOCHS_KEPT));
     // By the clock, so that restoring one backup twice gives two epochs.
     state.epoch = Epoch(u32::try_from(state.wall.0 / 1_000).unwrap_or(0).max(state.epoch.0 + 1));
     state.revision.0 += REVISION_GAP;
@@ -108,6 +112,8 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
         ahead: BTreeMap::new(),
         volumes: OrdMap::new(),
         found: OrdMap::new(),
+        earlier,
+        has_adopted_snapshots: false,
     }
 }
 

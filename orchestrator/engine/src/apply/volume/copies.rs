@@ -34,6 +34,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
     match change {
         CopyChange::PutTarget { name, target, replace } => backup_targets::put(state, name, target, *replace)?,
         CopyChange::RemoveTarget { name } => backup_targets::remove(state, name)?,
+        CopyChange::AdoptSnapshots => backup_targets::adopt_snapshots(state)?,
         CopyChange::Copied { set, kind, outcome, warnings } => {
             for volume in records(state, set)? {
                 announce(state, (&volume.key).into(), *kind, volume.copy_log(*kind), outcome, warnings);

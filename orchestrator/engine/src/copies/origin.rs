@@ -1,0 +1,54 @@
+//! Whose snapshots are whose. A restored cluster has the id of the original, which may still be running, so the *origin*
+//! of a snapshot is a cluster's id and its epoch.
+
+use proto_model::revision::Epoch;
+use std::collections::BTreeSet;
+
+use crate::state::State;
+
+/// That of a cluster which was never restored, and of all snapshots of version 0.3.0.
+pub const FIRST_EPOCH: Epoch = Epoch(1);
+/// The snapshots of epochs that are further back count as another cluster's.
+pub const EPOCHS_KEPT: usize = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Provenance {
+    Own,
+    /// Of a cluster that this one was restored from.
+    Inherited,
+    Foreign,
+}
+
+/// The epochs through which this State has come, oldest first.
+pub fn ancestors(state: &State) -> Vec<Epoch> {
+    let known = state
+        .recovery()
+        .into_iter()
+        .flat_map(|recovery| recovery.earlier.iter().copied().chain([FIRST_EPOCH, recovery.base.0]));
+    Vec::from_iter(BTreeSet::from_iter(known))
+}
+
+/// The ancestors whose snapshots `keep` may delete.
+pub fn adopted(state: &State) -> Vec<Epoch> {
+    let has_adopted = state.recovery().is_some_and(|recovery| recovery.has_adopted_snapshots);
+    if has_adopted { ancestors(state) } else { Vec::new() }
+}
+
+pub fn provenance(state: &State, cluster: &str, epoch: Epoch) -> Provenance {
+    match state.cluster().is_some_and(|own| own.to_string() == cluster) {
+        true if epoch == state.epoch() => Provenance::Own,
+        true if ancestors(state).contains(&epoch) => Provenance::Inherited,
+        _ => Provenance::Foreign,
+    }
+}
+
+/// What operators call an origin.
+pub fn name(cluster: &str, epoch: Epoch) -> String {
+    if epoch == FIRST_EPOCH { cluster.to_owned() } else { format!("{cluster}.{}", epoch.0) }
+}
+
+/// restic's host name for the snapshots that `keep` compares. `of` is a project, or `cluster` for the cluster's state.
+pub fn series(state: &State, of: &str, lineage: Option<&str>, epoch: Epoch) -> String {
+    let cluster = name(&state.cluster().map(|id| id.short()).unwrap_or_default(), epoch);
+    format!("{of}-{cluster}{}", lineage.map(|lineage| format!("-{lineage:.8}")).unwrap_or_default())
+}
