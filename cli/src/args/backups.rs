@@ -121,6 +121,9 @@ pub struct BackupRestoreArgs {
     /// The snapshot's id, or a prefix of the id [default: the newest snapshot of each volume]
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub snapshot: Option<String>,
+    /// Restore the snapshots of this cluster, as shown by `ctl backup list` [default: the cluster's own]
+    #[arg(long, value_name = "CLUSTER", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub from: Option<String>,
     /// Look for snapshots only in this backup target
     #[arg(long, value_name = "NAME")]
     pub target: Option<String>,

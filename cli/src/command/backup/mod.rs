@@ -1,5 +1,6 @@
 //! `ctl backup`: backups of volumes in restic repositories. `ctl server backup` is in `command/server/backup`.
 
+mod choice;
 mod keys;
 mod list;
 mod restore;

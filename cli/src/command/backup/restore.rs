@@ -1,11 +1,10 @@
-//! `ctl backup restore`: chooses snapshots, shows them, asks, and has the cluster restore one after the other.
-
-use std::collections::BTreeSet;
+//! `ctl backup restore`: shows the snapshots that `choice` has chosen, asks, and has the cluster restore one after the other.
 
 use proto::command;
-use proto::v1::{self, BackupSnapshot};
+use proto::v1::{self, BackupProvenance, BackupSnapshot};
 
-use super::list::{short_id, table};
+use super::choice::{choose, live_volume};
+use super::list::{origin, short_id, table};
 use crate::args::BackupRestoreArgs;
 use crate::client::copies::CopyCall;
 use crate::command::delete::agree;
@@ -26,7 +25,7 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     let listed = client
         .backups(v1::ListBackupsRequest { snapshot, ..args.subject.list_request(args.target.as_deref()) })
         .await?;
-    let chosen = choose(args, &listed)?;
+    let chosen = choose(session, args, &listed, &before)?;
     let (project, keys) = destination(args, &chosen)?;
     session.terminal.say(table(&chosen, false).render(None).trim_end());
     let doubts = Vec::from_iter(chosen.iter().flat_map(empty_starts));
@@ -36,6 +35,9 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     }
     doubts.iter().for_each(|doubt| warn(session, doubt));
     for warning in chosen.iter().flat_map(|one| warnings(one, &listed.backups, args.snapshot.is_none())) {
+        warn(session, &warning);
+    }
+    for warning in chosen.iter().filter(|_| args.rename.is_none()).flat_map(|one| other_data(one, args, &before)) {
         warn(session, &warning);
     }
     let names = Vec::from_iter(keys.iter().map(|key| format!("{project}/{key}"))).join(", ");
@@ -71,40 +73,6 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     until_users_run(session, &client, &before, &project, &keys).await
 }
 
-/// The snapshots to restore, each with only the volumes that are taken from it.
-fn choose(args: &BackupRestoreArgs, listed: &v1::ListBackupsResponse) -> Result<Vec<BackupSnapshot>, Failure> {
-    let (subject, prefix) = (&args.subject, args.snapshot.as_deref().unwrap_or_default());
-    if prefix.is_empty() && !listed.problems.is_empty() {
-        let failure = Failure::refused("cannot determine the newest backup, because a backup target could not be read");
-        return Err(failure
-            .lines(listed.problems.clone())
-            .hint("fix the backup target, or choose a backup with --target or --snapshot"));
-    }
-    let mut found = listed.backups.clone();
-    found.retain(|backup| subject.is_in(backup) && backup.id.starts_with(prefix));
-    if !prefix.is_empty() && found.iter().any(|backup| backup.id != found[0].id) {
-        let failure = Failure::refused(format!("the ids of several snapshots begin with `{prefix}`"));
-        return Err(failure
-            .lines(found.into_iter().map(|backup| backup.id))
-            .hint("specify more characters of the snapshot id"));
-    }
-    found.sort_by_key(|backup| backup.at_unix_ms);
-    found.reverse();
-    // A key that was renamed still means the same volume in Docker.
-    let (mut keys, mut names) = (BTreeSet::new(), BTreeSet::new());
-    found.retain_mut(|backup| {
-        backup.volumes.retain(|key, _| subject.volume.is_empty() || subject.volume == *key);
-        backup.volumes.retain(|key, name| keys.insert(key.clone()) & names.insert(name.clone()));
-        !backup.volumes.is_empty()
-    });
-    if found.is_empty() {
-        let what = if prefix.is_empty() { "backup".to_owned() } else { format!("snapshot `{prefix}`") };
-        let failure = Failure::refused(format!("there is no {what} of {subject}")).lines(listed.problems.clone());
-        return Err(failure.hint("see `ctl backup list` and `ctl backup target list`"));
-    }
-    Ok(found)
-}
-
 /// The project and the keys of the volumes that are written.
 fn destination(args: &BackupRestoreArgs, chosen: &[BackupSnapshot]) -> Result<(String, Vec<String>), Failure> {
     let keys = Vec::from_iter(chosen.iter().flat_map(|one| one.volumes.keys().cloned()));
@@ -129,6 +97,28 @@ fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {
     taken.map(sentence).collect()
 }
 
+/// Warns if a snapshot does not continue the data that its volumes have in this cluster.
+fn other_data(chosen: &BackupSnapshot, args: &BackupRestoreArgs, cluster: &v1::Snapshot) -> Vec<String> {
+    let (id, project) = (short_id(chosen), &chosen.project);
+    let present = chosen.volumes.keys().filter_map(|key| Some((key, live_volume(cluster, chosen, key)?)));
+    let present = Vec::from_iter(present);
+    if chosen.provenance() == BackupProvenance::Foreign && !present.is_empty() {
+        return vec![format!("snapshot {id} was taken by another cluster, {}", origin(chosen))];
+    }
+    // An inherited snapshot may be newer than all that this cluster knows.
+    let is_replaced = |(key, volume): &(&String, &v1::Volume)| {
+        let is_unasked = args.snapshot.is_none() && chosen.provenance() == BackupProvenance::Own;
+        is_unasked && chosen.contents.get(*key).is_some_and(|content| *content != volume.content)
+    };
+    let sentence = |(key, _)| {
+        format!(
+            "snapshot {id} was taken before the data of {project}/{key} was last replaced, by a restore, a promotion or \
+             `ctl volume use`"
+        )
+    };
+    present.into_iter().filter(is_replaced).map(sentence).collect()
+}
+
 fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) -> Vec<String> {
     let (id, mut warnings) = (short_id(chosen), Vec::new());
     let is_taken = |key: &str| chosen.volumes.contains_key(key);
@@ -140,7 +130,11 @@ fn warnings(chosen: &BackupSnapshot, all: &[BackupSnapshot], is_newest: bool) ->
              match the restored data"
         ));
     }
-    let earlier = all.iter().filter(|b| b.at_unix_ms < chosen.at_unix_ms && b.volumes.keys().any(|key| is_taken(key)));
+    let is_related = |b: &&BackupSnapshot| b.provenance() != BackupProvenance::Foreign || origin(b) == origin(chosen);
+    let earlier = all
+        .iter()
+        .filter(is_related)
+        .filter(|b| b.at_unix_ms < chosen.at_unix_ms && b.volumes.keys().any(|key| is_taken(key)));
     if let Some(before) = earlier.max_by_key(|b| b.at_unix_ms)
         && is_newest
         && chosen.bytes < before.bytes / SUSPICIOUS_SHRINKAGE

@@ -174,3 +174,35 @@ async fn a_file_of_keys_may_have_any_line_ends_and_a_doubtful_comment_is_named()
     let values = Vec::from_iter(request.repository.clone().unwrap().environment.into_values());
     assert_eq!(values, ["1 # first", "2 # 3", "$4#"]);
 }
+
+/// Adds a snapshot of `blog/db` for each origin, each newer than the one before.
+fn taken_by(world: &World, origins: &[(&str, v1::BackupProvenance, &[&str])]) {
+    let backups = (1..).zip(origins).map(|(at_unix_ms, (origin, provenance, succeeds))| v1::BackupSnapshot {
+        id: format!("of-{origin}"),
+        at_unix_ms,
+        project: "blog".into(),
+        volumes: [("db".to_owned(), "blog_db".to_owned())].into(),
+        origin: origin.to_string(),
+        provenance: (*provenance).into(),
+        succeeds: succeeds.iter().map(ToString::to_string).collect(),
+        ..Default::default()
+    });
+    world.copies.script().listed.backups = backups.collect();
+}
+
+#[tokio::test]
+async fn a_restore_takes_the_clusters_own_data_and_does_not_choose_between_others() {
+    use v1::BackupProvenance::{Foreign, Inherited, Own};
+    let mut world = world();
+    taken_by(&world, &[("c.2", Own, &[]), ("c", Inherited, &[]), ("rehearsal", Foreign, &[])]);
+    check(&mut world, "backup restore blog", 0, &[]).await;
+    check(&mut world, "backup restore blog --from rehearsal", 0, &[]).await;
+    check(&mut world, "backup restore blog --from none", 1, &["no backup of blog from cluster `none`"]).await;
+    taken_by(&world, &[("c", Inherited, &[]), ("c.3", Foreign, &[])]);
+    check(&mut world, "backup restore blog", 0, &[]).await;
+    taken_by(&world, &[("c", Foreign, &[]), ("c.3", Foreign, &[])]);
+    check(&mut world, "backup restore blog --yes", 1, &["1. cluster c:", "2. cluster c.3:", "--from CLUSTER"]).await;
+    taken_by(&world, &[("c", Foreign, &[]), ("c.3", Foreign, &["c"])]);
+    check(&mut world, "backup restore blog", 0, &[]).await;
+    assert_eq!(restored(&world), ["of-c.2 db", "of-rehearsal db", "of-c db", "of-c.3 db"]);
+}

@@ -37,7 +37,7 @@ pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, F
     }
 }
 
-pub(super) fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
+pub fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
     object::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
 }
 

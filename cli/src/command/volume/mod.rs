@@ -9,7 +9,7 @@ pub(super) mod evacuate;
 mod promote;
 mod users;
 
-pub(super) use choice::ready_node;
+pub(super) use choice::{is_lost, ready_node};
 pub(super) use users::until_users_run;
 
 use proto::v1::VolumeAction::{AllowWriter, DenyWriter, Share, Unshare};
