@@ -169,13 +169,9 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Server(args) => match &args.command {
             ServerCommand::Backup(backup) => Box::pin(command::server::backup::run(session, backup)).await,
             #[cfg(target_os = "linux")]
-            ServerCommand::Restore(args) => {
-                Box::pin(command::cluster::restore::run(session, Some(&args.file), &[], &args.recovery)).await
-            }
+            ServerCommand::Restore(args) => Box::pin(command::cluster::restore::from_backup(session, args)).await,
             #[cfg(target_os = "linux")]
-            ServerCommand::Recover(args) => {
-                Box::pin(command::cluster::restore::run(session, None, &args.skip_entry, &args.recovery)).await
-            }
+            ServerCommand::Recover(args) => Box::pin(command::cluster::restore::recover(session, args)).await,
             #[cfg(not(target_os = "linux"))]
             ServerCommand::Restore(_) | ServerCommand::Recover(_) => Err(Failure::needs_linux()),
             ServerCommand::Promote(one) => command::server::promote(session, &one.server).await,

@@ -31,6 +31,10 @@ pub struct ServerBackupArgs {
 pub struct ServerRestoreArgs {
     /// A file written by `ctl server backup`
     pub file: PathBuf,
+    /// Practise a restore while the original cluster runs: send no alerts or exports, and start no scheduled jobs or
+    /// backups
+    #[arg(long)]
+    pub rehearsal: bool,
     #[command(flatten)]
     pub recovery: RecoveryArgs,
 }

@@ -24,9 +24,9 @@ use super::model::{
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CONSOLE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES, ISOLATION,
-    LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
-    UNDO_TO_SERVED, WIREGUARD,
+    ALERTS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES,
+    ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS,
+    SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -276,6 +276,7 @@ impl Command {
             Command::SettleImage { .. } => IMAGES,
             // It leaves one server, and so raises the version itself.
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
+            Command::Recover { step: RecoveryStep::Rehearse } => CONTENTS,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {

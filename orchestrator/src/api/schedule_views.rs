@@ -21,7 +21,8 @@ pub(super) fn job(state: &State, job: &Service) -> Option<v1::Job> {
         retry: run.order.retry,
         other_command: run.order.has_other_command,
     });
-    let next_unix_ms = record.and_then(|record| jobs::timetable::next(job, record)).map(|at| at.0);
+    let next_unix_ms =
+        record.filter(|_| !state.is_rehearsal()).and_then(|record| jobs::timetable::next(job, record)).map(|at| at.0);
     Some(v1::Job { spec: Some(spec.into()), next_unix_ms, runs: runs.collect() })
 }
 

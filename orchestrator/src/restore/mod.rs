@@ -14,7 +14,7 @@ use proto::ranges::{Cidr, Ranges};
 
 use crate::engine::apply::trust_nodes_since;
 use crate::engine::model::{Asker, RecoveryStep};
-use crate::engine::{Command, Outcome, Stamped, State, apply};
+use crate::engine::{CONTENTS, Command, Outcome, Stamped, State, apply};
 use crate::pki::sealer::Sealer;
 use crate::raft::disk;
 use crate::raft::{Clock, OfflineLog, SystemClock};
@@ -26,6 +26,9 @@ pub enum Preparation {
     /// Make this the only server, with the state of a backup
     Restore {
         file: PathBuf,
+        /// Send no alerts and exports, and start no jobs and backups on a schedule
+        #[arg(long)]
+        rehearsal: bool,
         #[command(flatten)]
         key: KeyChoice,
     },
@@ -58,7 +61,7 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
     let log = OfflineLog::open(data_dir)?;
     let (mut before_gap, mut others) = (None, Vec::new());
     let (mut state, new_key) = match preparation {
-        Preparation::Restore { file, key } => (backup_file::read(file)?, key.new_key),
+        Preparation::Restore { file, key, .. } => (backup_file::read(file)?, key.new_key),
         Preparation::Recover { .. } if crate::servers::fenced(data_dir).is_some() => bail!(
             "this server is fenced (excluded from the cluster), because its state is damaged or out of date. Run \
              the recovery on another server. If no other server is left, restore a backup. As a last resort, \
@@ -86,7 +89,14 @@ pub fn run(preparation: &Preparation, data_dir: &Path, seal_key: &Path) -> anyho
         check_key(&state, seal_key)?;
     }
     let server = ServerId(getrandom::u64().map_err(|e| anyhow::anyhow!("cannot generate a server id: {e}"))?.max(1));
-    change(&mut state, Command::Recover { step: RecoveryStep::Restore { server, new_key } })?;
+    let restore = Command::Recover { step: RecoveryStep::Restore { server, new_key } };
+    let commands = match preparation {
+        Preparation::Restore { rehearsal: true, .. } => {
+            vec![Command::RaiseVersion { to: CONTENTS }, restore, Command::Recover { step: RecoveryStep::Rehearse }]
+        }
+        _ => vec![restore],
+    };
+    commands.into_iter().try_for_each(|command| change(&mut state, command))?;
     if let Some(before) = &before_gap {
         trust_nodes_since(&mut state, before);
     }

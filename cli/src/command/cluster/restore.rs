@@ -2,8 +2,8 @@
 //!
 //! Each stops this host's server, has `orchestrator` prepare its directory, and starts it again. Containers keep running.
 
-use std::ffi::OsStr;
-use std::path::Path;
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use proto::command;
@@ -11,7 +11,7 @@ use proto::join_token::{JoinToken, TokenKind};
 use proto::v1::{CreateTokenRequest, Snapshot};
 
 use super::host_programs::{self, ServerPlan};
-use crate::args::{ClusterAdoptArgs, RecoveryArgs};
+use crate::args::{ClusterAdoptArgs, RecoveryArgs, ServerRecoverArgs, ServerRestoreArgs};
 use crate::client::Client;
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
@@ -24,16 +24,53 @@ use crate::session::Session;
 const LEADER_WITHIN: Duration = Duration::from_secs(3);
 const TOKEN_VALID_MS: u64 = 3_600_000;
 
-/// Restores `file`, or without one recovers from the server's own data, leaving out the log entries in `skip`.
-pub async fn run(
-    session: &mut Session,
-    file: Option<&Path>,
-    skip: &[u64],
-    args: &RecoveryArgs,
-) -> Result<Exit, Failure> {
+/// Where the new server's state comes from.
+enum Source<'a> {
+    Backup {
+        file: PathBuf,
+        is_rehearsal: bool,
+    },
+    /// The server's own data, without these log entries.
+    OwnLog {
+        skip: &'a [u64],
+    },
+}
+
+impl Source<'_> {
+    /// The subcommand of `orchestrator`.
+    fn words(&self) -> Vec<OsString> {
+        match self {
+            Source::Backup { file, is_rehearsal } => {
+                ["restore".into(), file.into()].into_iter().chain(is_rehearsal.then(|| "--rehearsal".into())).collect()
+            }
+            Source::OwnLog { skip } => {
+                let flags = skip.iter().map(|entry| format!("--skip-entry={entry}").into());
+                ["recover".into()].into_iter().chain(flags).collect()
+            }
+        }
+    }
+}
+
+pub async fn from_backup(session: &mut Session, args: &ServerRestoreArgs) -> Result<Exit, Failure> {
+    let source = Source::Backup { file: session.dir.join(&args.file), is_rehearsal: args.rehearsal };
+    Box::pin(run(session, source, &args.recovery)).await
+}
+
+pub async fn recover(session: &mut Session, args: &ServerRecoverArgs) -> Result<Exit, Failure> {
+    Box::pin(run(session, Source::OwnLog { skip: &args.skip_entry }, &args.recovery)).await
+}
+
+async fn run(session: &mut Session, source: Source<'_>, args: &RecoveryArgs) -> Result<Exit, Failure> {
+    let skips = matches!(source, Source::OwnLog { skip } if !skip.is_empty());
+    let is_rehearsal = matches!(source, Source::Backup { is_rehearsal: true, .. });
     let host = host_programs::supervisor(session, args.host.dir.as_deref());
     host_programs::check(&host, &args.host).await?;
     let (layout, listen) = (host.layout.clone(), host_programs::listen_address(&host, args.listen, None)?);
+    if is_rehearsal && agent_files::assignments(&layout).is_some() {
+        return Err(Failure::refused("this host is a node of a cluster, which a rehearsal would take it from").hint(
+            "rehearse on a new host. If this one only has an earlier rehearsal, run `wherry cluster leave` first",
+        ));
+    }
     if has_quorum(&layout).await {
         return Err(Failure::refused(
             "the cluster's servers are still working, so this command would split it into two clusters",
@@ -44,18 +81,16 @@ pub async fn run(
         )
         .hint("if you do want to restore the whole cluster, stop all servers first"));
     }
-    let others = if skip.is_empty() { "stopped or lost" } else { "crashing, stopped or lost" };
-    let question = format!("Make this host the cluster's only server? All other servers must be {others}.");
+    let question = match (is_rehearsal, if skips { "crashing, stopped or lost" } else { "stopped or lost" }) {
+        (true, _) => "Rehearse the restore on this host? It must not belong to the cluster, or ever have.".to_owned(),
+        (false, others) => format!("Make this host the cluster's only server? All other servers must be {others}."),
+    };
     if !args.yes && !confirm(session, &question, "nothing was changed")? {
         return Ok(Exit::Refused);
     }
-    let file = file.map(|file| session.dir.join(file));
-    let mut words: Vec<&OsStr> =
-        file.as_ref().map_or(vec!["recover".as_ref()], |file| vec!["restore".as_ref(), file.as_ref()]);
-    words.extend(args.new_key.then_some(OsStr::new("--new-key")));
-    let flags = Vec::from_iter(skip.iter().map(|entry| format!("--skip-entry={entry}")));
-    words.extend(flags.iter().map(OsStr::new));
-    let other_servers = prepare_server(session, &host, &words).await?;
+    let words = source.words();
+    let words = words.iter().map(OsString::as_os_str).chain(args.new_key.then_some(OsStr::new("--new-key")));
+    let other_servers = prepare_server(session, &host, &Vec::from_iter(words)).await?;
     if args.new_key {
         forget_certificate(&layout)?;
     }
@@ -71,17 +106,17 @@ pub async fn run(
         "this is the only server now; to add more servers, create a join token with `{ctl} \
              token create server`"
     ));
-    // With a new authority no other node gets in by itself.
-    let timeout = if args.new_key { Duration::ZERO } else { args.timeout };
+    // With a new authority no other node gets in by itself, and in a rehearsal none is meant to.
+    let timeout = if args.new_key || is_rehearsal { Duration::ZERO } else { args.timeout };
     let adopted = super::adopt::with(
         session,
         &client,
         &ctl,
-        &ClusterAdoptArgs { dry_run: false, force: false, yes: args.yes, timeout },
+        &ClusterAdoptArgs { dry_run: false, force: is_rehearsal, yes: args.yes, timeout },
     )
     .await;
     // The other hosts are not lost, so they can return at once. That also helps if their nodes have not reported.
-    if !skip.is_empty() && !other_servers.is_empty() {
+    if skips && !other_servers.is_empty() {
         print_rejoin(session, &client, args, &other_servers).await?;
     }
     adopted

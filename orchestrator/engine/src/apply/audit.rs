@@ -224,6 +224,7 @@ fn what(command: &Command) -> Option<What> {
         Command::Recover { step } => {
             let call = match step {
                 RecoveryStep::Restore { .. } => "Restore",
+                RecoveryStep::Rehearse => "Rehearse",
                 RecoveryStep::Adopt { .. } => "Adopt",
                 RecoveryStep::ReportTask { .. } | RecoveryStep::ReportNode(_) => return None,
             };

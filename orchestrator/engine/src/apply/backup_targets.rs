@@ -42,6 +42,9 @@ pub(super) fn remove(state: &mut State, name: &str) -> Result<(), String> {
 }
 
 pub(super) fn adopt_snapshots(state: &mut State) -> Result<(), String> {
+    if state.is_rehearsal() {
+        return Err("this cluster is a rehearsal, so it must not delete the snapshots of the original".to_owned());
+    }
     let recovery = state.recovery.as_mut().ok_or("this cluster was never restored, so there is nothing to adopt")?;
     Arc::make_mut(recovery).has_adopted_snapshots = true;
     Ok(())

@@ -59,6 +59,9 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
     );
     let unwanted = state.volumes().filter(|volume| standby::is_unwanted(state, volume));
     work.extend(unwanted.map(|volume| Work::DropStandby(Group::of_one(volume))));
+    if state.is_rehearsal() {
+        return work;
+    }
     for (group, policy) in backup::all(state) {
         let policy = backup::due_policy(state, &group, policy, now, wall);
         work.extend(policy.map(|policy| Work::Backup(group, policy)));

@@ -50,7 +50,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         Some(CopyPlace::Target(name)) => name.clone(),
         _ => policy.target.clone(),
     };
-    let due = backup::due(state, volume, policy, wall);
+    let due = backup::due(state, volume, policy, wall).filter(|_| !state.is_rehearsal());
     let is_due = due.is_some_and(|due| due <= wall) && !volume.is_new;
     let problem = (backup::check(state, &volume.key.project, &policy.target, volume.key.node).err())
         .or_else(|| group.check_readable(state).and(backup::check_complete(state, &group)).err().filter(|_| is_due))

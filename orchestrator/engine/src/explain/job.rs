@@ -57,7 +57,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
         "" => format!("{} {}", run.name, status(state, run, wall)),
         reason => format!("{} {}: {reason}", run.name, status(state, run, wall)),
     };
-    let coming = match timetable::next(job, record) {
+    let coming = match timetable::next(job, record).filter(|_| !state.is_rehearsal()) {
         Some(time) => format!("the next run is scheduled for {}", utc(time.0)),
         None => format!("use `{}` to run the job", command!("ctl run {}", key)),
     };

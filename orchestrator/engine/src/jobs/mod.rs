@@ -30,7 +30,8 @@ pub fn steps(state: &State, now: Time, wall: Wall) -> Vec<(ServiceKey, JobStep)>
             record.armed_for != timetable::basis(state, job)
                 || record.runs.iter().any(|run| runs::transition(state, job, run, now).is_some())
         };
-        let step = timetable::step(job, record, wall).or_else(|| advances().then_some(JobStep::Advance))?;
+        let scheduled = timetable::step(job, record, wall).filter(|_| !state.is_rehearsal());
+        let step = scheduled.or_else(|| advances().then_some(JobStep::Advance))?;
         Some((key.clone(), step))
     });
     step.take(STEPS_MAX).collect()
@@ -43,7 +44,7 @@ pub fn next_look_ms(state: &State, wall: Wall) -> Option<u64> {
     const WHILE_ACTIVE_MS: u64 = 500;
     let looks = state.jobs().map(|(key, record)| {
         let is_busy = record.runs.iter().any(|run| run.state.is_active() || runs::service(state, key, run).is_some());
-        let next = record.next.filter(|_| !state.is_paused());
+        let next = record.next.filter(|_| !state.is_paused() && !state.is_rehearsal());
         let limit = if is_busy { WHILE_ACTIVE_MS } else { AT_LEAST_EVERY_MS };
         next.map_or(limit, |next| next.0.saturating_sub(wall.0).min(limit))
     });

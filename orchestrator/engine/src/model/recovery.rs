@@ -42,6 +42,9 @@ pub struct Recovery {
     /// An admin has said that the cluster which was restored is gone, so its snapshots are this cluster's to delete.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub has_adopted_snapshots: bool,
+    /// The cluster that was restored still runs, so nothing happens here on a schedule.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub is_rehearsal: bool,
 }
 
 /// What a node knows of one task and its service.
@@ -81,6 +84,8 @@ pub enum RecoveryStep {
         server: ServerId,
         new_key: bool,
     },
+    /// Follows `Restore`, offline too. Drops the alert channels and the exports, which lead to the original's receivers.
+    Rehearse,
     /// One command for each task, since all of a node may not fit into a log entry.
     ReportTask {
         node: NodeId,

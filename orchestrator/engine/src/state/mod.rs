@@ -198,6 +198,11 @@ impl State {
         self.recovery().is_some_and(Recovery::is_paused)
     }
 
+    /// Whether it was restored only for practice, while the original cluster runs.
+    pub fn is_rehearsal(&self) -> bool {
+        self.recovery().is_some_and(|recovery| recovery.is_rehearsal)
+    }
+
     /// Raised by each restore.
     pub fn epoch(&self) -> Epoch {
         self.epoch

@@ -59,7 +59,8 @@ pub(super) async fn list(
         }
     }
     cut_list(&mut response, &request.snapshot);
-    response.awaits_adoption = state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots);
+    response.awaits_adoption =
+        state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots && !recovery.is_rehearsal);
     Ok(response)
 }
 

@@ -39,6 +39,10 @@ pub(super) fn step(state: &mut State, step: &RecoveryStep) -> Outcome {
     let made = match (step, state.recovery().cloned()) {
         (RecoveryStep::Restore { server, new_key }, _) => Ok(restore(state, *server, *new_key)),
         (_, None) => return done(state, false),
+        (RecoveryStep::Rehearse, Some(recovery)) => {
+            drop_receivers(state);
+            Ok(Recovery { is_rehearsal: true, ..recovery })
+        }
         (RecoveryStep::ReportTask { node, task }, Some(recovery)) => report_task(recovery, *node, task),
         (RecoveryStep::ReportNode(found), Some(recovery)) => report_node(state, recovery, found),
         (RecoveryStep::Adopt { force }, Some(recovery)) => adopt::all(state, recovery, *force),
@@ -114,6 +118,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
         found: OrdMap::new(),
         earlier,
         has_adopted_snapshots: false,
+        is_rehearsal: false,
     }
 }
 
@@ -139,14 +144,18 @@ fn replace_servers(state: &mut State, id: ServerId) {
     server::put(state, &ServerInfo { id, hostname, peers, operators, understands, program, sealing_keys: Vec::new() });
 }
 
+fn drop_receivers(state: &mut State) {
+    state.alerts.channels.clear();
+    state.alerts.tracked.clear();
+    state.exports.clear();
+}
+
 /// Forgets the secrets, the CA, and everybody whom it certified. The nodes may enrol again.
 fn drop_sealed(state: &mut State) {
     state.blobs = only(&state.blobs, |blob| blob.content.key_id().is_none());
     super::project_settings::forget_sealed(state);
-    state.alerts.channels.clear();
-    state.alerts.tracked.clear();
+    drop_receivers(state);
     state.backup_targets.clear();
-    state.exports.clear();
     (state.authority, state.sealing) = (None, Arc::default());
     state.gateway = Arc::new(GatewayState { settings: state.gateway.settings.clone(), ..GatewayState::default() });
     state.identities.clear();

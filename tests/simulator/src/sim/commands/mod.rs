@@ -298,6 +298,9 @@ impl CommandWorld {
         (self.leases, self.observer, self.late) = Default::default();
         let (server, new_key) = (ServerId(1_000 + self.entries), self.rng.chance(300));
         self.propose(Command::Recover { step: RecoveryStep::Restore { server, new_key } })?;
+        if self.rng.chance(200) {
+            self.propose(Command::Recover { step: RecoveryStep::Rehearse })?;
+        }
         for node in lost.nodes().filter(|node| !self.silent.contains(&node.info.id)).cloned().collect::<Vec<_>>() {
             self.propose_all(agents::what_runs(&self.state, &lost, &node))?;
             self.make_up()?;
