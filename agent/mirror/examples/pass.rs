@@ -80,7 +80,7 @@ fn large_file(dir: &Path, mebibytes: usize) -> Result<()> {
 
 fn measure(name: &str, dir: &Path, writers: &mut Database) -> Result<()> {
     let (start, cpu_before, (near, far)) = (Instant::now(), cpu_time()?, UnixStream::pair()?);
-    let sources = [Source { name: "volume".into(), dir: dir.join("volume") }];
+    let sources = [Source::whole("volume", dir.join("volume"))];
     let mode = Mode::Paused { writers, max_pause: Duration::from_secs(60) };
     let Report { pause, sent_bytes, .. } = thread::scope(|scope| {
         scope.spawn(|| receive(&dir.join("mirror"), far));

@@ -10,6 +10,19 @@ pub struct Source {
     /// One path segment: the volume's name in Docker.
     pub name: String,
     pub dir: PathBuf,
+    /// Paths below `dir` that are left out. A directory is copied without its content.
+    pub excluded: Vec<String>,
+}
+
+impl Source {
+    pub fn whole(name: &str, dir: PathBuf) -> Self {
+        Self { name: name.to_owned(), dir, excluded: Vec::new() }
+    }
+
+    /// `path` begins with the source's name.
+    pub(crate) fn excludes(&self, path: &[u8]) -> bool {
+        path.get(self.name.len() + 1..).is_some_and(|below| self.excluded.iter().any(|one| one.as_bytes() == below))
+    }
 }
 
 /// The processes that write to the sources.

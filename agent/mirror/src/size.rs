@@ -48,7 +48,8 @@ impl Size {
             Err(ErrorKind::FileTooLarge.into())
         };
         _ = sources.iter().try_for_each(|source| {
-            walk(&Inode::dir(&source.dir)?, source.name.as_bytes(), &mut count, &AtomicBool::new(false))
+            let mut visit = |path: &[u8], stat| count(path, stat).map(|()| !source.excludes(path));
+            walk(&Inode::dir(&source.dir)?, source.name.as_bytes(), &mut visit, &AtomicBool::new(false))
         });
         size
     }

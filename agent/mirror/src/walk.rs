@@ -11,8 +11,8 @@ use crate::inode::{Inode, Stat};
 
 const LISTING_BUFFER_BYTES: usize = 32 << 10;
 
-/// Takes the path of each inode that is found.
-type Visit<'a> = &'a mut dyn FnMut(&[u8], Stat) -> Result<()>;
+/// Takes the path of each inode that is found, and returns whether to enter it if it is a directory.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], Stat) -> Result<bool>;
 
 /// Visits everything below `dir`, whose own path is `prefix`, except sockets. Directories precede their content.
 pub fn walk(dir: &Inode, prefix: &[u8], visit: Visit<'_>, cancel: &AtomicBool) -> Result<()> {
@@ -28,8 +28,8 @@ pub fn walk(dir: &Inode, prefix: &[u8], visit: Visit<'_>, cancel: &AtomicBool) -
         if stat.attributes.kind().is_socket() {
             continue;
         }
-        check_path(&path, depth).and_then(|()| visit(&path, stat)).cannot("copy", as_path(&path))?;
-        if let Some(child) = child {
+        let enters = check_path(&path, depth).and_then(|()| visit(&path, stat)).cannot("copy", as_path(&path))?;
+        if let Some(child) = child.filter(|_| enters) {
             walk(&child, &path, visit, cancel)?;
         }
     }

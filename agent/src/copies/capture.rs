@@ -23,7 +23,7 @@ pub async fn capture(
     mirror: &Mirror,
     step: &CaptureStep,
 ) -> Result<MirrorResult> {
-    let sources = Sources::find(context, &step.volumes).await?;
+    let sources = Sources::find(context, &step.volumes, &step.excluded).await?;
     mirror.prepare_to_receive().await?;
     let pass = pass_of(mirror, step, &sources).await?;
     // Before the hooks: one may lock the application, which must not stay locked while the pass waits.
@@ -52,7 +52,7 @@ pub async fn send(
     leader: LeaderStream,
 ) -> Result<MirrorResult> {
     let (to, step) = (step.to.unwrap_or_default(), step.capture.unwrap_or_default());
-    let (sources, mut relayed) = (Sources::find(context, &step.volumes).await?, false);
+    let (sources, mut relayed) = (Sources::find(context, &step.volumes, &step.excluded).await?, false);
     let copy = async {
         let pass = pass_of(mirror, &step, &sources).await?;
         let _permit = limits.take(End::Sender, pass, waiting_project(&step), &context.cancel).await?;

@@ -31,11 +31,13 @@ const FREEZE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq)]
 pub struct Sources {
     checks: Vec<v1::DataCheck>,
+    /// Each as `VOLUME/PATH`.
+    excluded: Vec<String>,
     dirs: Vec<(PathBuf, DirectoryId)>,
 }
 
 impl Sources {
-    pub async fn find(context: &StepContext, checks: &[v1::DataCheck]) -> Result<Sources> {
+    pub async fn find(context: &StepContext, checks: &[v1::DataCheck], excluded: &[String]) -> Result<Sources> {
         checks.iter().try_for_each(|check| check_file_name(&check.name))?;
         let asked = checks.iter().map(|check| check.name.clone()).collect();
         UnfinishedInstalls::of(&context.data_dir).check(checks.iter().map(|check| &check.name)).map_err(problem)?;
@@ -57,17 +59,25 @@ impl Sources {
             let id = DirectoryId::of(&dir).ok_or_else(|| problem(format!("{} is not a directory", dir.display())))?;
             dirs.push((dir, id));
         }
-        Ok(Sources { checks: checks.to_vec(), dirs })
+        Ok(Sources { checks: checks.to_vec(), excluded: excluded.to_vec(), dirs })
     }
 
     pub async fn check_again(&self, context: &StepContext) -> Result<()> {
-        let is_same = Sources::find(context, &self.checks).await? == *self;
+        let is_same = Sources::find(context, &self.checks, &self.excluded).await? == *self;
         is_same.then_some(()).ok_or_else(|| problem("a volume was replaced while it was being copied; try again"))
     }
 
     pub fn list(&self) -> Vec<Source> {
         let both = self.checks.iter().zip(&self.dirs);
-        both.map(|(check, (dir, _))| Source { name: check.name.clone(), dir: dir.clone() }).collect()
+        let excluded = |name: &str| {
+            let own = self.excluded.iter().filter_map(|path| path.strip_prefix(name)?.strip_prefix('/'));
+            own.map(str::to_owned).collect()
+        };
+        both.map(|(check, (dir, _))| Source {
+            excluded: excluded(&check.name),
+            ..Source::whole(&check.name, dir.clone())
+        })
+        .collect()
     }
 }
 

@@ -19,6 +19,8 @@ pub struct Deployment {
     pub is_dev: bool,
     /// All its servers are of 0.3.0 or later.
     pub is_recent: bool,
+    /// 0 if the server does not tell.
+    pub state_version: u32,
     /// Its servers and some agent know how to ship, and there is a need to.
     pub can_ship: bool,
     /// The present release, as far as it is about images, mounts and permissions.
@@ -66,6 +68,7 @@ impl Deployment {
             project: project.clone(),
             is_dev,
             is_recent,
+            state_version: answer.state_version,
             can_ship: is_recent && !is_dev && (nodes.is_empty() || nodes.iter().any(DeploymentNode::can_ship)),
             release: answer.release.map(ProjectSpec::try_from).transpose().map_err(unreadable)?,
             volumes: answer.volumes.into_iter().collect(),

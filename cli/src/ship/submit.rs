@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::{Loaded, Problem};
+use proto::compat::versions::CONTENTS;
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::spec::{BlobKind, ProjectSpec};
@@ -110,15 +111,17 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
     let has_some = !spec.copies.is_empty() || spec.services.values().any(|service| service.job.is_some());
     let has_discovery = spec.services.values().any(|service| !service.discovery.is_empty());
     // Early builds of 0.3.0 lack them too, which only an admin's call can tell.
-    if (has_some || has_discovery)
-        && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none())
-    {
-        let upgrade = if cluster.is_dev { "ctl dev --detach --upgrade" } else { "ctl cluster upgrade" };
-        let what = if has_some { "jobs, standby copies and backups" } else { "`x-wherry.discovery`" };
-        let failure = Failure::refused(format!("this cluster is too old for {what}; nothing was sent"));
-        return Err(failure.hint(format!("upgrade the cluster with `{upgrade}`")));
-    }
-    Ok(())
+    let lacks_11 = (has_some || has_discovery)
+        && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none());
+    let what = match spec.version() {
+        _ if lacks_11 && has_some => "jobs, standby copies and backups",
+        _ if lacks_11 => "`x-wherry.discovery`",
+        Some(CONTENTS..) if cluster.state_version < CONTENTS => "`backup.exclude` and `backup.test`",
+        _ => return Ok(()),
+    };
+    let upgrade = if cluster.is_dev { "ctl dev --detach --upgrade" } else { "ctl cluster upgrade" };
+    let failure = Failure::refused(format!("this cluster is too old for {what}; nothing was sent"));
+    Err(failure.hint(format!("upgrade the cluster with `{upgrade}`")))
 }
 
 /// Spares the servers uploads that they would refuse in the end. They count more than this, and decide.

@@ -35,6 +35,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
         settings: Some(settings_view(state, Some(project), &usable)),
         is_admin,
+        state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),
     }

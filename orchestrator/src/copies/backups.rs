@@ -113,7 +113,8 @@ impl Copier {
     async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
         let (state, target) = (self.state(), self.target(&policy.target)?);
         let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
-        let step = v1::CaptureStep { before, after, ..capture_step(&state, group, CaptureMode::Paused) };
+        let excluded = backup::excluded(&state, group);
+        let step = v1::CaptureStep { before, after, excluded, ..capture_step(&state, group, CaptureMode::Paused) };
         let (generation, mirror) = (step.generation, group.mirror_name(CopyKind::Backup.as_str()));
         let captured = self.ask(group.node(), &mirror, Step::Capture(step)).await?;
         // The capture may have waited for its turn. What a move has left behind must not become the newest snapshot.

@@ -13,6 +13,6 @@ mirror!(JobSchedule { cron: message, concurrency: word_or_default, skips_missed:
 mirror!(JobSpec { schedules: list, forbids_manual: same, timeout_ms: same, retries: same, every_node: same });
 mirror!(CopyPolicy { standby: message_if, backup: message_if, max_pause_ms: same });
 mirror!(StandbyPolicy { every_ms: same, max_age_ms: same });
-mirror!(BackupPolicy { schedule: message, target: same, keep: part, before: list, after: list });
+mirror!(BackupPolicy { schedule: message, target: same, keep: part, before: list, after: list, exclude: same });
 mirror!(Retention { last: same, hourly: same, daily: same, weekly: same, monthly: same, yearly: same });
 mirror!(BackupHook { service: text, command: same, user: same, timeout_ms: same });

@@ -103,7 +103,7 @@ fn a_copy_of_many_files_takes_little_memory_for_each() {
     const BYTES_PER_FILE_MAX: usize = 1_000;
     tests::own_process::run(&[], || {
         let dir = tempfile::tempdir_in("/dev/shm").expect("a temporary directory");
-        let sources = [Source { name: "volume".to_owned(), dir: dir.path().join("volume") }];
+        let sources = [Source::whole("volume", dir.path().join("volume"))];
         let pass = || {
             let (near, far) = UnixStream::pair().expect("a socket pair");
             let mode = Mode::Paused { writers: &mut NoWriters, max_pause: Duration::from_secs(600) };

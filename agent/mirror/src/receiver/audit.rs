@@ -48,7 +48,7 @@ impl Audit {
             }
             Ok(())
         };
-        walk(data, b"", &mut visit, &AtomicBool::new(false))?;
+        walk(data, b"", &mut |path, stat| Result::map(visit(path, stat), |()| true), &AtomicBool::new(false))?;
         audit.lost =
             index.paths.iter().zip(is_intact).filter(|(_, is_intact)| !is_intact).map(|((_, id), _)| id).collect();
         Ok(audit)

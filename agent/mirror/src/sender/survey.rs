@@ -110,8 +110,12 @@ impl<'a> Survey<'a> {
         let mut bytes = 0_u64;
         for (number, root) in roots.iter().enumerate() {
             let mut visit = |path: &[u8], stat: Stat| {
+                let is_excluded = root.source.excludes(path);
+                if is_excluded && !stat.attributes.kind().is_dir() {
+                    return Ok(false);
+                }
                 bytes = bytes.saturating_add(stat.allocated_bytes);
-                survey.match_by_inode(state, number, path, &stat)
+                survey.match_by_inode(state, number, path, &stat).map(|()| !is_excluded)
             };
             let name = root.source.name.as_bytes();
             visit(name, root.dir.stat().cannot("inspect", &root.source.dir)?)?;

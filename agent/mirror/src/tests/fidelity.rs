@@ -134,3 +134,14 @@ fn symlinks_are_followed_on_neither_side() {
     // This is what a round meets if the swap comes after its walk.
     assert!(crate::inode::Inode::dir(&rig.path("a")).unwrap().below("dir/x").is_err());
 }
+
+#[test]
+fn an_excluded_directory_stays_empty_and_an_excluded_file_is_left_out() {
+    let mut rig = Rig::new();
+    rig.sh("mkdir -p a/cache/x a/deep/cache b/cache; touch a/cache/x/1 a/deep/cache/2 a/log a/log2 b/cache/3; chown 7 a/cache");
+    rig.pass();
+    rig.sources[0].excluded = vec!["cache".to_owned(), "log".to_owned(), "absent".to_owned()];
+    rig.try_pass().unwrap();
+    rig.sh("rm -r a/log; touch -r $COPY/a a; touch -r a/cache time; rm -r a/cache/x; touch -r time a/cache");
+    rig.assert_holds(&rig.tree());
+}

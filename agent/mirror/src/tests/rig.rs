@@ -96,7 +96,7 @@ impl Rig {
     }
 
     pub fn on(near: Disk, far: Disk) -> Self {
-        let sources = ["a", "b"].map(|name| Source { name: name.into(), dir: near.path().join(name) }).to_vec();
+        let sources = ["a", "b"].map(|name| Source::whole(name, near.path().join(name))).to_vec();
         sources.iter().for_each(|source| fs::create_dir(&source.dir).unwrap());
         Self { near, far, sources, generation: 1, crash_at: usize::MAX, cancel: AtomicBool::new(false) }
     }

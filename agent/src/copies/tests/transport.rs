@@ -46,8 +46,7 @@ async fn a_copy_arrives_directly_or_through_the_leader() {
         let (dir, cancel, text) = (tempfile::tempdir().unwrap(), CancellationToken::new(), "data".repeat(500_000));
         let mirror = claimed(&storage_in(dir.path()), "m", "us").await;
         mirror.prepare_to_receive().await.unwrap();
-        let (sources, state, root) =
-            ([Source { name: "a".into(), dir: dir.path().join("a") }], mirror.state(), mirror.root());
+        let (sources, state, root) = ([Source::whole("a", dir.path().join("a"))], mirror.state(), mirror.root());
         fill(&sources[0].dir, &text);
         let (sender, receiver) = connected(is_reachable).await;
         assert_eq!([sender.is_relayed(), receiver.is_relayed()], [!is_reachable; 2]);

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use proto_model::id::ServiceName;
 use proto_model::spec::{
-    BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, CopyProblem, MAX_PAUSE_MS, ProjectSpec, Retention,
-    STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, copy_problems,
+    BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, CopyProblem, MAX_PAUSE_MS,
+    ProjectSpec, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, copy_problems,
+    is_path_in_volume,
 };
 use proto_model::syntax::is_docker_name;
 
@@ -116,8 +117,41 @@ fn backup(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
     let keep = keys.take("keep").and_then(|f| retention(cx, &f)).unwrap_or_default();
     let [before, after] =
         ["before", "after"].map(|key| keys.take(key).map(|f| hooks(cx, &f, scope)).unwrap_or_default());
+    let exclude = keys.take("exclude").map(|f| excluded_paths(cx, &f)).unwrap_or_default();
     keys.finish(cx, &[]);
-    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after })
+    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after, exclude })
+}
+
+fn one_or_many<'a>(cx: &mut Context<'_>, field: &Field<'a>) -> Vec<Field<'a>> {
+    match field.node.value {
+        Value::List(_) => cx.list(field).unwrap_or_default(),
+        _ => vec![field.clone()],
+    }
+}
+
+fn excluded_paths(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
+    let items = one_or_many(cx, field);
+    if items.len() > BACKUP_EXCLUDES_MAX {
+        let message =
+            format!("`{}` has {} paths, but at most {BACKUP_EXCLUDES_MAX} are allowed", field.path, items.len());
+        cx.problem(field.at, message, "exclude a directory that contains several of them");
+        return Vec::new();
+    }
+    let mut paths = Vec::new();
+    for item in &items {
+        let Some(text) = cx.filled_text(item) else { continue };
+        let path = text.strip_prefix("./").unwrap_or(text).trim_end_matches('/').to_owned();
+        if !is_path_in_volume(&path) {
+            let message = format!("`{}` must be a path relative to the volume's root, without wildcards", item.path);
+            cx.problem(
+                item.node.at,
+                message,
+                "for /config/cache in a volume that is mounted at /config, write `cache`",
+            );
+        }
+        paths.push(path);
+    }
+    paths
 }
 
 fn retention(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Retention> {
@@ -135,10 +169,7 @@ fn retention(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Retention> {
 }
 
 fn hooks(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Vec<BackupHook> {
-    let items = match field.node.value {
-        Value::List(_) => cx.list(field).unwrap_or_default(),
-        _ => vec![field.clone()],
-    };
+    let items = one_or_many(cx, field);
     if is_like_exec_form(&items) {
         let message =
             format!("`{}` must be a list of hooks, but looks like the arguments of a single command", field.path);

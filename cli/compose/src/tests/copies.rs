@@ -1,6 +1,6 @@
 //! A volume's `x-wherry`. Its refusals are in `refused.txt`.
 
-use proto_model::spec::{BackupHook, Retention, StandbyPolicy};
+use proto_model::spec::{BACKUP_EXCLUDES_MAX, BackupHook, Retention, StandbyPolicy};
 
 use super::{loaded, texts, world};
 use crate::load;
@@ -23,6 +23,7 @@ volumes:
         keep: {daily: 7, weekly: 4}
         before: dump > /data/dump
         after: [{command: [echo, done], service: reader, user: app, timeout: 5s}]
+        exclude: [./cache/, logs/old]
 ";
 
 #[test]
@@ -34,6 +35,7 @@ fn every_setting_reaches_the_spec_and_has_its_line() {
     let backup = policy.backup.as_ref().unwrap();
     assert_eq!(format!("{} {}", backup.schedule, backup.target), "@daily (Asia/Tokyo) offsite");
     assert_eq!(backup.keep, Retention { daily: 7, weekly: 4, ..Retention::default() });
+    assert_eq!(backup.exclude, ["cache", "logs/old"]);
     let hook = |service: &str, words: &[&str]| BackupHook {
         service: service.parse().unwrap(),
         command: words.iter().map(ToString::to_string).collect(),
@@ -59,4 +61,14 @@ fn a_later_file_replaces_hooks_and_can_turn_copies_off() {
     assert_eq!(copies["data"].standby, Some(StandbyPolicy { every_ms: 5_000, max_age_ms: Some(60_000) }));
     assert_eq!(copies["data"].backup.as_ref().unwrap().after.len(), 2);
     assert!(with("!override {standby: false}").is_empty());
+}
+
+#[test]
+fn only_a_limited_number_of_plain_paths_can_be_excluded() {
+    let accepts = |paths: &str| load(&texts(&[&DATABASE.replace("./cache/, logs/old", paths)]), &world()).is_ok();
+    let many = |count: usize| Vec::from_iter((0..count).map(|n| format!("d{n}"))).join(", ");
+    assert!(accepts(&many(BACKUP_EXCLUDES_MAX)) && !accepts(&many(BACKUP_EXCLUDES_MAX + 1)));
+    for wrong in ["/data/cache", "'*.log'", "../x", ".", "a//b", &"a".repeat(1025)] {
+        assert!(!accepts(wrong), "{wrong}");
+    }
 }

@@ -71,6 +71,15 @@ pub(super) fn due_policy(
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
 }
 
+/// The paths that a backup leaves out, each as `VOLUME/PATH`.
+pub fn excluded(state: &State, group: &Group) -> Vec<String> {
+    let of_volume = |volume: &Volume| {
+        let paths = state.copy_policy(volume).into_iter().flat_map(|policy| &policy.backup).flat_map(|b| &b.exclude);
+        Vec::from_iter(paths.map(|path| format!("{}/{path}", volume.docker_name)))
+    };
+    group.volumes().iter().flat_map(of_volume).collect()
+}
+
 /// Everything that can be known to keep the group from being saved to a target.
 pub fn check_group(state: &State, group: &Group, target: &str) -> Result<(), String> {
     group.check_readable(state).and(check_complete(state, group)).and(check(

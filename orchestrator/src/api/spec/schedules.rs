@@ -1,8 +1,8 @@
 //! Checks a project's jobs and the copies of its volumes, for programs that do not come through the Compose loader.
 
 use proto::spec::{
-    BACKUP_HOOKS_MAX, CopyPolicy, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, MAX_PAUSE_MS, ProjectSpec,
-    STANDBY_EVERY_MS, ServiceMode, ServiceSpec, copy_problems,
+    BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, CopyPolicy, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, MAX_PAUSE_MS,
+    ProjectSpec, STANDBY_EVERY_MS, ServiceMode, ServiceSpec, copy_problems, is_path_in_volume,
 };
 use proto::v1;
 use proto_schedule::Schedule;
@@ -74,6 +74,8 @@ fn of_copies(policy: &CopyPolicy) -> Option<String> {
     let mut lists = [&backup.before, &backup.after].into_iter();
     if lists.any(|hooks| hooks.len() > BACKUP_HOOKS_MAX || hooks.iter().any(|hook| hook.command.is_empty())) {
         return Some(format!("can have at most {BACKUP_HOOKS_MAX} hooks of each kind, and each hook needs a command"));
+    } else if backup.exclude.len() > BACKUP_EXCLUDES_MAX || !backup.exclude.iter().all(|path| is_path_in_volume(path)) {
+        return Some(format!("can exclude at most {BACKUP_EXCLUDES_MAX} paths, each relative and without wildcards"));
     } else if !proto::syntax::is_docker_name(&backup.target) {
         return Some("needs the name of a backup target".to_owned());
     }

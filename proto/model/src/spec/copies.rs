@@ -13,6 +13,9 @@ pub const MAX_PAUSE_MS: RangeInclusive<u64> = 100..=60_000;
 pub const BACKUP_HOOK_DEFAULT_MS: u64 = 3_600_000;
 /// Of `before`, and of `after`.
 pub const BACKUP_HOOKS_MAX: usize = 16;
+/// For one volume. Each file's path is compared with each of them.
+pub const BACKUP_EXCLUDES_MAX: usize = 64;
+const EXCLUDE_MAX_BYTES: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -42,6 +45,9 @@ pub struct BackupPolicy {
     pub before: Vec<BackupHook>,
     /// Run after the copy was taken or has failed, and before the upload.
     pub after: Vec<BackupHook>,
+    /// Paths in the volume that are left out. See `is_path_in_volume`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub exclude: Vec<String>,
 }
 
 /// How many snapshots are kept, as in `restic forget`. If all are 0, all snapshots are kept.
@@ -71,4 +77,11 @@ impl StandbyPolicy {
     pub fn max_age_ms(&self) -> u64 {
         self.max_age_ms.unwrap_or(self.every_ms.saturating_mul(3))
     }
+}
+
+/// Whether `exclude` can have this: a relative path in its shortest form, and not what looks like a pattern.
+pub fn is_path_in_volume(path: &str) -> bool {
+    path.len() <= EXCLUDE_MAX_BYTES
+        && !path.contains(['*', '?', '\0'])
+        && path.split('/').all(|segment| !["", ".", ".."].contains(&segment))
 }

@@ -38,8 +38,9 @@ pub use container::{
     is_configuration, is_file,
 };
 pub use copies::{
-    BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS,
-    Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy,
+    BACKUP_EXCLUDES_MAX, BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy,
+    MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy,
+    is_path_in_volume,
 };
 pub use copy_rules::{CopyProblem, copy_problems};
 pub use discovery_rules::{DiscoveryProblem, discovery_problems};

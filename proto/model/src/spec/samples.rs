@@ -350,6 +350,7 @@ pub fn copy_policy() -> CopyPolicy {
             keep,
             before: vec![hook("/dump")],
             after: vec![hook("/clean")],
+            exclude: vec!["cache".to_owned()],
         }),
         max_pause_ms: Some(2_000),
     }

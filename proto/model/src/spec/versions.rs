@@ -16,6 +16,14 @@ pub(super) const UNLESS_STOPPED: u32 = 11;
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
 const ADDED: &[(&str, u32)] = &[
     ("copies", 11),
+    ("copies.*.backup.after", 11),
+    ("copies.*.backup.before", 11),
+    ("copies.*.backup.exclude", 12),
+    ("copies.*.backup.keep", 11),
+    ("copies.*.backup.schedule", 11),
+    ("copies.*.backup.target", 11),
+    ("copies.*.max_pause_ms", 11),
+    ("copies.*.standby", 11),
     ("directories", 11),
     ("services.*.affinity", 11),
     ("services.*.canary", 11),
@@ -189,7 +197,7 @@ mod tests {
     #[test]
     fn what_is_inside_counts() {
         let all = samples();
-        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(11), None));
+        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(12), None));
         assert_eq!(needed(&all[2]), Some(10), "a variant of the restart policy");
     }
 

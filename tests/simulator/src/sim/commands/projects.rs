@@ -170,7 +170,12 @@ fn job(draw: &Draw<'_>) -> JobSpec {
 }
 
 fn copies(draw: &Draw<'_>) -> CopyPolicy {
-    let backup = || BackupPolicy { schedule: cron(draw), target: "vault".to_owned(), ..BackupPolicy::default() };
+    let backup = || BackupPolicy {
+        schedule: cron(draw),
+        target: "vault".to_owned(),
+        exclude: Vec::from_iter(draw.maybe(200, || "cache".to_owned())),
+        ..BackupPolicy::default()
+    };
     CopyPolicy {
         standby: draw.maybe(600, || StandbyPolicy { every_ms: 5_000, max_age_ms: None }),
         backup: draw.maybe(500, backup),
