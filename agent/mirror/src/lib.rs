@@ -10,6 +10,8 @@
 //! 2. The sender sends changed blocks while the writers run, in rounds, until little is left.
 //! 3. It pauses the writers, reads the last changes of all sources into a local spool, and resumes them. It neither
 //!    syncs nor uses the link in the pause. A pause that reaches its limit ends at once, and step 2 is repeated.
+//!    If a walk takes too long for that, the pause covers only the directories in which step 2 saw writes. The others
+//!    are walked afterwards, and the pause counts only if nothing in them has changed since before it.
 //! 4. The receiver stages new files as files, and the changed blocks of the others in a journal.
 //!    It hashes the blocks itself, and must arrive at the sender's digest.
 //! 5. It reserves the space for the apply, syncs, writes the commit mark, applies, syncs, and acknowledges.
@@ -32,7 +34,7 @@
 //!
 //! # Caveats
 //!
-//! - The pause grows with the number of files and the size of the files touched, not with the size of the change.
+//! - The pause grows with the number of files in active directories and the size of the files touched, not with the size of the change.
 //!   Except on ext4, XFS and Btrfs, every file counts as touched.
 //! - Sockets, atimes, `chattr` flags and SELinux labels are not copied. Blocks of zeros become holes.
 //! - A change to the mirror from outside goes unnoticed if it keeps the file's size and mtime. So does bit rot.

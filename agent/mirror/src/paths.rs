@@ -71,6 +71,15 @@ impl Paths {
         self.position(path).map(|position| self.items[position].id)
     }
 
+    /// The number of paths below a directory.
+    pub fn count_below(&self, dir: &[u8]) -> usize {
+        let start_of = |next: u8| {
+            let bound = [dir, &[next]].concat();
+            self.items.partition_point(|item| self.arena.get(item.at) < &bound[..])
+        };
+        start_of(b'/' + 1) - start_of(b'/')
+    }
+
     /// Each id once for each of its paths.
     pub fn sorted_ids(&self) -> Vec<Id> {
         let mut ids = Vec::from_iter(self.items.iter().map(|item| item.id));

@@ -1,5 +1,6 @@
 //! The sending end of a pass: rounds, the pause, and the commit.
 
+mod activity;
 mod blocks;
 mod pause;
 mod round;
@@ -15,6 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use self::activity::Activity;
 use self::pause::{Outcome, paused};
 use self::round::Round;
 use self::spool::Spool;
@@ -45,12 +47,13 @@ pub fn send(
 ) -> Result<Report> {
     let link = &Link::open(link, cancel)?;
     let roots = &Root::open_all(sources)?;
-    let mut sender = Sender { roots, dir: state, state: State::agree(state, link)?, link, cancel };
+    let mut sender =
+        Sender { roots, dir: state, state: State::agree(state, link)?, active: Activity::default(), link, cancel };
     let is_consistent = matches!(mode, Mode::Paused { .. });
     let started = Instant::now();
     let (taken_at, pause) = match mode {
         Mode::Paused { writers, max_pause } => sender.copy_consistently(writers, max_pause)?,
-        Mode::Rough => sender.catch_up().map(|()| (started, Duration::ZERO))?,
+        Mode::Rough => sender.catch_up().map(|_| (started, Duration::ZERO))?,
     };
     let names = sources.iter().map(|source| source.name.clone()).collect();
     let entries = &sender.state.index.entries;
@@ -64,48 +67,56 @@ struct Sender<'a> {
     roots: &'a [Root<'a>],
     dir: &'a Path,
     state: State,
+    active: Activity,
     link: &'a Link<'a>,
     cancel: &'a AtomicBool,
 }
 
 impl Sender<'_> {
-    /// Sends changes while the writers run, until they are few or no longer halve.
-    fn catch_up(&mut self) -> Result<()> {
-        let mut previous = usize::MAX;
+    /// Sends changes while the writers run, until they are few or no longer halve. Returns how long the last walk took.
+    fn catch_up(&mut self) -> Result<Duration> {
+        let (mut previous, mut walk_time) = (usize::MAX, Duration::ZERO);
         for _ in 0..MAX_ROUNDS {
             let bytes = AtomicUsize::new(0);
             let sink = |batch: &[u8]| {
                 bytes.fetch_add(batch.len(), Ordering::Relaxed);
                 self.link.send(CHANGES, batch)
             };
-            Round::run(self.roots, &mut self.state, &sink, self.cancel)?;
+            walk_time = Round::run(self.roots, &mut self.state, &mut self.active, &sink, self.cancel)?;
             let bytes = bytes.into_inner();
             if bytes < LITTLE_BYTES || bytes > previous / 2 {
                 break;
             }
             previous = bytes;
         }
-        Ok(())
+        Ok(walk_time)
     }
 
     /// Returns the instant of the copy, and the longest pause.
     fn copy_consistently(&mut self, writers: &mut dyn Writers, max_pause: Duration) -> Result<(Instant, Duration)> {
-        let (mut longest, mut reason) = (Duration::ZERO, String::new());
-        let seconds = max_pause.as_secs().saturating_mul(2).max(SUGGESTED_PAUSE_SECONDS);
-        let hint = format!("Allow a longer pause with `x-wherry: {{max_pause: {seconds}s}}` on the volume");
+        // Whether the next pause is limited to the active directories; `None` leaves that to the length of a walk.
+        let (mut longest, mut reason, mut limits) = (Duration::ZERO, String::new(), None);
         for attempt in 0..MAX_PAUSES {
             if attempt > 0 {
                 self.back_off()?;
             }
-            self.catch_up()?;
+            let walk_time = self.catch_up()?;
             self.link.check_peer()?;
+            let is_limited = limits.unwrap_or(walk_time > max_pause * 3 / 4);
             let spool = Mutex::new(Spool::new(self.dir));
             let sink = |batch: &[u8]| spool.lock().unwrap_or_else(PoisonError::into_inner).push(batch);
-            let capture = |stop: &AtomicBool| Round::capture(self.roots, &self.state, &sink, stop);
+            let active = is_limited.then_some(&self.active);
+            let capture = |stop: &AtomicBool| Round::capture(self.roots, &self.state, active, &sink, stop);
             let (outcome, length) = paused(writers, max_pause, self.cancel, capture)?;
             longest = longest.max(length);
+            let seconds = (max_pause.max(walk_time).as_secs().saturating_mul(2)).max(SUGGESTED_PAUSE_SECONDS);
+            let hint = format!("Allow a longer pause with `x-wherry: {{max_pause: {seconds}s}}` on the volume");
             reason = match outcome {
                 Outcome::TooLong => {
+                    limits = Some(walk_time > max_pause / 4);
+                    if is_limited {
+                        self.active = Activity::default();
+                    }
                     format!("containers may be paused for only {max_pause:?}, and copying took longer. {hint}")
                 }
                 Outcome::NotHeld => format!("the containers that write to the volume did not stay paused. {hint}"),
@@ -115,10 +126,18 @@ impl Sender<'_> {
                         as_path(path)
                     )
                 }
-                Outcome::Captured(round, taken_at) => {
-                    spool.into_inner().unwrap_or_else(PoisonError::into_inner).send(self.link)?;
-                    round.publish(&mut self.state, &|batch| self.link.send(CHANGES, batch))?;
-                    return Ok((taken_at, longest));
+                Outcome::Captured(mut round, taken_at) => {
+                    let Some(path) = round.confirm(&self.state, self.cancel)? else {
+                        spool.into_inner().unwrap_or_else(PoisonError::into_inner).send(self.link)?;
+                        round.publish(&mut self.state, &|batch| self.link.send(CHANGES, batch))?;
+                        return Ok((taken_at, longest));
+                    };
+                    limits = Some(walk_time > max_pause);
+                    format!(
+                        "there are too many files to check in a pause of {max_pause:?}, and they change in too many \
+                         places, such as {:?}. {hint}",
+                        as_path(&path)
+                    )
                 }
             };
         }

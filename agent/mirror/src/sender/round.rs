@@ -6,9 +6,11 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::io::Result;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use rustix::fs::{OFlags, syncfs};
 
+use super::activity::{ACTIVE_MAX, Activity};
 use super::blocks::{Comparison, Sink, Worker};
 use super::state::{Seen, State, find};
 use super::survey::{Found, Pending, Root, Survey};
@@ -44,9 +46,17 @@ pub struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    /// A whole round while the writers run.
-    pub fn run(roots: &'a [Root<'a>], state: &mut State, sink: Sink<'_>, cancel: &AtomicBool) -> Result<()> {
-        let mut survey = Survey::take(roots, state, cancel)?;
+    /// A whole round while the writers run. Returns how long the walk took.
+    pub fn run(
+        roots: &'a [Root<'a>],
+        state: &mut State,
+        active: &mut Activity,
+        sink: Sink<'_>,
+        cancel: &AtomicBool,
+    ) -> Result<Duration> {
+        let begun = Instant::now();
+        let mut survey = Survey::take(roots, state, None, cancel)?;
+        let (walk_time, are_few) = (begun.elapsed(), survey.to_read.len() <= ACTIVE_MAX);
         let synced_devices = &sync_in_bulk(roots, &survey)?;
         survey.hand_over_inodes(state);
         let mut out = Worker::new(sink);
@@ -54,14 +64,22 @@ impl<'a> Round<'a> {
             let (phase, bytes) = (Phase::Running, AtomicUsize::new(0));
             let reader = Reader { survey: &survey, state, phase, synced_devices, bytes, cancel };
             let readings = reader.read_all(slice, sink)?;
+            let written = readings.iter().filter(|reading| are_few || !reading.seen.is_trusted());
+            written.for_each(|reading| active.add(survey.path(reading.pending)));
             publish_entries(state, readings, &mut out)?;
         }
-        publish_paths(state, survey, &mut out)
+        publish_paths(state, survey, &mut out).map(|()| walk_time)
     }
 
     /// The part of a round that takes place in a pause.
-    pub fn capture(roots: &'a [Root<'a>], state: &State, sink: Sink<'_>, cancel: &AtomicBool) -> Result<Self> {
-        let survey = Survey::take(roots, state, cancel)?;
+    pub fn capture(
+        roots: &'a [Root<'a>],
+        state: &State,
+        active: Option<&Activity>,
+        sink: Sink<'_>,
+        cancel: &AtomicBool,
+    ) -> Result<Self> {
+        let survey = Survey::take(roots, state, active, cancel)?;
         let (phase, synced_devices, bytes) = (Phase::Paused, &HashSet::new(), AtomicUsize::new(0));
         let reader = Reader { survey: &survey, state, phase, synced_devices, bytes, cancel };
         let readings = reader.read_all(&survey.to_read, sink)?;
@@ -72,6 +90,11 @@ impl<'a> Round<'a> {
     pub fn unstable_path(&self) -> Option<&[u8]> {
         let reading = self.readings.iter().find(|reading| reading.has_changed_meanwhile)?;
         Some(self.survey.path(reading.pending))
+    }
+
+    /// Completes a capture that was limited to the active directories. Returns a path that has changed elsewhere.
+    pub fn confirm(&mut self, state: &State, cancel: &AtomicBool) -> Result<Option<Vec<u8>>> {
+        self.survey.confirm_deferred(state, cancel)
     }
 
     /// The captured blocks must have been sent.

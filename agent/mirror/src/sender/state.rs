@@ -44,6 +44,10 @@ impl Seen {
         Self { origin, id, trusted_ctime: trusted_ctime.and_then(nanoseconds).unwrap_or(0) }
     }
 
+    pub fn is_trusted(&self) -> bool {
+        self.trusted_ctime != 0
+    }
+
     pub fn trusts(&self, ctime: Time) -> bool {
         self.trusted_ctime != 0 && nanoseconds(ctime) == Some(self.trusted_ctime)
     }
@@ -64,6 +68,8 @@ pub struct State {
     /// Sorted by origin.
     pub seen: Vec<Seen>,
     pub next_id: Id,
+    /// Of the sources in the last round.
+    pub allocated_bytes: u64,
     pub is_seen_saved: bool,
     /// For the paths, and again for the attributes of the entries.
     pub max_list_bytes: usize,
@@ -91,7 +97,7 @@ impl State {
         let next_id = index.entries.ids().next_back().map_or(0, |id| id + 1);
         // A copy that an earlier version has let grow past the limit is still renewed.
         let max_list_bytes = MAX_LIST_BYTES.max(index.paths.bytes()).max(index.entries.attribute_bytes());
-        Ok(Self { index, seen, next_id, is_seen_saved: true, max_list_bytes, saved_digest })
+        Ok(Self { index, seen, next_id, allocated_bytes: 0, is_seen_saved: true, max_list_bytes, saved_digest })
     }
 
     pub fn check_list(&self, bytes: usize) -> Result<()> {

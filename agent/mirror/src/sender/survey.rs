@@ -7,11 +7,12 @@ use std::io::{Error, ErrorKind, Result};
 use std::sync::atomic::AtomicBool;
 use std::time::SystemTime;
 
+use super::activity::Activity;
 use super::blocks::CHUNK_BYTES;
 use super::state::{Origin, Seen, State, find};
 use crate::arena::{Arena, At};
 use crate::codec::{Decoder, checksum};
-use crate::error::{Context, poll};
+use crate::error::{Context, if_present, poll};
 use crate::index::{Entry, Id, MAX_BLOCK_BYTES, MIN_BLOCK_BYTES, is_segment};
 use crate::inode::{Inode, Stat};
 use crate::pass::Source;
@@ -89,13 +90,17 @@ pub struct Survey<'a> {
     /// The other inodes, sorted by origin.
     added: Vec<Seen>,
     pub to_read: Vec<Pending>,
+    /// The directories that the walk has not entered, each with its root and its position in `paths`.
+    deferred: Vec<(usize, usize)>,
+    pub allocated_bytes: u64,
     /// For new entries.
     pub block_bytes: u64,
     next_id: Id,
 }
 
 impl<'a> Survey<'a> {
-    pub fn take(roots: &'a [Root<'a>], state: &State, cancel: &AtomicBool) -> Result<Self> {
+    /// With `active`, it enters no unchanged directory outside of that, and is whole only after `confirm_deferred`.
+    pub fn take(roots: &'a [Root<'a>], state: &State, active: Option<&Activity>, cancel: &AtomicBool) -> Result<Self> {
         let mut survey = Self {
             started: SystemTime::now(),
             roots,
@@ -104,6 +109,8 @@ impl<'a> Survey<'a> {
             is_kept: vec![false; state.seen.len()],
             added: Vec::new(),
             to_read: Vec::new(),
+            deferred: Vec::new(),
+            allocated_bytes: 0,
             block_bytes: 0,
             next_id: state.next_id,
         };
@@ -115,15 +122,67 @@ impl<'a> Survey<'a> {
                     return Ok(false);
                 }
                 bytes = bytes.saturating_add(stat.allocated_bytes);
-                survey.match_by_inode(state, number, path, &stat).map(|()| !is_excluded)
+                let is_idle = active.is_some_and(|active| stat.attributes.kind().is_dir() && !active.reaches(path));
+                let is_deferred = is_idle && !is_excluded && survey.unchanged(state, number, path, &stat).is_some();
+                survey.deferred.extend(is_deferred.then_some((number, survey.paths.len())));
+                survey.match_by_inode(state, number, path, &stat).map(|()| !is_excluded && !is_deferred)
             };
             let name = root.source.name.as_bytes();
-            visit(name, root.dir.stat().cannot("inspect", &root.source.dir)?)?;
-            walk(&root.dir, name, &mut visit, cancel)?;
+            if visit(name, root.dir.stat().cannot("inspect", &root.source.dir)?)? {
+                walk(&root.dir, name, &mut visit, cancel)?;
+            }
         }
+        if active.is_some() {
+            bytes = state.allocated_bytes;
+        }
+        survey.allocated_bytes = bytes;
         survey.block_bytes = (bytes / TARGET_BLOCKS).next_power_of_two().clamp(MIN_BLOCK_BYTES, MAX_BLOCK_BYTES);
         poll(cancel)?;
         survey.match_by_path(state).map(|()| survey)
+    }
+
+    /// Walks the deferred directories, while the writers run again. What has not changed from before the pause until now
+    /// was the same during the pause. Returns a path of which that cannot be said.
+    pub fn confirm_deferred(&mut self, state: &State, cancel: &AtomicBool) -> Result<Option<Vec<u8>>> {
+        // A new file may have taken over the entry of a hard link that the pause has not seen.
+        let taken = HashSet::<Id>::from_iter(self.added.iter().map(|seen| seen.id));
+        for (number, position) in std::mem::take(&mut self.deferred) {
+            let (root, dir) = (&self.roots[number], self.paths.nth(position).0.to_vec());
+            let Some(inode) = if_present(root.dir.below(&dir[root.source.name.len()..]))? else { return Ok(Some(dir)) };
+            if !inode.stat()?.attributes.kind().is_dir() {
+                return Ok(Some(dir));
+            }
+            let (before, mut changed) = (self.paths.len(), None);
+            let mut visit = |path: &[u8], stat: Stat| {
+                let is_excluded = root.source.excludes(path);
+                if changed.is_some() || is_excluded && !stat.attributes.kind().is_dir() {
+                    return Ok(false);
+                }
+                let Some(at) =
+                    self.unchanged(state, number, path, &stat).filter(|at| !taken.contains(&state.seen[*at].id))
+                else {
+                    changed = Some(path.to_vec());
+                    return Ok(false);
+                };
+                self.is_kept[at] = true;
+                self.paths.push(path, state.seen[at].id).map(|_| !is_excluded)
+            };
+            walk(&inode, &dir, &mut visit, cancel)?;
+            // A file may be removed after its directory was found unchanged.
+            if changed.is_some() || self.paths.len() - before != state.index.paths.count_below(&dir) {
+                return Ok(changed.or(Some(dir)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The place in `State::seen` of an inode that the copy has at this path, and that need not be read. It may have been
+    /// read already, by another path.
+    fn unchanged(&self, state: &State, root: usize, path: &[u8], stat: &Stat) -> Option<usize> {
+        let at = find(&state.seen, Origin::of(self.roots[root].name_hash, stat.identity))?;
+        let (seen, entry) = (&state.seen[at], state.index.entries.without_blocks(state.seen[at].id)?);
+        let is_same = self.is_kept[at] || seen.trusts(stat.ctime) && entry.attributes == stat.attributes;
+        (is_same && state.index.paths.get(path) == Some(seen.id)).then_some(at)
     }
 
     pub fn found(&self, pending: Pending) -> Result<Found<'_>> {
@@ -153,7 +212,7 @@ impl<'a> Survey<'a> {
             state.seen.append(&mut added);
             state.seen.sort_unstable_by_key(|seen| seen.origin);
         }
-        state.next_id = self.next_id;
+        (state.next_id, state.allocated_bytes) = (self.next_id, self.allocated_bytes);
     }
 
     /// Follows renames. An unknown inode gets `NO_ID`.

@@ -5,13 +5,14 @@ use std::io::{BufRead, BufReader, Error, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 use super::rig::{Disk, Hooks, NO_LIMIT, Rig, age, run};
 use super::trees::{Random, Tree, write_at};
+use crate::Writers;
 
 struct Python(Child);
 
@@ -165,4 +166,70 @@ fn a_failed_pause_is_resumed_and_commits_nothing() {
     fails(&|| {}, None, NO_LIMIT, 1, "no engine");
     fails(&|| rig.sh("rm -r b; mkdir b"), Some(true), NO_LIMIT, 1, "was replaced");
     fails(&|| rig.cancel.store(true, Ordering::Relaxed), Some(true), NO_LIMIT, 1, "cancelled");
+}
+
+/// A walk always takes too long for a pause of no length, and these writers let it last nevertheless.
+struct Untimed<P, R>(P, R);
+
+impl<P: FnMut(), R: FnMut()> Writers for Untimed<P, R> {
+    fn pause(&mut self) -> std::io::Result<Option<Instant>> {
+        self.0();
+        Ok(None)
+    }
+
+    fn resume(&mut self) -> std::io::Result<bool> {
+        self.1();
+        Ok(true)
+    }
+}
+
+fn library() -> Rig {
+    let rig = Rig::new();
+    rig.sh("for d in 1 2 3 4; do mkdir -p a/photos/$d; for f in $(seq 30); do echo $f >a/photos/$d/$f; done; done
+        mkdir a/db; echo 0 >a/db/file; ln a/db/file a/photos/1/link");
+    age();
+    rig.pass();
+    rig
+}
+
+#[test]
+fn idle_directories_are_checked_after_the_pause() {
+    // Each of these is done once, before or after the first pause. `true` if that pause must count.
+    let cases = [
+        ("echo 2 >>a/db/file; mkdir a/db/new; touch a/db/new/x", "echo 3 >>a/db/file; rm -r a/db/new", true),
+        (":", ":", true),
+        ("echo x >>a/photos/3/7", ":", false),
+        (":", "echo x >>a/photos/3/7", false),
+        ("rm a/photos/3/7", ":", false),
+        (":", "rm a/photos/3/7", false),
+        (":", "rm -r a/photos", false),
+        (":", "mv a/photos a/old; touch a/photos", false),
+        ("mv a/photos/3/7 a/db/7", ":", false),
+        (":", "touch b/first", false),
+    ];
+    for (before, after, counts) in cases {
+        let (rig, pauses, mut paused) = (library(), Cell::new(0), Tree::new());
+        rig.sh("echo 1 >>a/db/file");
+        let pause = || {
+            rig.sh(if pauses.replace(pauses.get() + 1) == 0 { before } else { ":" });
+            paused = rig.tree();
+        };
+        let resume = || rig.sh(if pauses.get() == 1 { after } else { ":" });
+        rig.with(Untimed(pause, resume), Duration::ZERO).unwrap();
+        rig.assert_holds(&paused);
+        assert_eq!(pauses.get() == 1, counts, "`{before}`, then `{after}`");
+    }
+}
+
+#[test]
+fn a_library_that_changes_everywhere_needs_a_longer_pause() {
+    let (rig, pauses) = (library(), Cell::new(0));
+    rig.sh("mkdir -p b/1 b/2 b/3; touch b/1/x b/2/x b/3/x");
+    age();
+    rig.pass();
+    let whole = rig.tree();
+    let resume = || rig.sh(&format!("echo x >>b/{}/x", pauses.replace(pauses.get() + 1) + 1));
+    let error = rig.with(Untimed(|| {}, resume), Duration::ZERO).unwrap_err().to_string();
+    assert!(error.contains("\"b/3/x\"") && error.contains("max_pause: 5s"), "{error}");
+    rig.assert_holds(&whole);
 }
