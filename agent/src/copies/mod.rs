@@ -11,6 +11,7 @@ mod hooks;
 mod install;
 mod pass_limits;
 pub mod restic;
+mod restore_test;
 mod step;
 mod storage;
 pub mod swap;
@@ -86,6 +87,9 @@ impl Copies {
             Step::Sweep(mut step) => {
                 step.keep.extend(marks.list()?.into_iter().map(|mark| mark.mirror));
                 blocking(move || storage.sweep(Some(&owner), &step.keep)).await.map(|()| MirrorResult::default())
+            }
+            Step::Test(step) => {
+                Box::pin(restore_test::run(&context, &storage.open(&name, purpose, cancel).await?, &step)).await
             }
             Step::LookUp(step) => {
                 let complete = blocking(move || Ok(storage.look_up(step.mirrors))).await?;

@@ -9,8 +9,8 @@ use proto::v1::{ExecAction, TerminalSize};
 use std::io;
 use tokio::io::AsyncWrite;
 
-use super::RuntimeError;
 use super::pauses::Pauses;
+use super::{Identity, RuntimeError};
 
 pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
 
@@ -45,6 +45,17 @@ pub struct VolumeUser {
     pub can_write: bool,
 }
 
+/// A container for one command, with the image, environment and limits of another, but without its data and network.
+#[derive(Debug, Clone)]
+pub struct ScratchContainer<'a> {
+    /// The id of the other container.
+    pub model: String,
+    pub command: Vec<String>,
+    pub user: Option<String>,
+    /// The directory that stands in for each of these volumes.
+    pub volumes: &'a std::collections::BTreeMap<String, std::path::PathBuf>,
+}
+
 #[async_trait]
 pub trait ProcessControl: Send + Sync {
     async fn resize(&self, size: TerminalSize) -> Result<(), RuntimeError>;
@@ -75,6 +86,10 @@ pub trait ContainerAccess: Send + Sync {
     /// Our own and foreign containers that mount one of these volumes, by its name or by a path in its directory.
     async fn volume_users(&self, volumes: &[(String, std::path::PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError>;
     fn pauses(&self) -> &Pauses;
+    /// Returns its id.
+    async fn create_scratch(&self, identity: &Identity, wanted: &ScratchContainer<'_>) -> Result<String, RuntimeError>;
+    /// Also kills it, and removes its anonymous volumes.
+    async fn remove_scratch(&self, id: &str) -> Result<(), RuntimeError>;
     /// Renames the containers of a Docker Compose project, switches their restart policy off, and stops them,
     /// dependants first. May be repeated.
     async fn retire_compose(

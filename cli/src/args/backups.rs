@@ -32,6 +32,12 @@ pub enum BackupCommand {
     },
     /// Restore volumes from a snapshot, and keep a copy of their previous content
     Restore(BackupRestoreArgs),
+    /// Restore the newest snapshots into scratch directories, and run their `backup.test` checks
+    Test {
+        /// The project or volume to test [default: all volumes with a `backup` setting]
+        #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
+        subject: Option<BackupSubject>,
+    },
     /// Download the data in a backup target, and check its integrity
     Verify {
         /// The backup target to verify [default: all targets]
@@ -206,6 +212,7 @@ EXAMPLES
       --new-password-file offsite.password --env-file s3.env
   ctl backup run shop
   ctl backup list shop/pgdata
+  ctl backup test shop
   ctl backup restore shop
   ctl backup verify offsite
 

@@ -19,6 +19,7 @@ pub enum CopyCall {
     Promote(v1::PromoteVolumeRequest),
     PutTarget(v1::PutBackupTargetRequest),
     Backup(v1::RunBackupRequest),
+    Test(v1::TestBackupsRequest),
     Restore(v1::RestoreBackupRequest),
     Verify(v1::VerifyBackupsRequest),
 }
@@ -38,6 +39,7 @@ impl CopyCall {
             CopyCall::Promote(_) => "the promotion",
             CopyCall::PutTarget(_) => "adding the target",
             CopyCall::Backup(_) => "the backup",
+            CopyCall::Test(_) => "the restore test",
             CopyCall::Restore(_) => "the restore",
             CopyCall::Verify(_) => "the verification",
         }
@@ -68,6 +70,7 @@ impl Client {
             CopyCall::Promote(request) => copies.promote_volume(request).await,
             CopyCall::PutTarget(request) => copies.put_backup_target(request).await,
             CopyCall::Backup(request) => copies.run_backup(request).await,
+            CopyCall::Test(request) => copies.test_backups(request).await,
             CopyCall::Restore(request) => copies.restore_backup(request).await,
             CopyCall::Verify(request) => copies.verify_backups(request).await,
         };

@@ -440,6 +440,7 @@ fn volume(name: &str, scope: &Scope, snapshot: &v1::Snapshot) -> Result<Page, Fa
     page.field("Docker name", &volume.docker_name);
     page.field("Standby", volumes::last_copy(snapshot, &volume.standby));
     page.field("Backup", volumes::last_copy(snapshot, &volume.backup));
+    page.field("Restore test", volumes::last_restore_test(snapshot, volume));
     page.field("Problems", Vec::from_iter(volumes::copy_problems(volume)).join("\n"));
     let of = |key: &v1::ServiceKey| {
         format!("{}.{}, which mounts it at {} as an anonymous volume", full(key), volume.slot, volume.path)

@@ -47,17 +47,42 @@ pub fn last_copy(snapshot: &v1::Snapshot, status: &Option<v1::CopyStatus>) -> St
     status.taken_at_unix_ms.map_or("none yet".to_owned(), taken)
 }
 
-/// What is wrong with a volume's standby copy and backup.
+/// When a restore test last passed; empty for a volume without such tests.
+pub fn last_restore_test(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
+    let Some(status) = &volume.restore_test else { return String::new() };
+    let passed = status.taken_at_unix_ms.map(|at| format!("passed {}", ago(snapshot.at_unix_ms, at)));
+    match passed {
+        _ if status.problem.is_empty() => passed.unwrap_or("none yet".to_owned()),
+        Some(passed) => format!("failed (last {passed})"),
+        None => "failed".to_owned(),
+    }
+}
+
+/// What is wrong with a volume's standby copy, backup and restore test.
 pub fn copy_problems(volume: &v1::Volume) -> impl Iterator<Item = String> {
-    [("standby copy", &volume.standby), ("backup", &volume.backup)].into_iter().filter_map(|(what, status)| {
-        let problem = &status.as_ref()?.problem;
-        (!problem.is_empty()).then(|| one_line(&format!("{what} of {}: {problem}", title(volume))))
-    })
+    [("standby copy", &volume.standby), ("backup", &volume.backup), ("restore test", &volume.restore_test)]
+        .into_iter()
+        .filter_map(|(what, status)| {
+            let problem = &status.as_ref()?.problem;
+            (!problem.is_empty()).then(|| one_line(&format!("{what} of {}: {problem}", title(volume))))
+        })
 }
 
 pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let titles =
-        ["NAME", "STATE", "NODE", "DOCKER NAME", "SIZE", "OWNER", "AGE", "STANDBY", "BACKUP", "USED BY", "ALLOWED"];
+    let titles = [
+        "NAME",
+        "STATE",
+        "NODE",
+        "DOCKER NAME",
+        "SIZE",
+        "OWNER",
+        "AGE",
+        "STANDBY",
+        "BACKUP",
+        "RESTORE TEST",
+        "USED BY",
+        "ALLOWED",
+    ];
     let columns = if wide { titles.len() } else { titles.len() - 1 };
     let mut table = Table::new(&titles[..columns]);
     let or_dash = |text: String| if text.is_empty() { "-".to_owned() } else { text };
@@ -77,6 +102,7 @@ pub fn table(snapshot: &v1::Snapshot, wide: bool) -> Table {
             age_since(snapshot.at_unix_ms, volume.created_at_unix_ms).into(),
             last_copy(snapshot, &volume.standby).into(),
             last_copy(snapshot, &volume.backup).into(),
+            last_restore_test(snapshot, volume).into(),
             or_dash(users.join(", ")).into(),
             or_dash([&volume.shared_with[..], &volume.allowed_writers].concat().join(", ")).into(),
         ];

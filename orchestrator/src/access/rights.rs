@@ -187,6 +187,7 @@ calls! {
         GetBackupTargets     No  No  Yes No  No  No  Leader       GetBackupTargetsRequest |_| Nothing;
         ListBackups          No  No  Yes Own Own No  Leader       ListBackupsRequest      |r| Filter(&mut r.project);
         RunBackup            No  No  Yes Own No  No  LeaderWatch  RunBackupRequest        |r| Filter(&mut r.project);
+        TestBackups          No  No  Yes Own No  No  LeaderWatch  TestBackupsRequest      |r| Filter(&mut r.project);
         RestoreBackup        No  No  Yes No  No  No  LeaderWatch  RestoreBackupRequest    |_| Nothing;
         VerifyBackups        No  No  Yes No  No  No  LeaderWatch  VerifyBackupsRequest    |_| Nothing;
         AdoptBackups         No  No  Yes No  No  No  Leader       AdoptBackupsRequest     |_| Nothing;

@@ -42,6 +42,7 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
         needed: state.services_of(&key.project).any(|s| !s.removing && s.mounts(&volume.docker_name)),
         standby: copies::status(state, volume, CopyKind::Standby, wall).map(copy_status),
         backup: copies::status(state, volume, CopyKind::Backup, wall).map(copy_status),
+        restore_test: copies::status(state, volume, CopyKind::RestoreTest, wall).map(copy_status),
         ..shared_fields(state, key.node, &volume.docker_name)
     }
 }

@@ -13,9 +13,9 @@ use tonic::Status;
 use super::claims::Claim;
 use super::progress::Progress;
 use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags};
-use crate::engine::State;
 use crate::engine::copies::{Group, backup, origin, restore};
 use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
+use crate::engine::{CONTENTS, State};
 use crate::pki::salt::unsalted;
 use crate::restore::backup_file;
 
@@ -181,6 +181,11 @@ impl Copier {
             restore::destination(&self.state(), &project, &names, to, &target.location)
                 .map_err(Status::failed_precondition)
         };
+        let is_own = snapshot.provenance() != v1::BackupProvenance::Foreign
+            && snapshot.project == project.as_str()
+            && volumes.iter().all(|volume| volume.from == volume.docker_name);
+        let cause =
+            if is_own || self.state().version() < CONTENTS { SwitchCause::Restore } else { SwitchCause::Import };
         let name = format!("restore-{}", proto::digest::short_hash(&names));
         let mirror = Mirror { node: destination(to)?.node, name, generation: self.state().revision() };
         let busy =
@@ -195,7 +200,7 @@ impl Copier {
         match destination(Some(mirror.node))?.replaced {
             Some(group) => {
                 let way_back = restore::way_back(&self.state(), &group, mirror.node);
-                self.switch(&group, volumes, SwitchCause::Restore, progress, async { Ok(mirror.clone()) }).await?;
+                self.switch(&group, volumes, cause, progress, async { Ok(mirror.clone()) }).await?;
                 way_back.into_iter().for_each(|text| progress.say(text));
             }
             None => drop(self.install(&mirror, volumes, progress).await?),
@@ -211,7 +216,7 @@ fn in_series(state: &State, of: &str, lineage: Option<&str>) -> v1::ResticBackup
     v1::ResticBackup { series: series(state.epoch()), adopted_series, ..Default::default() }
 }
 
-fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::TaskHook>, Status> {
+pub(super) fn hooks(state: &State, group: &Group, hooks: &[BackupHook]) -> Result<Vec<v1::TaskHook>, Status> {
     let locate = |hook: &BackupHook| {
         let key = ServiceKey { project: group.project().clone(), service: hook.service.clone() };
         let task = backup::task_for(state, group, hook).ok_or_else(|| {

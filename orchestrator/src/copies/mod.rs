@@ -13,6 +13,7 @@ mod backups;
 mod claims;
 mod listing;
 mod progress;
+mod restore_test;
 mod schedule;
 mod snapshot_tags;
 mod switch;
@@ -56,7 +57,7 @@ pub struct Copier {
 }
 
 /// A good copy, and what has gone wrong around it.
-type Copied = Result<(GoodCopy, Vec<String>), Status>;
+pub(crate) type Copied = Result<(GoodCopy, Vec<String>), Status>;
 
 impl Copier {
     pub fn new(raft: RaftHandle, switchboard: Switchboard, sealer: Arc<Sealer>, clock: Arc<dyn Clock>) -> Copier {

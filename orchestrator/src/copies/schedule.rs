@@ -20,7 +20,7 @@ use super::claims::{Claim, Claims};
 use super::progress::Progress;
 use super::{Copier, NO_MIRROR};
 use crate::engine::State;
-use crate::engine::copies::{self, Group, Work, standby};
+use crate::engine::copies::{self, Group, Work, restore_test, standby};
 use crate::engine::model::copies::{CopyChange, CopyKind};
 use crate::leading;
 
@@ -90,6 +90,7 @@ impl Copier {
         let claims = match &work {
             Work::Standby(group, _) => self.turn(group, CopyKind::Standby)?,
             Work::Backup(group, _) => self.turn(group, CopyKind::Backup)?,
+            Work::TestRestore(group, _) => vec![self.claims.try_claim(&restore_test::turn_of(group.project()))?],
             Work::Promote(promotion) => vec![self.claims.try_claim(&promotion.group.mirror_name("promote"))?],
             Work::DropStandby(group) => vec![self.claims.try_claim(&group.mirror_name("drop"))?],
             Work::SaveState(target) => vec![self.claims.try_claim(&format!("state-{target}"))?],
@@ -113,6 +114,9 @@ impl Copier {
         match work {
             Work::Standby(group, to) => self.renew_standby(&group, to).await.map(drop),
             Work::Backup(group, policy) => self.back_up(&group, &policy, &Progress::default()).await.map(drop),
+            Work::TestRestore(group, target) => {
+                self.test_restore(&group, &target, &Progress::default()).await.map(drop)
+            }
             Work::SaveState(target) => self.save_state(&target, &Progress::default()).await.map(drop),
             Work::DropStandby(group) => self.commit(CopyChange::DropStandby { set: group.set() }).await,
             Work::Promote(found) => {

@@ -36,6 +36,8 @@ pub const PREVIOUS_OF: &str = "wherry.previous-of";
 pub const INCOMING: &str = "wherry.incoming";
 /// On a container that never runs and only keeps a volume from being pruned: the node's id.
 pub const HOLDER: &str = "wherry.holder";
+/// On a container that checks a restored backup: the node's id.
+pub const RESTORE_TEST: &str = "wherry.restore-test";
 /// The id of the image that the agent created the container from.
 pub const IMAGE: &str = "wherry.image";
 /// The address that the agent gave the container.

@@ -38,7 +38,7 @@ states! {
         RolloutStuck = "rollout-stuck", OutOfMemory = "out-of-memory", CrashLoop = "crash-loop",
         NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
         PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
-        JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed",
+        JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed", RestoreTestFailed = "restore-test-failed",
         ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
         AlertsDropped = "alerts-dropped"
     }

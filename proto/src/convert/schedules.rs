@@ -2,7 +2,8 @@
 
 use super::ConvertError;
 use crate::spec::{
-    BackupHook, BackupPolicy, Concurrency, CopyPolicy, Cron, JobSchedule, JobSpec, Retention, StandbyPolicy,
+    BackupHook, BackupPolicy, Concurrency, CopyPolicy, Cron, JobSchedule, JobSpec, RestoreTest, Retention,
+    StandbyPolicy,
 };
 use crate::v1;
 
@@ -13,6 +14,15 @@ mirror!(JobSchedule { cron: message, concurrency: word_or_default, skips_missed:
 mirror!(JobSpec { schedules: list, forbids_manual: same, timeout_ms: same, retries: same, every_node: same });
 mirror!(CopyPolicy { standby: message_if, backup: message_if, max_pause_ms: same });
 mirror!(StandbyPolicy { every_ms: same, max_age_ms: same });
-mirror!(BackupPolicy { schedule: message, target: same, keep: part, before: list, after: list, exclude: same });
+mirror!(BackupPolicy {
+    schedule: message,
+    target: same,
+    keep: part,
+    before: list,
+    after: list,
+    exclude: same,
+    test: message_if
+});
+mirror!(RestoreTest { schedule: message, check: message_if });
 mirror!(Retention { last: same, hourly: same, daily: same, weekly: same, monthly: same, yearly: same });
 mirror!(BackupHook { service: text, command: same, user: same, timeout_ms: same });

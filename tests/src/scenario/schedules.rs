@@ -7,7 +7,7 @@ use orchestrator::engine::model::copies::{
 use orchestrator::engine::{Command, Outcome, jobs};
 use proto::id::BlobDigest;
 use proto::revision::Wall;
-use proto::spec::{BackupPolicy, CopyPolicy, StandbyPolicy};
+use proto::spec::{BackupPolicy, CopyPolicy, RestoreTest, StandbyPolicy};
 
 use super::spec::{cron, ms};
 use super::{Done, World, pairs};
@@ -21,6 +21,10 @@ pub(super) fn policy(options: &[&str]) -> Result<CopyPolicy, String> {
             "backup" => {
                 policy.backup =
                     Some(BackupPolicy { schedule: cron(value), target: "far".to_owned(), ..Default::default() })
+            }
+            "test" => {
+                let backup = policy.backup.as_mut().ok_or("`test` follows `backup`")?;
+                backup.test = Some(RestoreTest { schedule: cron(value), check: None });
             }
             other => return Err(format!("no option `{other}`")),
         }
@@ -83,7 +87,10 @@ impl World {
             _ => return Err("no such command".to_owned()),
         }
         for (_, event) in self.state.clone().events_after(seen) {
-            if ["job-", "standby-", "backup-", "volume-"].iter().any(|kind| event.kind.starts_with(kind)) {
+            if ["job-", "standby-", "backup-", "restore-test-", "volume-"]
+                .iter()
+                .any(|kind| event.kind.starts_with(kind))
+            {
                 self.say(format!("{} {}: {}", event.subject, event.kind, event.message));
             }
         }
@@ -118,6 +125,7 @@ impl World {
                 (group, CopyKind::Standby, CopyPlace::Mirror(mirror))
             }
             Work::Backup(group, policy) => (group, CopyKind::Backup, CopyPlace::Target(policy.target)),
+            Work::TestRestore(group, target) => (group, CopyKind::RestoreTest, CopyPlace::Target(target)),
             Work::DropStandby(group) => {
                 self.say(format!("drops the standby copy of {}", group.title()));
                 return self.change_copies(CopyChange::DropStandby { set: group.set() });

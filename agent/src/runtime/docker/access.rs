@@ -18,10 +18,10 @@ use tokio::time::{Instant, sleep};
 use tokio_util::io::ReaderStream;
 
 use super::super::access::{
-    AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput, VolumeUser,
+    AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput, ScratchContainer, VolumeUser,
 };
 use super::super::pauses::Pauses;
-use super::super::{RuntimeError, translate};
+use super::super::{Identity, RuntimeError, translate};
 use super::exec::{EXEC, ended};
 use super::failure::Object;
 use super::{DockerRuntime, hijack, plain, process};
@@ -136,6 +136,14 @@ impl ContainerAccess for DockerRuntime {
 
     fn pauses(&self) -> &Pauses {
         &self.shared.pauses
+    }
+
+    async fn create_scratch(&self, identity: &Identity, wanted: &ScratchContainer<'_>) -> Result<String, RuntimeError> {
+        Box::pin(self.scratch_created(identity, wanted)).await
+    }
+
+    async fn remove_scratch(&self, id: &str) -> Result<(), RuntimeError> {
+        self.scratch_gone(id).await
     }
 
     async fn retire_compose(

@@ -18,6 +18,7 @@ mod logs;
 mod network;
 mod plain;
 mod process;
+mod scratch;
 mod volumes;
 
 use super::translate;
@@ -381,7 +382,7 @@ impl ContainerRuntime for DockerRuntime {
         self.keep_holders(identity, names).await
     }
     async fn clear_unfinished_copies(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
-        self.clear_incoming(identity, before).await
+        self.clear_scratch(identity, before).await.and(self.clear_incoming(identity, before).await)
     }
     async fn remove_held_volume(&self, node: proto::id::NodeId, name: &str) -> Result<(), RuntimeError> {
         let _alone = self.shared.volume_changes.lock().await;

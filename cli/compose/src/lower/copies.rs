@@ -7,7 +7,7 @@ use std::time::Duration;
 use proto_model::id::ServiceName;
 use proto_model::spec::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy, CopyProblem, MAX_PAUSE_MS,
-    ProjectSpec, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, copy_problems,
+    ProjectSpec, RestoreTest, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy, copy_problems,
     is_path_in_volume,
 };
 use proto_model::syntax::is_docker_name;
@@ -118,8 +118,28 @@ fn backup(cx: &mut Context<'_>, field: &Field<'_>, scope: &Scope<'_>) -> Option<
     let [before, after] =
         ["before", "after"].map(|key| keys.take(key).map(|f| hooks(cx, &f, scope)).unwrap_or_default());
     let exclude = keys.take("exclude").map(|f| excluded_paths(cx, &f)).unwrap_or_default();
+    // A mistake in `timezone` is reported once.
+    let timezone = timezone.filter(|_| schedule.is_some());
+    let test = keys.take("test").and_then(|f| restore_test(cx, &f, timezone.as_ref(), scope));
+    if let Some((_, empty)) = keys.all().find(|(key, field)| *key == "test" && field.node.value == Value::Null) {
+        cx.empty(&empty, "add `schedule` under this key, or remove the key");
+    }
     keys.finish(cx, &[]);
-    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after, exclude })
+    Some(BackupPolicy { schedule: schedule?, target: target?, keep, before, after, exclude, test })
+}
+
+fn restore_test(
+    cx: &mut Context<'_>,
+    field: &Field<'_>,
+    timezone: Option<&Field<'_>>,
+    scope: &Scope<'_>,
+) -> Option<RestoreTest> {
+    let mut keys = cx.map_or(field, "a map with `schedule` and `check`")?;
+    let schedule = required(cx, &mut keys, "schedule", "write `schedule: \"0 5 * * 0\"`")
+        .and_then(|f| triggers::cron(cx, &f, timezone));
+    let check = keys.take("check").and_then(|f| hook(cx, &f, scope));
+    keys.finish(cx, &[]);
+    Some(RestoreTest { schedule: schedule?, check })
 }
 
 fn one_or_many<'a>(cx: &mut Context<'_>, field: &Field<'a>) -> Vec<Field<'a>> {

@@ -24,6 +24,7 @@ volumes:
         before: dump > /data/dump
         after: [{command: [echo, done], service: reader, user: app, timeout: 5s}]
         exclude: [./cache/, logs/old]
+        test: {schedule: '@weekly', check: test -s /data/dump}
 ";
 
 #[test]
@@ -47,6 +48,9 @@ fn every_setting_reaches_the_spec_and_has_its_line() {
         backup.after,
         [BackupHook { user: Some("app".into()), timeout_ms: Some(5_000), ..hook("reader", &["echo", "done"]) }]
     );
+    let test = backup.test.as_ref().unwrap();
+    assert_eq!(test.schedule.to_string(), "@weekly (Asia/Tokyo)");
+    assert_eq!(test.check, Some(hook("db", &["/bin/sh", "-c", "test -s /data/dump"])));
     for (path, line) in [("standby", 9), ("max_pause", 10), ("backup.schedule", 12), ("backup.to", 14)] {
         assert_eq!(loaded.spans.locate(&format!("volumes.data.x-wherry.{path}")).unwrap().line, line);
     }

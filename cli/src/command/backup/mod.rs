@@ -24,6 +24,11 @@ pub async fn run(session: &mut Session, command: &BackupCommand) -> Result<Exit,
         BackupCommand::Restore(args) => Box::pin(restore::run(session, args)).await,
         BackupCommand::Verify { target, quick } => verify(session, target.as_deref(), *quick).await,
         BackupCommand::Adopt { yes } => adopt(session, *yes).await,
+        BackupCommand::Test { subject } => {
+            let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
+            let client = session.client().await?;
+            follow(session, &client, CopyCall::Test(v1::TestBackupsRequest { project, volume })).await
+        }
         BackupCommand::Run { subject } => {
             let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
             let client = session.client().await?;

@@ -48,6 +48,7 @@ impl copies_server::Copies for FakeCopies {
     type PromoteVolumeStream = Progress;
     type PutBackupTargetStream = Progress;
     type RunBackupStream = Progress;
+    type TestBackupsStream = Progress;
     type RestoreBackupStream = Progress;
     type VerifyBackupsStream = Progress;
 
@@ -65,6 +66,10 @@ impl copies_server::Copies for FakeCopies {
 
     async fn run_backup(&self, request: Request<v1::RunBackupRequest>) -> Answer<Progress> {
         self.answer(CopyCall::Backup(request.into_inner()))
+    }
+
+    async fn test_backups(&self, request: Request<v1::TestBackupsRequest>) -> Answer<Progress> {
+        self.answer(CopyCall::Test(request.into_inner()))
     }
 
     async fn restore_backup(&self, request: Request<v1::RestoreBackupRequest>) -> Answer<Progress> {

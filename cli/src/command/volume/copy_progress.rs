@@ -51,7 +51,7 @@ pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> 
 
 fn after_unknown_outcome(ctl: &CommandLine, call: &CopyCall) -> String {
     let look = match call {
-        CopyCall::Verify(_) => return "run the command again".to_owned(),
+        CopyCall::Verify(_) | CopyCall::Test(_) => return "run the command again".to_owned(),
         CopyCall::PutTarget(_) => command!("backup target list"),
         CopyCall::Backup(_) => command!("backup list"),
         CopyCall::Move(_) | CopyCall::Promote(_) | CopyCall::Restore(_) => command!("volume list"),

@@ -201,6 +201,8 @@ pub struct Volume {
     standby: Option<CopyStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<CopyStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore_test: Option<CopyStatus>,
 }
 
 #[derive(Debug, Clone, Serialize)]
@@ -423,6 +425,7 @@ impl From<&v1::Volume> for Volume {
             size_is_partial: v.size.is_some_and(|size| size.partial),
             standby: v.standby.as_ref().map(CopyStatus::from),
             backup: v.backup.as_ref().map(CopyStatus::from),
+            restore_test: v.restore_test.as_ref().map(CopyStatus::from),
             created_at: rfc3339(v.created_at_unix_ms),
         }
     }

@@ -56,7 +56,8 @@ fn forget_backups(state: &mut State, name: &str) {
     let saved =
         state.volumes().filter(|volume| volume.backups.last_good.as_ref().is_some_and(|copy| copy.place == place));
     for key in Vec::from_iter(saved.map(|volume| volume.key.clone())) {
-        *Arc::make_mut(&mut state.volumes[&key]).backups = Default::default();
+        let volume = Arc::make_mut(&mut state.volumes[&key]);
+        (volume.backups, volume.restore_tests) = Default::default();
     }
 }
 

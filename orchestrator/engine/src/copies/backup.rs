@@ -66,7 +66,7 @@ pub(super) fn due_policy(
         && group.is_outdated(CopyKind::Backup)
         && group.volumes().iter().all(|volume| volume.backups.failure.is_none())
         && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook));
-    let keep = if is_early { Retention::default() } else { policy.keep };
+    let keep = if group.is_outdated(CopyKind::Backup) { Retention::default() } else { policy.keep };
     let is_possible = || check_group(state, group, &policy.target).is_ok();
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
 }
@@ -124,9 +124,11 @@ pub fn check_complete(state: &State, group: &Group) -> Result<(), String> {
 pub(crate) fn wanted_since(state: &State, volume: &Volume, kind: CopyKind) -> Wall {
     let asks = |release: &&Release| {
         let policy = release.spec.copies.get(&volume.key.name);
-        policy.is_some_and(
-            |policy| if kind == CopyKind::Backup { policy.backup.is_some() } else { policy.standby.is_some() },
-        )
+        policy.is_some_and(|policy| match kind {
+            CopyKind::Standby => policy.standby.is_some(),
+            CopyKind::Backup => policy.backup.is_some(),
+            CopyKind::RestoreTest => policy.backup.as_ref().is_some_and(|backup| backup.test.is_some()),
+        })
     };
     let releases = state.project(&volume.key.project).into_iter().flat_map(|project| &project.releases);
     releases.rev().take_while(asks).last().map_or(volume.created_at, |release| release.at.max(volume.created_at))
@@ -141,7 +143,7 @@ pub fn state_due(target: &BackupTarget, wall: Wall) -> Option<Wall> {
     next(target.state_schedule.as_ref()?, &target.state_backups, target.created_at, wall)
 }
 
-fn next(cron: &Cron, log: &CopyLog, since: Wall, wall: Wall) -> Option<Wall> {
+pub(super) fn next(cron: &Cron, log: &CopyLog, since: Wall, wall: Wall) -> Option<Wall> {
     let last = log.last_good.as_ref().map_or(since, |copy| copy.taken_at);
     if last.0 > wall.0.saturating_add(SKEW_MS) {
         return Some(wall);

@@ -12,6 +12,7 @@ pub mod notices;
 pub mod origin;
 pub mod promotion;
 pub mod restore;
+pub mod restore_test;
 pub mod standby;
 
 use proto_model::id::NodeId;
@@ -30,7 +31,8 @@ pub enum Work {
     Standby(Group, NodeId),
     DropStandby(Group),
     Backup(Group, BackupPolicy),
-    /// With the name of the target.
+    /// With the name of the target, as is the next.
+    TestRestore(Group, String),
     SaveState(String),
 }
 
@@ -63,6 +65,9 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
         return work;
     }
     for (group, policy) in backup::all(state) {
+        if restore_test::is_due(state, &group, &policy.target, now, wall) {
+            work.push(Work::TestRestore(group.clone(), policy.target.clone()));
+        }
         let policy = backup::due_policy(state, &group, policy, now, wall);
         work.extend(policy.map(|policy| Work::Backup(group, policy)));
     }

@@ -28,11 +28,17 @@ pub struct CopyStatus {
 }
 
 impl CopyStatus {
-    pub(super) fn age(&self, wall: Wall) -> String {
+    pub(super) fn age(&self, kind: CopyKind, wall: Wall) -> String {
         match &self.last_good {
-            Some(copy) if self.is_outdated => {
+            Some(test) if kind == CopyKind::RestoreTest => {
+                format!("a restore last worked {}", ago(test.taken_at, wall))
+            }
+            None if kind == CopyKind::RestoreTest => "no test has passed yet".to_owned(),
+            // An outdated standby copy has that as its problem.
+            Some(copy) if self.is_outdated && kind == CopyKind::Backup => {
                 format!("the last copy was taken {}, before the data was replaced", ago(copy.taken_at, wall))
             }
+            Some(copy) if self.is_outdated => format!("the last copy was taken {}", ago(copy.taken_at, wall)),
             Some(copy) => format!("the last good copy was taken {}", ago(copy.taken_at, wall)),
             None => "there is no copy yet".to_owned(),
         }
@@ -46,6 +52,14 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         return Some(of_standby(state, volume, policy.standby?.max_age_ms(), wall));
     }
     let policy = policy.backup.as_ref()?;
+    if kind == CopyKind::RestoreTest {
+        let (log, is_scheduled) = (&volume.restore_tests, policy.test.is_some());
+        // Nothing would end the failure of a test that has no schedule.
+        let problem = log.failure.as_ref().filter(|_| is_scheduled).map(|failure| failure.cause.clone());
+        let (place, last_good) = (policy.target.clone(), log.last_good.clone());
+        let status = CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false };
+        return (is_scheduled || status.last_good.is_some()).then_some(status);
+    }
     let place = match volume.backups.last_good.as_ref().map(|copy| &copy.place) {
         Some(CopyPlace::Target(name)) => name.clone(),
         _ => policy.target.clone(),
@@ -79,7 +93,7 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
     };
     let is_outdated = last_good.is_some() && volume.is_outdated(CopyKind::Standby);
     let late = match &last_good {
-        Some(_) if is_outdated => Some(standby::OUTDATED.to_owned()),
+        Some(_) if is_outdated => Some(promotion::OUTDATED.to_owned()),
         Some(copy) => (copy.age_ms(state.clock(), wall) > max_age_ms)
             .then(|| format!("the standby copy is older than its `max_age` of {}", span(max_age_ms))),
         None if let Some(node) = node.filter(|_| log.is_missing) => {
@@ -174,14 +188,14 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
             }
             continue;
         }
-        for kind in [CopyKind::Standby, CopyKind::Backup] {
+        for kind in CopyKind::ALL {
             let Some(status) = status(state, volume, kind, wall) else { continue };
             let problem = status.problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
             told.detail.push(format!(
                 "{} of volume `{}`: {}{problem}",
                 kind.as_str(),
                 volume.key.name,
-                status.age(wall)
+                status.age(kind, wall)
             ));
         }
     }

@@ -68,6 +68,8 @@ pub struct CopyFailure {
 pub enum CopyKind {
     Standby,
     Backup,
+    /// Its `GoodCopy` tells when the test passed, and the size of the snapshot.
+    RestoreTest,
 }
 
 /// A restic repository.
@@ -166,14 +168,21 @@ pub enum CopyChange {
 pub enum SwitchCause {
     Move,
     Promotion,
+    /// From a snapshot of these volumes.
     Restore,
+    /// From a snapshot of other volumes, or of another cluster.
+    Import,
 }
 
 impl CopyChange {
     /// The oldest version of State that has this change.
     pub fn version(&self) -> u32 {
         match self {
-            CopyChange::AdoptSnapshots | CopyChange::Replace { .. } | CopyChange::StandbyReported { .. } => CONTENTS,
+            CopyChange::Copied { kind: CopyKind::RestoreTest, .. }
+            | CopyChange::Switch { cause: SwitchCause::Import, .. }
+            | CopyChange::AdoptSnapshots
+            | CopyChange::Replace { .. }
+            | CopyChange::StandbyReported { .. } => CONTENTS,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,
         }
@@ -209,10 +218,13 @@ impl GoodCopy {
 }
 
 impl CopyKind {
+    pub const ALL: [CopyKind; 3] = [CopyKind::Standby, CopyKind::Backup, CopyKind::RestoreTest];
+
     pub fn as_str(self) -> &'static str {
         match self {
             CopyKind::Standby => "standby",
             CopyKind::Backup => "backup",
+            CopyKind::RestoreTest => "restore-test",
         }
     }
 }

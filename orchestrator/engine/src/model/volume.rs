@@ -103,6 +103,8 @@ pub struct Volume {
     pub standby: Box<CopyLog>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub backups: Box<CopyLog>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restore_tests: Box<CopyLog>,
     /// Of a volume with backups: its data was restored, or is older than this record. So it has not started empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_inherited_data: bool,
@@ -116,6 +118,7 @@ impl Volume {
         match kind {
             CopyKind::Standby => &self.standby,
             CopyKind::Backup => &self.backups,
+            CopyKind::RestoreTest => &self.restore_tests,
         }
     }
 

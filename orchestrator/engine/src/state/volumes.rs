@@ -31,6 +31,7 @@ impl State {
             content: Default::default(),
             standby: Box::default(),
             backups: Box::default(),
+            restore_tests: Box::default(),
             created_at: self.wall,
             modified: self.revision,
         }

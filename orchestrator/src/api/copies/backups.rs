@@ -1,4 +1,4 @@
-//! `ListBackups`, `RunBackup`, `RestoreBackup` and `VerifyBackups`.
+//! `ListBackups`, `RestoreBackup` and `VerifyBackups`.
 
 use futures_util::future::join_all;
 use proto::convert::parsed;
@@ -16,7 +16,7 @@ use crate::api::refusal::wrong_field;
 use crate::api::{Answer, Api};
 use crate::copies::{Restore, cut_list, volume_labels};
 use crate::engine::State;
-use crate::engine::copies::{Group, backup};
+use crate::engine::copies::backup;
 
 /// The server ends every unary call after 30 s.
 const LIST_WITHIN: Duration = Duration::from_secs(25);
@@ -77,54 +77,6 @@ pub(super) async fn verify(api: &Api, call: &CallContext, request: v1::VerifyBac
             if request.quick { "structure" } else { "data" },
             names.join(", ")
         ))
-    })
-}
-
-pub(super) async fn run(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
-    let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
-    let is_meant = |group: &Group| {
-        (project.is_empty() || group.project().as_str() == project)
-            && (volume.is_empty() || group.contains(&state.data_called(group.project(), &volume)))
-    };
-    let groups = Vec::from_iter(backup::all(&state).into_iter().filter(|(group, _)| is_meant(group)));
-    let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin();
-    let targets = state.backup_targets().filter(|(_, target)| saves_state && target.state_schedule.is_some());
-    let targets = Vec::from_iter(targets.map(|(name, _)| name.clone()));
-    if groups.is_empty() && targets.is_empty() {
-        return Err(Status::failed_precondition(
-            "no matching volume has backups configured; add `x-wherry: {backup: {schedule: ..., to: TARGET}}` to \
-             the volume in the Compose file, then run `ctl apply`",
-        ));
-    }
-    api.audit_copy(call, &project, format!("volume/{}", if volume.is_empty() { "*" } else { &volume }), String::new())
-        .await?;
-    api.with_progress(async move |api, progress| {
-        let mut outcomes = Vec::new();
-        for (group, policy) in groups {
-            let what = format!("{} to {}", group.title(), policy.target);
-            progress.say(format!("saving {what}"));
-            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy, &progress)).await));
-        }
-        for target in targets {
-            let what = format!("the cluster's state to {target}");
-            progress.say(format!("saving {what}"));
-            outcomes.push((what, progress.cancellable(api.copier.save_state(&target, &progress)).await));
-        }
-        outcomes
-            .iter()
-            .flat_map(|(_, outcome)| outcome)
-            .flat_map(|(_, warnings)| warnings)
-            .for_each(|warning| progress.warn(warning.clone()));
-        let sentences = outcomes.iter().map(|(what, outcome)| match outcome {
-            Ok(_) => format!("saved {what}"),
-            Err(status) => format!("could not save {what}: {}", status.message()),
-        });
-        let text = Vec::from_iter(sentences).join("; ");
-        if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) {
-            Ok(text)
-        } else {
-            Err(Status::failed_precondition(text))
-        }
     })
 }
 

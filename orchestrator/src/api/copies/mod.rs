@@ -2,6 +2,7 @@
 
 mod backups;
 mod moves;
+mod runs;
 mod targets;
 
 use proto::v1;
@@ -29,6 +30,7 @@ impl Copies for Api {
     type PromoteVolumeStream = Progressing;
     type PutBackupTargetStream = Progressing;
     type RunBackupStream = Progressing;
+    type TestBackupsStream = Progressing;
     type RestoreBackupStream = Progressing;
     type VerifyBackupsStream = Progressing;
 
@@ -49,7 +51,12 @@ impl Copies for Api {
 
     async fn run_backup(&self, request: Request<v1::RunBackupRequest>) -> Answer<Progressing> {
         let (call, request) = admit_change(request)?;
-        backups::run(self, &call, request).await
+        runs::back_up(self, &call, request).await
+    }
+
+    async fn test_backups(&self, request: Request<v1::TestBackupsRequest>) -> Answer<Progressing> {
+        let (call, request) = admit_change(request)?;
+        runs::test(self, &call, request).await
     }
 
     async fn restore_backup(&self, request: Request<v1::RestoreBackupRequest>) -> Answer<Progressing> {

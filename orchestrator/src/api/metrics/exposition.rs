@@ -111,13 +111,28 @@ const OF_COPIES: &[Family<v1::CopyStatus>] = &[
     ("wherry_copy_ok", "0 if the latest backup or standby copy failed or is overdue.", |c| c.problem.is_empty().into()),
 ];
 
+const OF_RESTORE_TESTS: &[Family<v1::CopyStatus>] = &[
+    (
+        "wherry_restore_test_last_success_timestamp_seconds",
+        "Unix time at which a restore test of the volume's backup last passed; 0 if none has.",
+        |c| c.taken_at_unix_ms() as f64 / 1e3,
+    ),
+    ("wherry_restore_test_ok", "0 if the latest restore test of the volume's backup failed.", |c| {
+        c.problem.is_empty().into()
+    }),
+];
+
 pub(super) fn copies(volumes: &[v1::Volume], targets: &[v1::BackupTarget]) -> String {
     let of_volumes = volumes.iter().flat_map(|v| {
         let labels = |kind| Labels::of("kind", kind).and("project", &v.project).and("volume", &v.name);
         [(labels("standby"), &v.standby), (labels("backup"), &v.backup)]
     });
     let of_state = targets.iter().map(|t| (Labels::of("kind", "state").and("target", &t.name), &t.state_backup));
+    let tested = volumes
+        .iter()
+        .filter_map(|v| Some((Labels::of("project", &v.project).and("volume", &v.name), v.restore_test.as_ref()?)));
     render(OF_COPIES, of_volumes.chain(of_state).filter_map(|(labels, status)| Some((labels, status.as_ref()?))))
+        + &render(OF_RESTORE_TESTS, tested)
 }
 
 const OF_EXPORTS: &[Family<v1::ExportSummary>] = &[

@@ -72,12 +72,12 @@ fn of_copies(policy: &CopyPolicy) -> Option<String> {
     }
     let backup = policy.backup.as_ref()?;
     let mut lists = [&backup.before, &backup.after].into_iter();
-    if lists.any(|hooks| hooks.len() > BACKUP_HOOKS_MAX || hooks.iter().any(|hook| hook.command.is_empty())) {
+    if lists.any(|hooks| hooks.len() > BACKUP_HOOKS_MAX) || backup.hooks().any(|hook| hook.command.is_empty()) {
         return Some(format!("can have at most {BACKUP_HOOKS_MAX} hooks of each kind, and each hook needs a command"));
     } else if backup.exclude.len() > BACKUP_EXCLUDES_MAX || !backup.exclude.iter().all(|path| is_path_in_volume(path)) {
         return Some(format!("can exclude at most {BACKUP_EXCLUDES_MAX} paths, each relative and without wildcards"));
     } else if !proto::syntax::is_docker_name(&backup.target) {
         return Some("needs the name of a backup target".to_owned());
     }
-    of_cron(&backup.schedule)
+    of_cron(&backup.schedule).or_else(|| of_cron(&backup.test.as_ref()?.schedule))
 }

@@ -48,6 +48,17 @@ pub struct BackupPolicy {
     /// Paths in the volume that are left out. See `is_path_in_volume`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub exclude: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub test: Option<RestoreTest>,
+}
+
+/// When the newest snapshot is restored into a scratch directory, to prove that it can be.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreTest {
+    pub schedule: Cron,
+    /// Runs on the restored data, in a container like its service's that has no network.
+    pub check: Option<BackupHook>,
 }
 
 /// How many snapshots are kept, as in `restic forget`. If all are 0, all snapshots are kept.
@@ -71,6 +82,13 @@ pub struct BackupHook {
     pub user: Option<String>,
     /// `None` means `BACKUP_HOOK_DEFAULT_MS`.
     pub timeout_ms: Option<u64>,
+}
+
+impl BackupPolicy {
+    /// All commands, with the check of a restore test.
+    pub fn hooks(&self) -> impl Iterator<Item = &BackupHook> {
+        self.before.iter().chain(&self.after).chain(self.test.iter().flat_map(|test| &test.check))
+    }
 }
 
 impl StandbyPolicy {

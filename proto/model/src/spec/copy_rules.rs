@@ -1,6 +1,6 @@
 //! Which volumes can have standby copies and backups. `ctl check` and the server both ask here.
 
-use super::{OnLost, ProjectSpec, ServiceMode, ServiceSpec};
+use super::{BackupPolicy, OnLost, ProjectSpec, ServiceMode, ServiceSpec};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyProblem {
@@ -62,7 +62,7 @@ fn of_services(spec: &ProjectSpec, key: &str) -> Option<(String, &'static str)> 
             return Some((message, "write `on_lost: fence`, or remove `on_lost`"));
         }
     }
-    let mut hooks = policy.backup.iter().flat_map(|backup| backup.before.iter().chain(&backup.after));
+    let mut hooks = policy.backup.iter().flat_map(BackupPolicy::hooks);
     let stray = hooks.find(|hook| spec.services.get(&hook.service).is_some_and(|s| !mounts(s) || s.job.is_some()))?;
     Some((
         format!("a backup hook cannot run in `{}`, which is a job or does not mount this volume", stray.service),

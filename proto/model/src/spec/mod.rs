@@ -39,8 +39,8 @@ pub use container::{
 };
 pub use copies::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy,
-    MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS, StandbyPolicy,
-    is_path_in_volume,
+    MAX_PAUSE_DEFAULT_MS, MAX_PAUSE_MS, RestoreTest, Retention, STANDBY_EVERY_DEFAULT_MS, STANDBY_EVERY_MS,
+    StandbyPolicy, is_path_in_volume,
 };
 pub use copy_rules::{CopyProblem, copy_problems};
 pub use discovery_rules::{DiscoveryProblem, discovery_problems};

@@ -351,6 +351,7 @@ pub fn copy_policy() -> CopyPolicy {
             before: vec![hook("/dump")],
             after: vec![hook("/clean")],
             exclude: vec!["cache".to_owned()],
+            test: Some(super::RestoreTest { schedule: nightly(), check: Some(hook("/check")) }),
         }),
         max_pause_ms: Some(2_000),
     }

@@ -22,6 +22,7 @@ const ADDED: &[(&str, u32)] = &[
     ("copies.*.backup.keep", 11),
     ("copies.*.backup.schedule", 11),
     ("copies.*.backup.target", 11),
+    ("copies.*.backup.test", 12),
     ("copies.*.max_pause_ms", 11),
     ("copies.*.standby", 11),
     ("directories", 11),

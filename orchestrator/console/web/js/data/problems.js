@@ -84,7 +84,7 @@ export function problemsOf(snapshot) {
 
 /** @param {Api.Snapshot} snapshot @param {Api.Alert} alert @param {Api.Service} [subject] @returns {Problem} */
 function ofAlert(snapshot, alert, subject) {
-  const isOfData = /^(standby|backup)-/.test(alert.kind);
+  const isOfData = /^(standby|backup|restore-test)-/.test(alert.kind);
   const service = alert.kind === "rolled-back" ? rolledBack(snapshot, alert) : isOfData ? undefined : subject;
   let address = "#/hosts";
   if (service) address = serviceAddress(service.key);
@@ -139,9 +139,9 @@ function ofRoute({ name, urls, service, state, cause, next }) {
 }
 
 /** @param {Api.Volume} volume @returns {Problem[]} */
-function ofVolume({ project, name, state, standby, backup }) {
+function ofVolume({ project, name, state, standby, backup, restore_test: test }) {
   const id = `${project}/${name}`;
-  const cause = standby?.problem || backup?.problem || "";
+  const cause = standby?.problem || backup?.problem || test?.problem || "";
   const shared = { id, cause, project, command: "ctl volume list", address: "#/volumes" };
   if (state === "missing") return [{ ...shared, state, summary: `volume ${id} is missing` }];
   return cause ? [{ ...shared, state: "warning", summary: `a copy of volume ${id} has a problem` }] : [];

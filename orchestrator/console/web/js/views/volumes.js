@@ -50,8 +50,9 @@ export function open({ signal }) {
           "Used by": (volume) => users(snapshot, volume),
           "Standby copy": ({ standby }) => lastCopy(standby),
           Backup: ({ backup }) => lastCopy(backup),
-          Problem: ({ standby, backup }) =>
-            lines([standby, backup].flatMap((copy) => (copy?.problem ? [prose(copy.problem)] : []))),
+          "Restore last worked": ({ restore_test: test }) => lastCopy(test && { ...test, place: "" }),
+          Problem: ({ standby, backup, restore_test: test }) =>
+            lines([standby, backup, test].flatMap((copy) => (copy?.problem ? [prose(copy.problem)] : []))),
         },
         wide: ["Problem"],
         none: empty("No volumes yet", "A volume appears here when a service first mounts it."),

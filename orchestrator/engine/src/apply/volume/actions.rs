@@ -238,7 +238,8 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
         let uid = state.uid();
         let has_data = !state.is_missing(chosen) && state.found(key.node, name).is_some_and(|found| !found.is_empty);
         update(state, key, |volume| {
-            (volume.uid, volume.backups, volume.has_inherited_data) = (uid, Box::default(), has_data)
+            (volume.uid, volume.has_inherited_data) = (uid, has_data);
+            (volume.backups, volume.restore_tests) = Default::default();
         });
     }
     let others = state.copies(&key.project, name).into_iter().filter(|copy| copy.key != *key && copy.is_live());

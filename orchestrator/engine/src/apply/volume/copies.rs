@@ -42,6 +42,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
                 update(state, &volume.key, |volume| match kind {
                     CopyKind::Standby => note(&mut volume.standby, outcome, content, now),
                     CopyKind::Backup => note(&mut volume.backups, outcome, content, now),
+                    CopyKind::RestoreTest => note(&mut volume.restore_tests, outcome, content, now),
                 });
             }
         }
@@ -136,6 +137,7 @@ fn announce(
     let event = match outcome.as_ref().map(|copy| &copy.place) {
         Err(_) if kind == CopyKind::Standby && before.failure.is_some() => None,
         Err(cause) => Some(("failed", cause.clone())),
+        Ok(CopyPlace::Target(name)) if kind == CopyKind::RestoreTest => Some(("passed", format!("from {name}"))),
         Ok(CopyPlace::Target(name)) => Some(("saved", format!("to {name}"))),
         Ok(CopyPlace::Mirror(to))
             if before.failure.is_none()
@@ -186,7 +188,7 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
                 "volume-promoted",
                 format!("the standby copy on {host}, taken {taken}, is used from now on"),
             ),
-            SwitchCause::Restore => {
+            SwitchCause::Restore | SwitchCause::Import => {
                 let is_reported = state.found(to.node, &volume.docker_name).is_some();
                 update(state, &volume.key, |volume| volume.has_inherited_data |= is_reported);
                 state.record(&volume.key, "volume-restored", format!("on {host}"));
@@ -224,6 +226,6 @@ fn is_in_backups(volume: &Volume, cause: SwitchCause) -> bool {
         && match cause {
             SwitchCause::Restore => true,
             SwitchCause::Promotion => volume.standby.content == volume.backups.content,
-            SwitchCause::Move => false,
+            SwitchCause::Move | SwitchCause::Import => false,
         }
 }

@@ -1,7 +1,7 @@
 //! The conditions of jobs, standby copies and backups.
 
 use proto_model::command;
-use proto_model::states::AlertKind::{BackupFailed, JobFailed, JobOverdue, StandbyStale};
+use proto_model::states::AlertKind::{BackupFailed, JobFailed, JobOverdue, RestoreTestFailed, StandbyStale};
 use proto_model::states::Severity::{Critical, Warning};
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, Words};
@@ -32,7 +32,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         );
     }
     for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some()) {
-        for kind in [CopyKind::Standby, CopyKind::Backup] {
+        for kind in CopyKind::ALL {
             found.extend(
                 of_volume(state, volume, kind, moment)
                     .map(|it| (format!("{}/{}", kind.as_str(), volume.key.title()), it)),
@@ -58,7 +58,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
 fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) -> Option<Condition> {
     let (title, project) = (volume.key.title(), &volume.key.project);
     let status = copies::status(state, volume, kind, moment.wall)?;
-    let (age, cause) = (status.age(moment.wall), status.problem?);
+    let (age, cause) = (status.age(kind, moment.wall), status.problem?);
     let (grade, summary, next) = match kind {
         CopyKind::Standby if !state.is_node_shutting_down(volume.key.node) && promotion::of(state, volume).is_ok() => (
             (StandbyStale, Critical, OUTAGE_MS),
@@ -71,6 +71,14 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
             (StandbyStale, Warning, OUTAGE_MS),
             format!("volume {title} has no usable standby copy"),
             format!("{age}; the cluster keeps retrying the copy"),
+        ),
+        CopyKind::RestoreTest => (
+            (RestoreTestFailed, Warning, AT_ONCE),
+            format!("the newest backup of volume {title} failed its restore test"),
+            format!(
+                "{age}. Fix the cause; to test again before the next scheduled time, run `{}`",
+                command!("ctl backup test {}", title)
+            ),
         ),
         CopyKind::Backup => (
             (BackupFailed, Warning, AT_ONCE),

@@ -46,7 +46,7 @@ fn volume_key(draw: &Draw<'_>) -> VolumeKey {
 pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
     // Choice 13 is a promotion.
-    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 16) };
+    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 17) };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
 }
 
@@ -68,7 +68,7 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         3 => CopyChange::StateSaved { outcome: outcome(draw, CopyPlace::Target(name.clone())), target: name, warnings },
         4 => CopyChange::Copied {
             set,
-            kind: CopyKind::Backup,
+            kind: draw.one(&[CopyKind::Backup, CopyKind::RestoreTest]),
             outcome: outcome(draw, CopyPlace::Target(name)),
             warnings,
         },
@@ -84,6 +84,7 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         10 => CopyChange::Unlock { set },
         14 => CopyChange::Replace { set },
         16 => CopyChange::AdoptSnapshots,
+        17 => CopyChange::Switch { set, to: mirror, cause: SwitchCause::Import, previous: warnings },
         15 => {
             let known = draw.state.volumes_of_set(&set).and_then(|volumes| volumes.first()?.standby.mirror().cloned());
             CopyChange::StandbyReported { set, mirror: known.unwrap_or(mirror), is_missing: draw.flip() }

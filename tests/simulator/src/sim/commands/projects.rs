@@ -173,6 +173,7 @@ fn copies(draw: &Draw<'_>) -> CopyPolicy {
     let backup = || BackupPolicy {
         schedule: cron(draw),
         target: "vault".to_owned(),
+        test: draw.maybe(300, || proto::spec::RestoreTest { schedule: cron(draw), check: None }),
         exclude: Vec::from_iter(draw.maybe(200, || "cache".to_owned())),
         ..BackupPolicy::default()
     };

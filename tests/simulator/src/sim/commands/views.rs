@@ -94,8 +94,9 @@ fn projects(state: &State, now: Time, wall: Wall) {
 
 fn data(state: &State, now: Time, wall: Wall) {
     for volume in state.volumes() {
-        explain::copies::status(state, volume, CopyKind::Standby, wall);
-        explain::copies::status(state, volume, CopyKind::Backup, wall);
+        for kind in CopyKind::ALL {
+            explain::copies::status(state, volume, kind, wall);
+        }
         let _ = copies::promotion::of(state, volume);
     }
     for (name, target) in state.backup_targets() {

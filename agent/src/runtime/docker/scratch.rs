@@ -1,0 +1,151 @@
+//! The containers of restore tests.
+
+use bollard::models::ContainerCreateBody;
+use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
+use proto::label;
+use proto::revision::Wall;
+use serde_json::{Map, Value, json};
+use std::collections::HashMap;
+
+use super::super::access::ScratchContainer;
+use super::super::{Identity, RuntimeError};
+use super::containers::{CREATE, REMOVE};
+use super::failure::Object;
+use super::{DockerRuntime, gone_is_fine, plain};
+
+/// What limits a container or shapes its process. Nothing here gives access to the host or to other containers.
+const INHERITED: [&str; 15] = [
+    "CapDrop",
+    "CpuPeriod",
+    "CpuQuota",
+    "CpuShares",
+    "GroupAdd",
+    "Memory",
+    "MemorySwap",
+    "NanoCpus",
+    "PidsLimit",
+    "ReadonlyRootfs",
+    "Runtime",
+    "SecurityOpt",
+    "ShmSize",
+    "Tmpfs",
+    "Ulimits",
+];
+/// If memory runs out, the kernel should kill the check rather than a service.
+const OOM_SCORE_ADJ: i64 = 900;
+
+impl DockerRuntime {
+    pub(super) async fn scratch_created(
+        &self,
+        identity: &Identity,
+        wanted: &ScratchContainer<'_>,
+    ) -> Result<String, RuntimeError> {
+        let (path, thing) =
+            (format!("/containers/{}/json", plain::encode(&wanted.model)), Object::Container(&wanted.model));
+        let model: Value =
+            self.call(CREATE, thing, self.deadlines().look, |_| plain::get(self.socket_path(), &path)).await?;
+        let body =
+            create_body(identity, wanted, &model).map_err(|cause| RuntimeError::Nonsense { call: CREATE, cause })?;
+        let name = Some(format!("wherry-restore-test-{:.12}-{}", wanted.model, proto::peer::now_ms()));
+        let options = CreateContainerOptions { name, ..CreateContainerOptions::default() };
+        let create = |docker: bollard::Docker| async move { docker.create_container(Some(options), body).await };
+        Ok(self.call(CREATE, thing, self.deadlines().make, create).await?.id)
+    }
+
+    pub(super) async fn scratch_gone(&self, id: &str) -> Result<(), RuntimeError> {
+        let options = RemoveContainerOptions { v: true, force: true, link: false };
+        let remove = |docker: bollard::Docker| async move { docker.remove_container(id, Some(options)).await };
+        gone_is_fine(self.call(REMOVE, Object::Container(id), self.deadlines().remove, remove).await)
+    }
+
+    /// Removes those that an earlier agent has left.
+    pub(super) async fn clear_scratch(&self, identity: &Identity, before: Wall) -> Result<(), RuntimeError> {
+        let ours = format!("{}={}", label::RESTORE_TEST, identity.node);
+        for left in self.listed(HashMap::from([("label".to_owned(), vec![ours])])).await? {
+            if u64::try_from(left.created).is_ok_and(|seconds| seconds <= before.0 / 1_000) {
+                self.scratch_gone(&left.id).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `model` is Docker's description of the model container.
+fn create_body(
+    identity: &Identity,
+    wanted: &ScratchContainer<'_>,
+    model: &Value,
+) -> Result<ContainerCreateBody, String> {
+    let mut host = Map::from_iter(INHERITED.map(|key| (key.to_owned(), model["HostConfig"][key].clone())));
+    let (mut binds, mut in_memory) = (Vec::new(), Vec::new());
+    for mount in model["HostConfig"]["Mounts"].as_array().into_iter().flatten() {
+        let dir =
+            mount["Source"].as_str().filter(|_| mount["Type"] == "volume").and_then(|name| wanted.volumes.get(name));
+        in_memory.extend((mount["Type"] == "tmpfs").then(|| mount.clone()));
+        let Some((dir, target)) = dir.zip(mount["Target"].as_str()) else { continue };
+        // Docker follows the links in a bind mount's source, and the snapshot may have any.
+        let subpath = mount["VolumeOptions"]["Subpath"].as_str().unwrap_or_default();
+        let source = dir.canonicalize().and_then(|root| Ok((root.join(subpath).canonicalize()?, root)));
+        let (source, _) = source
+            .ok()
+            .filter(|(source, root)| source.starts_with(root))
+            .ok_or_else(|| format!("the snapshot has no path `{subpath}` to mount at {target}"))?;
+        // `z` lets the container use the directory under SELinux.
+        binds.push(format!("{}:{target}:z", source.display()));
+    }
+    // A volume that is relabelled for SELinux is mounted in this form.
+    binds.extend(model["HostConfig"]["Binds"].as_array().into_iter().flatten().filter_map(|bind| {
+        let mut parts = bind.as_str()?.split(':');
+        Some(format!("{}:{}:z", wanted.volumes.get(parts.next()?)?.display(), parts.next()?))
+    }));
+    if binds.is_empty() {
+        return Err("the service's container does not mount the volume".to_owned());
+    }
+    let own = json!({
+        "Binds": binds, "Mounts": in_memory, "NetworkMode": "none", "LogConfig": {"Type": "none"}, "OomScoreAdj": OOM_SCORE_ADJ,
+    });
+    host.extend(own.as_object().cloned().unwrap_or_default());
+    let config = &model["Config"];
+    let body = json!({
+        "Image": model["Image"],
+        "Env": config["Env"],
+        "WorkingDir": config["WorkingDir"],
+        "User": wanted.user.as_deref().or(config["User"].as_str()),
+        "Entrypoint": wanted.command,
+        "Healthcheck": {"Test": ["NONE"]},
+        "Labels": {label::CLUSTER: identity.cluster.to_string(), label::RESTORE_TEST: identity.node.to_string()},
+        "HostConfig": host,
+    });
+    serde_json::from_value(body).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::id::{ClusterId, NodeId};
+    use proto::revision::Epoch;
+
+    #[test]
+    fn only_the_restored_data_is_mounted_and_no_link_leads_out_of_it() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("sub")).unwrap();
+        std::os::unix::fs::symlink("/etc", dir.path().join("out")).unwrap();
+        let volumes = &[("p_a".to_owned(), dir.path().to_owned())].into();
+        let wanted = ScratchContainer { model: String::new(), command: vec!["check".to_owned()], user: None, volumes };
+        let host_with = |subpath: &str| {
+            let mounts = json!([
+                {"Type": "volume", "Source": "p_a", "Target": "/a", "VolumeOptions": {"Subpath": subpath}},
+                {"Type": "volume", "Source": "p_live", "Target": "/live"},
+                {"Type": "bind", "Source": "/srv", "Target": "/srv"},
+            ]);
+            let host =
+                json!({"Mounts": mounts, "Binds": ["/x:/x"], "Privileged": true, "PidMode": "host", "Memory": 7});
+            let identity = Identity { cluster: ClusterId(1), epoch: Epoch(1), node: NodeId(2) };
+            create_body(&identity, &wanted, &json!({"HostConfig": host})).map(|body| body.host_config.unwrap())
+        };
+        let host = host_with("sub").unwrap();
+        assert_eq!(host.binds, Some(vec![format!("{}/sub:/a:z", dir.path().canonicalize().unwrap().display())]));
+        assert_eq!((host.mounts, host.privileged, host.pid_mode, host.memory), (Some(Vec::new()), None, None, Some(7)));
+        assert!(host_with("out").is_err() && host_with("..").is_err() && host_with("").is_ok());
+    }
+}

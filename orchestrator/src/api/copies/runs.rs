@@ -1,0 +1,91 @@
+//! `RunBackup` and `TestBackups`: what otherwise happens on a schedule.
+
+use proto::spec::BackupPolicy;
+use proto::v1;
+use tonic::Status;
+
+use super::Progressing;
+use crate::access::CallContext;
+use crate::api::{Answer, Api};
+use crate::copies::{Copied, Progress};
+use crate::engine::copies::{Group, backup};
+use crate::engine::{CONTENTS, State};
+
+pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
+    let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
+    let groups = meant(&state, &project, &volume);
+    let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin();
+    let targets = state.backup_targets().filter(|(_, target)| saves_state && target.state_schedule.is_some());
+    let targets = Vec::from_iter(targets.map(|(name, _)| name.clone()));
+    if groups.is_empty() && targets.is_empty() {
+        return Err(nothing_matches());
+    }
+    audit(api, call, &project, &volume).await?;
+    api.with_progress(async move |api, progress| {
+        let mut outcomes = Vec::new();
+        for (group, policy) in groups {
+            let what = format!("{} to {}", group.title(), policy.target);
+            progress.say(format!("saving {what}"));
+            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy, &progress)).await));
+        }
+        for target in targets {
+            let what = format!("the cluster's state to {target}");
+            progress.say(format!("saving {what}"));
+            outcomes.push((what, progress.cancellable(api.copier.save_state(&target, &progress)).await));
+        }
+        conclude(&outcomes, ["saved", "could not save"], &progress)
+    })
+}
+
+pub(super) async fn test(api: &Api, call: &CallContext, request: v1::TestBackupsRequest) -> Answer<Progressing> {
+    let (state, v1::TestBackupsRequest { project, volume }) = (api.state_for_copies().await?, request);
+    let groups = meant(&state, &project, &volume);
+    if state.version() < CONTENTS {
+        return Err(Status::unimplemented("some servers are too old to test a restore"));
+    } else if groups.is_empty() {
+        return Err(nothing_matches());
+    }
+    audit(api, call, &project, &volume).await?;
+    api.with_progress(async move |api, progress| {
+        let mut outcomes = Vec::new();
+        for (group, BackupPolicy { target, .. }) in groups {
+            let what = format!("{} from {target}", group.title());
+            progress.say(format!("testing the restore of {what}"));
+            outcomes.push((what, progress.cancellable(api.copier.test_restore_now(&group, &target, &progress)).await));
+        }
+        conclude(&outcomes, ["the restore test passed for", "the restore test failed for"], &progress)
+    })
+}
+
+/// An empty `project` or `volume` means all.
+fn meant(state: &State, project: &str, volume: &str) -> Vec<(Group, BackupPolicy)> {
+    let is_meant = |group: &Group| {
+        (project.is_empty() || group.project().as_str() == project)
+            && (volume.is_empty() || group.contains(&state.data_called(group.project(), volume)))
+    };
+    backup::all(state).into_iter().filter(|(group, _)| is_meant(group)).collect()
+}
+
+fn nothing_matches() -> Status {
+    Status::failed_precondition(
+        "no matching volume has backups configured; add `x-wherry: {backup: {schedule: ..., to: TARGET}}` to the volume \
+         in the Compose file, then run `ctl apply`",
+    )
+}
+
+async fn audit(api: &Api, call: &CallContext, project: &str, volume: &str) -> Result<(), Status> {
+    api.audit_copy(call, project, format!("volume/{}", if volume.is_empty() { "*" } else { volume }), String::new())
+        .await
+}
+
+/// Passes the warnings on, and fails unless all have succeeded.
+fn conclude(outcomes: &[(String, Copied)], [good, bad]: [&str; 2], progress: &Progress) -> Result<String, Status> {
+    let warnings = outcomes.iter().flat_map(|(_, outcome)| outcome).flat_map(|(_, warnings)| warnings);
+    warnings.for_each(|warning| progress.warn(warning.clone()));
+    let sentences = outcomes.iter().map(|(what, outcome)| match outcome {
+        Ok(_) => format!("{good} {what}"),
+        Err(status) => format!("{bad} {what}: {}", status.message()),
+    });
+    let text = Vec::from_iter(sentences).join("; ");
+    if outcomes.iter().all(|(_, outcome)| outcome.is_ok()) { Ok(text) } else { Err(Status::failed_precondition(text)) }
+}

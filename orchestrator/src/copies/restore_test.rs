@@ -1,0 +1,69 @@
+//! Proves a backup: has the volumes' node restore their newest snapshot into a mirror, and run the user's checks on it.
+
+use proto::v1::mirror_action::Step;
+use proto::v1::restic_step::Command as Restic;
+use proto::v1::{self, BackupProvenance};
+use tonic::Status;
+
+use super::backups::hooks;
+use super::progress::Progress;
+use super::{Copied, Copier};
+use crate::engine::copies::{Group, backup, restore_test};
+use crate::engine::model::copies::{CopyKind, CopyPlace};
+
+impl Copier {
+    /// For an operator.
+    pub(crate) async fn test_restore_now(&self, group: &Group, target: &str, progress: &Progress) -> Copied {
+        let _turn = self.claims.claim(&restore_test::turn_of(group.project())).await;
+        backup::check_group(&self.state(), group, target).map_err(Status::failed_precondition)?;
+        self.test_restore(group, target, progress).await
+    }
+
+    /// The caller has the project's turn.
+    pub(super) async fn test_restore(&self, group: &Group, target: &str, progress: &Progress) -> Copied {
+        let tested = Box::pin(self.restore_and_check(group, target, progress)).await;
+        self.record(group, CopyKind::RestoreTest, tested).await
+    }
+
+    async fn restore_and_check(&self, group: &Group, name: &str, progress: &Progress) -> Copied {
+        let (state, target, node) = (self.state(), self.target(name)?, group.node());
+        restore_test::check_node(&state, group).map_err(Status::failed_precondition)?;
+        let (checks, generation) = (restore_test::checks(&state, group), state.revision().0);
+        // Before the download, which would be in vain.
+        hooks(&state, group, &checks)?;
+        let mirror = group.mirror_name(CopyKind::RestoreTest.as_str());
+        let volumes = Vec::from_iter(group.volumes().iter().map(|volume| volume.docker_name.clone()));
+        let _scratch = self.claims.claim(&mirror).await;
+        // Another backup's `keep` could remove the snapshot, or repack its data.
+        let repository = self.claim_repository(&target).await;
+        let snapshot = self.newest_of(group, name, &volumes).await?;
+        progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, state.node_name(node)));
+        let about =
+            |status: Status| Status::new(status.code(), format!("snapshot {:.8}: {}", snapshot.id, status.message()));
+        let download = v1::ResticRestore { snapshot: snapshot.id.clone(), directories: volumes.clone(), generation };
+        self.follow(node, &mirror, self.restic(&target, Restic::Restore(download))?, progress).await.map_err(about)?;
+        drop(repository);
+        let step = v1::TestStep { volumes, generation, checks: hooks(&self.state(), group, &checks)? };
+        let checked = self.ask(node, &mirror, Step::Test(step)).await.map_err(about)?;
+        let size = v1::MirrorResult { bytes: snapshot.bytes, ..Default::default() };
+        Ok((self.good_copy(CopyPlace::Target(name.to_owned()), &size), checked.warnings))
+    }
+
+    /// The one that `ctl backup restore` would take.
+    async fn newest_of(&self, group: &Group, target: &str, volumes: &[String]) -> Result<v1::BackupSnapshot, Status> {
+        let request = v1::ListBackupsRequest { project: group.project().to_string(), ..Default::default() };
+        let listed = self.list(target, &request).await?.backups.into_iter();
+        let has_all =
+            |snapshot: &v1::BackupSnapshot| volumes.iter().all(|name| snapshot.volumes.values().any(|own| own == name));
+        let usable = listed.filter(|snapshot| snapshot.provenance() != BackupProvenance::Foreign && has_all(snapshot));
+        usable.max_by_key(|snapshot| (snapshot.provenance() == BackupProvenance::Own, snapshot.at_unix_ms)).ok_or_else(
+            || {
+                Status::failed_precondition(format!(
+                    "the backup target {target} has no snapshot of {} from this cluster; create one with `{}`",
+                    group.title(),
+                    proto::command!("ctl backup run {}", group.first().key.title())
+                ))
+            },
+        )
+    }
+}
