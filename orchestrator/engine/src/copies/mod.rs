@@ -8,6 +8,7 @@
 
 pub mod backup;
 mod group;
+pub mod host_path;
 pub mod notices;
 pub mod origin;
 pub mod promotion;
@@ -30,7 +31,7 @@ pub enum Work {
     Promote(Promotion),
     Standby(Group, NodeId),
     DropStandby(Group),
-    Backup(Group, BackupPolicy),
+    Backup(Group, Box<BackupPolicy>),
     /// With the name of the target, as is the next.
     TestRestore(Group, String),
     SaveState(String),
@@ -69,7 +70,7 @@ pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
             work.push(Work::TestRestore(group.clone(), policy.target.clone()));
         }
         let policy = backup::due_policy(state, &group, policy, now, wall);
-        work.extend(policy.map(|policy| Work::Backup(group, policy)));
+        work.extend(policy.map(|policy| Work::Backup(group, Box::new(policy))));
     }
     let targets = state.backup_targets().filter(|(_, t)| {
         t.state_schedule

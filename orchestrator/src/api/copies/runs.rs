@@ -8,17 +8,18 @@ use super::Progressing;
 use crate::access::CallContext;
 use crate::api::{Answer, Api};
 use crate::copies::{Copied, Progress};
-use crate::engine::copies::{Group, backup};
+use crate::engine::copies::{Group, backup, host_path};
 use crate::engine::{CONTENTS, State};
 
 pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
     let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
     let groups = meant(&state, &project, &volume);
-    let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin();
+    // A rehearsal's state would be the newest one when the original is lost.
+    let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin() && !state.is_rehearsal();
     let targets = state.backup_targets().filter(|(_, target)| saves_state && target.state_schedule.is_some());
     let targets = Vec::from_iter(targets.map(|(name, _)| name.clone()));
     if groups.is_empty() && targets.is_empty() {
-        return Err(nothing_matches());
+        return Err(nothing_matches(&state, &project, &volume));
     }
     audit(api, call, &project, &volume).await?;
     api.with_progress(async move |api, progress| {
@@ -43,7 +44,7 @@ pub(super) async fn test(api: &Api, call: &CallContext, request: v1::TestBackups
     if state.version() < CONTENTS {
         return Err(Status::unimplemented("some servers are too old to test a restore"));
     } else if groups.is_empty() {
-        return Err(nothing_matches());
+        return Err(nothing_matches(&state, &project, &volume));
     }
     audit(api, call, &project, &volume).await?;
     api.with_progress(async move |api, progress| {
@@ -66,7 +67,16 @@ fn meant(state: &State, project: &str, volume: &str) -> Vec<(Group, BackupPolicy
     backup::all(state).into_iter().filter(|(group, _)| is_meant(group)).collect()
 }
 
-fn nothing_matches() -> Status {
+fn nothing_matches(state: &State, project: &str, volume: &str) -> Status {
+    let own = || state.volumes().filter(|known| known.key.project.as_str() == project && known.is_live());
+    let has_named = own().any(|known| !known.is_path() && known.key.slot().is_none());
+    let steps = own().filter(|_| volume.is_empty()).find_map(|known| host_path::steps_to_volume(state, known));
+    if let Some(steps) = steps {
+        let others = if has_named { "its volumes have no `backup` setting, and " } else { "" };
+        return Status::failed_precondition(format!(
+            "project {project} has nothing to back up: {others}Wherry does not back up host paths. {steps}"
+        ));
+    }
     Status::failed_precondition(
         "no matching volume has backups configured; add `x-wherry: {backup: {schedule: ..., to: TARGET}}` to the volume \
          in the Compose file, then run `ctl apply`",

@@ -10,13 +10,14 @@ use super::edit::{abandon, forget, new_record, replace_content, retry_blocked, u
 use super::records::follow_manifest;
 use crate::apply::{Refused, done};
 use crate::command::VolumeAction;
+use crate::copies::host_path::steps_to_volume;
 use crate::copies::standby::would_be_wasted;
 use crate::model::copies::CopyKind;
 use crate::model::volume::title;
 use crate::model::{Volume, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
-use crate::state::State;
+use crate::state::{CONTENTS, State};
 
 /// How long a lock lasts unless it is prolonged.
 const LOCK_MS: u64 = 30_000;
@@ -107,6 +108,12 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
         Abandon if state.is_node_up(key.node) => "is not lost, so it cannot be abandoned: its node is responding",
         Abandon if let Some(why) = would_be_wasted(state, volume) => return Err(why),
         Lock | MoveTo(_) if volume.external => "is external: Wherry does not copy it",
+        Lock if let Some(steps) = steps_to_volume(state, volume).filter(|_| state.version() >= CONTENTS) => {
+            return Err(format!(
+                "is a host path, which Wherry does not copy. To move it, stop its services, copy the files yourself, \
+                 and select the new copy with `ctl volume use`. {steps}"
+            ));
+        }
         Lock | MoveTo(_) if volume.is_path() => {
             "is a host path, which Wherry does not copy. Stop its services, and copy the files yourself. If you are \
              moving them, then select the new copy with `ctl volume use`"
