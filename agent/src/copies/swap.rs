@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use proto::id::NodeId;
+use proto::inventory::PREVIOUS;
 use proto::label;
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use serde::{Deserialize, Serialize};
@@ -88,7 +89,7 @@ impl DirectoryId {
 }
 
 pub fn previous_name(name: &str) -> String {
-    format!("{name}.previous-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"))
+    format!("{name}{PREVIOUS}{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"))
 }
 
 /// Returns whether the volume had content, which the volume `previous` has then. `new` is left empty.

@@ -163,6 +163,9 @@ pub struct DataCheck {
     pub has_standby: bool,
 }
 
+/// Between the name of a volume and a time, in the name of the volume that keeps its content after a replacement.
+pub const PREVIOUS: &str = ".previous-";
+
 /// Whether Docker chose a volume's name.
 pub fn is_generated_name(name: &str) -> bool {
     name.len() == 64 && name.bytes().all(|b| b.is_ascii_hexdigit())

@@ -4,6 +4,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::id::NodeId;
+use proto_model::inventory::{Inventory, PREVIOUS};
 use proto_model::spec::{PortMode, PortSpec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -62,6 +63,18 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         if old.map(|project| project.deletion) != new.map(|project| project.deletion) {
             let volumes = old.or(new).into_iter().flat_map(|project| after.volumes_in(&project.name));
             nodes.extend(volumes.map(|volume| volume.key.node));
+            let with_previous = after.inventories().filter(|(_, inventory)| previous(inventory).next().is_some());
+            nodes.extend(with_previous.map(|(node, _)| node));
+        }
+    }
+    if !before.inventories.ptr_eq(&after.inventories) {
+        for (node, now) in &after.inventories {
+            let was = before.inventory(*node);
+            if !was.is_some_and(|was| Arc::ptr_eq(was, now))
+                && was.into_iter().flat_map(|was| previous(was)).ne(previous(now))
+            {
+                nodes.insert(*node);
+            }
         }
     }
     for [old, new] in State::nodes_changed(before, after) {
@@ -83,4 +96,9 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
 fn forwarded(service: Option<&Arc<Service>>) -> Vec<&PortSpec> {
     let ports = service.filter(|s| !s.removing).into_iter().flat_map(|s| &s.spec.ports);
     ports.filter(|port| port.mode == PortMode::Ingress).collect()
+}
+
+/// The volumes that are held without a record, each with its project.
+fn previous(inventory: &Inventory) -> impl Iterator<Item = (&String, &String)> {
+    inventory.found.iter().filter(|(name, _)| name.contains(PREVIOUS)).map(|(name, found)| (name, &found.project))
 }

@@ -1,7 +1,7 @@
 //! Projection: what a node is told about data. Which names to look for, which volumes to hold, what to check at a start.
 
 use proto_model::id::NodeId;
-use proto_model::inventory::DataCheck;
+use proto_model::inventory::{DataCheck, Found, PREVIOUS};
 use proto_model::task_state::Phase;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -73,6 +73,7 @@ impl DataProjection {
             state.has_inventories() && is_wanted && !volume.removing && !volume.is_new && !volume.is_path()
         };
         let mut held: BTreeSet<String> = self.on(node).filter(is_kept).map(|v| v.docker_name.clone()).collect();
+        held.extend(self.previous(state, node));
         // Until a task has its container, which may take a long pull, only the holder protects its volumes.
         for task in state.tasks_on(node).filter(|task| task.is_wanted() && task.has_container()) {
             if held.is_empty() {
@@ -86,6 +87,18 @@ impl DataProjection {
             named.chain(anonymous.into_values()).for_each(|name| _ = held.remove(&name));
         }
         held
+    }
+
+    /// The volumes that keep what a restore, move or promotion has replaced. They have no records.
+    fn previous(&self, state: &State, node: NodeId) -> Vec<String> {
+        let is_kept = |(name, found): &(&String, &Found)| {
+            let project = || state.project(&found.project.parse().ok()?);
+            name.contains(PREVIOUS)
+                && project().is_some_and(|project| project.deletion.is_none())
+                && !self.on(node).any(|volume| volume.removing && volume.docker_name == **name)
+        };
+        let found = state.inventory(node).into_iter().flat_map(|inventory| &inventory.found);
+        found.filter(is_kept).map(|(name, _)| name.clone()).collect()
     }
 }
 
