@@ -1,4 +1,4 @@
-//! The calls of the gRPC service `Copies`. Those that stream progress have no deadline, and are never repeated.
+//! The calls of the gRPC service `Copies`. Those that stream progress have no deadline, and are not repeated here.
 
 use std::time::Duration;
 

@@ -68,14 +68,25 @@ async fn a_standby_copy_is_listed_and_promoted_with_its_age() {
 }
 
 #[tokio::test]
-async fn a_stream_without_a_result_is_an_unknown_outcome_and_is_not_repeated() {
+async fn a_promotion_without_a_result_is_an_unknown_outcome_and_is_not_repeated() {
     for end in [None, Some(Err(Status::unavailable("the leader is gone")))] {
         let mut world = world();
         let progress = v1::CopyProgress { message: "copying".into(), ..Default::default() };
         world.copies.script().streams.push_back([Ok(progress)].into_iter().chain(end).collect());
-        check(&mut world, "volume move data --to beta", 4, &["outcome is unknown", "before you run the command again"])
-            .await;
+        check(&mut world, "volume promote data", 4, &["outcome is unknown", "before you run the command again"]).await;
         assert_eq!((world.copies.script().calls.len(), world.out.text().as_str()), (1, ""));
+    }
+}
+
+#[tokio::test]
+async fn a_move_or_backup_that_a_lost_leader_has_not_finished_is_repeated_but_not_for_ever() {
+    for line in ["volume move data --to beta", "backup run shop"] {
+        for (losses, code, calls) in [(1, 0, 2), (3, 4, 3)] {
+            let mut world = world();
+            world.copies.script().streams.extend((0..losses).map(|_| Vec::new()));
+            check(&mut world, line, code, &["starting it again"]).await;
+            assert_eq!(world.copies.script().calls.len(), calls);
+        }
     }
 }
 
@@ -183,6 +194,7 @@ fn taken_by(world: &World, origins: &[(&str, v1::BackupProvenance, &[&str])]) {
         project: "blog".into(),
         volumes: [("db".to_owned(), "blog_db".to_owned())].into(),
         origin: origin.to_string(),
+        cluster: origin.split('.').next().unwrap().to_owned(),
         provenance: (*provenance).into(),
         succeeds: succeeds.iter().map(ToString::to_string).collect(),
         ..Default::default()
@@ -199,10 +211,27 @@ async fn a_restore_takes_the_clusters_own_data_and_does_not_choose_between_other
     check(&mut world, "backup restore blog --from rehearsal", 0, &[]).await;
     check(&mut world, "backup restore blog --from none", 1, &["no backup of blog from cluster `none`"]).await;
     taken_by(&world, &[("c", Inherited, &[]), ("c.3", Foreign, &[])]);
+    check(&mut world, "backup restore blog", 1, &["1. cluster c:", "2. cluster c.3:"]).await;
+    taken_by(&world, &[("c.3", Foreign, &[]), ("c", Inherited, &[]), ("rehearsal", Foreign, &[])]);
     check(&mut world, "backup restore blog", 0, &[]).await;
     taken_by(&world, &[("c", Foreign, &[]), ("c.3", Foreign, &[])]);
     check(&mut world, "backup restore blog --yes", 1, &["1. cluster c:", "2. cluster c.3:", "--from CLUSTER"]).await;
     taken_by(&world, &[("c", Foreign, &[]), ("c.3", Foreign, &["c"])]);
     check(&mut world, "backup restore blog", 0, &[]).await;
     assert_eq!(restored(&world), ["of-c.2 db", "of-rehearsal db", "of-c db", "of-c.3 db"]);
+}
+
+#[tokio::test]
+async fn after_a_rollback_a_key_gets_the_snapshot_of_the_volume_that_it_means_again() {
+    let mut world = world();
+    let of = |at_unix_ms, name: &str| v1::BackupSnapshot {
+        id: name.to_owned(),
+        at_unix_ms,
+        project: "shop".into(),
+        volumes: [("data".to_owned(), name.to_owned())].into(),
+        ..Default::default()
+    };
+    world.copies.script().listed.backups = vec![of(1, "shop_data"), of(2, "pg17")];
+    check(&mut world, "backup restore shop/data", 0, &[]).await;
+    assert_eq!(restored(&world), ["shop_data data"]);
 }

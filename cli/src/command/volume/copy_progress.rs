@@ -3,13 +3,16 @@
 use proto::hint::CommandLine;
 use proto::{command, v1};
 
-use crate::client::Client;
+use super::outcome::{self, Found};
 use crate::client::copies::{CopyCall, CopyEnd};
+use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::output::style::{MOVING, paint};
 use crate::output::table::one_line;
 use crate::session::Session;
 use crate::tty::{self, EndSignals};
+
+const ATTEMPTS: u32 = 3;
 
 pub async fn follow(session: &mut Session, client: &Client, call: CopyCall) -> Result<Exit, Failure> {
     match attempt(session, client, call).await? {
@@ -27,14 +30,8 @@ pub fn too_old() -> Failure {
 pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> Result<CopyEnd, Failure> {
     let (what, advice) = (call.what(), after_unknown_outcome(&session.ctl(), &call));
     let (mut signals, mut previous) = (EndSignals::catch()?, Vec::new());
-    let each = |progress: &v1::CopyProgress| {
-        previous.extend(progress.previous.iter().cloned());
-        for line in progress.message.lines().filter(|_| !progress.done).map(one_line) {
-            if progress.warning { warn(session, &line) } else { session.terminal.say(&line) }
-        }
-    };
     let ended = tokio::select! {
-        ended = client.copy(call, each) => ended.map_err(Failure::from),
+        ended = Box::pin(until_known(session, client, call, &mut previous)) => ended,
         kind = signals.next() => Err(Failure::new(tty::killed_by(kind), format!("{what} was interrupted"))),
     };
     if let Ok(CopyEnd::Done(result)) = &ended {
@@ -47,6 +44,39 @@ pub async fn attempt(session: &mut Session, client: &Client, call: CopyCall) -> 
         Exit::Refused => failure,
         _ => Failure { hints: vec![advice], ..failure },
     })
+}
+
+/// After a change of the leader, a move or a backup is looked up, and repeated if it has not happened.
+async fn until_known(
+    session: &mut Session,
+    client: &Client,
+    call: CopyCall,
+    previous: &mut Vec<String>,
+) -> Result<CopyEnd, Failure> {
+    let mut attempts = if matches!(call, CopyCall::Move(_) | CopyCall::Backup(_)) { ATTEMPTS } else { 0 };
+    let since_unix_ms = match &call {
+        CopyCall::Backup(_) => client.snapshot("", 0).await?.at_unix_ms,
+        _ => 0,
+    };
+    loop {
+        let each = |progress: &v1::CopyProgress| {
+            previous.extend(progress.previous.iter().cloned());
+            for line in progress.message.lines().filter(|_| !progress.done).map(one_line) {
+                if progress.warning { warn(session, &line) } else { session.terminal.say(&line) }
+            }
+        };
+        let unknown = match client.copy(call.clone(), each).await {
+            Err(unknown @ CallError::OutcomeUnknown { .. }) if attempts > 0 => unknown,
+            ended => return Ok(ended?),
+        };
+        attempts -= 1;
+        session.terminal.say(&format!("the leader was lost during {}; checking whether it has finished", call.what()));
+        match outcome::find(client, &call, since_unix_ms).await {
+            Found::Done(result) => return Ok(CopyEnd::Done(result)),
+            Found::NotDone if attempts > 0 => session.terminal.say("it has not finished; starting it again"),
+            Found::NotDone | Found::Unknown => return Err(unknown.into()),
+        }
+    }
 }
 
 fn after_unknown_outcome(ctl: &CommandLine, call: &CopyCall) -> String {

@@ -6,6 +6,7 @@ mod copy;
 pub(super) mod copy_progress;
 mod decide;
 pub(super) mod evacuate;
+mod outcome;
 mod promote;
 mod users;
 
