@@ -2,6 +2,7 @@
 //!
 //! `sim`: a whole cluster in one thread, from a seed. `invariants`: what it must keep, one file per promise.
 //! `sim::commands`: one State, under every kind of command.
+//! `sim::copies`: standby copies and backups, under restores, rollbacks, wiped disks and failovers.
 //! `sim::council`: several servers, the same way, with promises of their own.
 //! `sim::data`: volumes and host paths, under edits of the file and what happens on hosts.
 //! `sim::jobs`: a schedule, under leaders that die and clocks that jump.

@@ -1,5 +1,5 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers and of data, then all through that of a whole cluster, and last a share through that of commands.
+//! servers, of data and of copies, then all through that of a whole cluster, and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
 
@@ -7,14 +7,15 @@ use std::process::ExitCode;
 
 use tests::sim::World;
 use tests::sim::commands::CommandWorld;
+use tests::sim::copies::CopyWorld;
 use tests::sim::council::Council;
 use tests::sim::data::DataWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --commands] \
+const USAGE: &str = "sim [--council | --data | --copies | --commands] \
     ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
-/// Of so many seeds one is run through the simulators of several servers and of data, too.
+/// Of so many seeds one is run through the simulators of several servers, of data and of copies, too.
 const SHARE: u64 = 5;
 /// The same for that of commands, whose seeds take longer.
 const SHARE_OF_COMMANDS: u64 = 20;
@@ -29,6 +30,7 @@ struct Args {
     keep_going: bool,
     council: bool,
     data: bool,
+    copies: bool,
     commands: bool,
 }
 
@@ -37,10 +39,12 @@ fn main() -> ExitCode {
         Ok(args) => match args.seed {
             Some(seed) if args.council => one::<Council>(seed, args.trace),
             Some(seed) if args.data => one::<DataWorld>(seed, args.trace),
+            Some(seed) if args.copies => one::<CopyWorld>(seed, args.trace),
             Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
+            None if args.copies => all::<CopyWorld>(&args, args.seeds),
             None if args.commands => all::<CommandWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
@@ -65,6 +69,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--keep-going" => args.keep_going = true,
             "--council" => args.council = true,
             "--data" => args.data = true,
+            "--copies" => args.copies = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -93,6 +98,7 @@ fn each_simulator(args: &Args) -> ExitCode {
     let share = args.seeds.div_ceil(SHARE);
     let is_kept = all::<Council>(args, share) == ExitCode::SUCCESS
         && all::<DataWorld>(args, share) == ExitCode::SUCCESS
+        && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS;
     if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }
 }

@@ -9,11 +9,11 @@
 //! Plans, assignments, statuses and inventories are each late at random, but a call to Docker takes no time and does
 //! not fail. Anonymous volumes, global services, `on_lost`, shared storage and moves are not part of this simulation.
 
-mod docker;
+pub(super) mod docker;
 mod edits;
 mod end;
-mod host;
-mod mounts;
+pub(super) mod host;
+pub(super) mod mounts;
 mod operators;
 mod trouble;
 mod troubles;

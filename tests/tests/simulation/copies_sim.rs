@@ -1,0 +1,16 @@
+//! A service starts only on the data that its owner expects, and that data stays protected, in simulated clusters.
+
+use tests::sim::copies::CopyWorld;
+use tests::sim::many::{Simulated, all_keep, same_twice};
+
+#[test]
+fn data_is_as_expected_and_every_trouble_happens() {
+    let summary = all_keep::<CopyWorld>(&Vec::from_iter(1..=CopyWorld::BIG as u64));
+    println!("{summary}");
+    assert_eq!(summary.problem(), "");
+}
+
+#[test]
+fn a_seed_gives_the_same_run_line_by_line() {
+    same_twice::<CopyWorld>(3, 50);
+}
