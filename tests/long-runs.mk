@@ -51,7 +51,7 @@ jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulat
 	WHERRY_TIMES=50 WHERRY_SEEDS=60 tests/scripts/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests)'
 
 copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
-	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 \
+	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 WHERRY_LIBRARY_THOUSANDS=400 \
 	  tests/scripts/test --profile long --test-threads 1 -E 'binary(docker) & test(/^copies::/)'
 
 scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root

@@ -41,6 +41,21 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
         assert re.search("console/bob.*blog", cluster.ctl("get audit"))
 
 
+def test_an_undo_says_which_other_data_the_service_gets(ada, cluster):
+    def bank(volume):
+        db = service(where="== pi", volumes=[f"{volume}:/data"])
+        return {"name": "bank", "services": {"db": db}, "volumes": {"pg16": {}, "pg17": {}}}
+
+    cluster.apply(bank("pg16"))
+    try:
+        cluster.apply(bank("pg17"))
+        ada.go("/projects/bank/services/db/releases").role("button", "Undo").click()
+        expect(ada.dialog).to_contain_text("db gets other data: volume bank_pg16 instead of volume bank_pg17")
+        assert ada.barriers() == []
+    finally:
+        cluster.ctl("delete project bank --volumes --yes")
+
+
 def test_scale_works_by_keyboard_and_does_what_the_shown_command_does(ada, cluster):
     def replicas():
         return len(cluster.items("get tasks -p queue", state="ready"))

@@ -3,16 +3,18 @@
 use std::sync::Arc;
 
 use orchestrator_engine::copies::Group;
+use orchestrator_engine::model::RecoveryStep;
 use orchestrator_engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
 };
 use orchestrator_engine::model::job::JobStep;
 use orchestrator_engine::{Command, Leases, Outcome, Stamped, State, apply, reconcile};
+use proto::id::ServerId;
 use proto::inventory::Inventory;
 use proto::revision::{Revision, Time, Wall};
 use proto::spec::{
     BackupHook, BackupPolicy, Concurrency, ContainerSpec, CopyPolicy, Cron, JobSchedule, JobSpec, Mount, MountSource,
-    ProjectSpec, Retention, ServiceSpec, StandbyPolicy,
+    ProjectSpec, RestoreTest, Retention, ServiceSpec, StandbyPolicy,
 };
 
 use super::sample::{digest, every_command, node};
@@ -63,6 +65,55 @@ pub(super) fn restored() -> State {
     accept(&mut state, switch);
     assert!(state.volumes().all(|volume| volume.has_inherited_data));
     state
+}
+
+/// What version 12 has added, and the State after it.
+pub(super) fn with_contents() -> (Vec<(&'static str, Command)>, State) {
+    let ((_, mut state), mut all, mut spec) = (history(), Vec::new(), spec());
+    accept(&mut state, &Command::RaiseVersion { to: 12 });
+    let backup = spec.copies.values_mut().flat_map(|policy| &mut policy.backup).next().expect("it has backups");
+    backup.exclude = vec!["cache".to_owned()];
+    backup.test = Some(RestoreTest { schedule: cron(), check: backup.before.first().cloned() });
+    let mut add = |state: &mut State, name, command| {
+        accept(state, &command);
+        all.push((name, command));
+    };
+    let change = |change| Command::ChangeCopies { change: Box::new(change) };
+    let volume = |state: &State| Arc::clone(state.volumes().next().expect("its task has a volume"));
+    add(
+        &mut state,
+        "put-project-restore-test-12",
+        Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false },
+    );
+    let set = Group::of_one(&volume(&state)).set();
+    let to = Mirror { node: node().id, name: "restore-1".to_owned(), generation: Revision(6) };
+    add(
+        &mut state,
+        "import-snapshot-12",
+        change(CopyChange::Switch { set: set.clone(), to, cause: SwitchCause::Import, previous: Vec::new() }),
+    );
+    add(&mut state, "replace-content-12", change(CopyChange::Replace { set }));
+    let (set, standby) = (Group::of_one(&volume(&state)).set(), volume(&state).standby.clone());
+    let (mirror, copy) = standby.mirror().cloned().zip(standby.last_good.clone()).expect("it has a standby copy");
+    add(
+        &mut state,
+        "standby-reported-12",
+        change(CopyChange::StandbyReported { set: set.clone(), mirror, is_missing: true }),
+    );
+    let outcome = Ok(GoodCopy { place: CopyPlace::Target("far".to_owned()), ..copy });
+    add(
+        &mut state,
+        "restore-tested-12",
+        change(CopyChange::Copied { set, kind: CopyKind::RestoreTest, outcome, warnings: Vec::new() }),
+    );
+    for server in [1, 2, 3].map(ServerId) {
+        accept(&mut state, &Command::Recover { step: RecoveryStep::Restore { server, new_key: false } });
+        accept(&mut state, &Command::Recover { step: RecoveryStep::Adopt { force: true } });
+    }
+    add(&mut state, "adopt-snapshots-12", change(CopyChange::AdoptSnapshots));
+    add(&mut state, "rehearse-12", Command::Recover { step: RecoveryStep::Rehearse });
+    assert!(volume(&state).standby.is_missing && state.recovery().is_some_and(|recovery| !recovery.earlier.is_empty()));
+    (all, state)
 }
 
 fn copies(state: &State) -> [(&'static str, CopyChange); 8] {

@@ -19,6 +19,7 @@ pub fn start_s3(cluster: &Cluster, dir: &std::path::Path) -> Daemon {
     let minio = tests::docker::cache().join("wherry-minio/minio");
     let settings =
         format!("HOME=. MINIO_ROOT_USER=tester MINIO_ROOT_PASSWORD={SECRET} MINIO_BROWSER=off MINIO_UPDATE=off");
+    cluster.switch.sh("ip link set lo up");
     let s3 = Daemon::start(
         &cluster.switch,
         dir,
@@ -29,6 +30,18 @@ pub fn start_s3(cluster: &Cluster, dir: &std::path::Path) -> Daemon {
         cluster.hosts[0].sh(&format!("curl --noproxy '*' -fs {SWITCH}:9000/minio/health/cluster")).exit == 0
     });
     s3
+}
+
+/// Writes the file `keys` into `dir`, and returns the command that adds the target `far`, without a password.
+pub fn add_target(dir: &std::path::Path) -> String {
+    let keys = format!("AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY={SECRET}\n");
+    std::fs::write(dir.join("keys"), keys).expect("a writable directory");
+    format!("ctl backup target add far s3:http://{SWITCH}:9000/backups --env-file {}/keys", dir.display())
+}
+
+/// With the files `keys` and `password` in `dir`.
+pub fn restic(dir: &std::path::Path) -> String {
+    format!("env $(cat {0}/keys) restic -r s3:http://{SWITCH}:9000/backups -p {0}/password", dir.display())
 }
 
 fn listing(host: &Host, volume: &str) -> String {
@@ -65,11 +78,8 @@ fn a_new_cluster_comes_back_from_s3() {
     let cluster = start_servers(Cluster::wired(7, Engines::Mixed));
     let safe = tempfile::tempdir().expect("a temporary directory");
     let ([first, restored, new], at) = ([0, 3, 6].map(|at| &cluster.hosts[at]), safe.path().display());
-    cluster.switch.sh("ip link set lo up");
     let s3 = start_s3(&cluster, safe.path());
-    first.ok(&format!("printf 'AWS_ACCESS_KEY_ID=tester\nAWS_SECRET_ACCESS_KEY={SECRET}\n' >{at}/keys"));
-    let add = format!("ctl backup target add far s3:http://{SWITCH}:9000/backups --env-file {at}/keys");
-    let restic = format!("env $(cat {at}/keys) restic -r s3:http://{SWITCH}:9000/backups -p {at}/password");
+    let (add, restic) = (add_target(safe.path()), restic(safe.path()));
     let with = |schedule: &str| {
         ledger(&format!(
             "standby: {{every: 1h}}, \

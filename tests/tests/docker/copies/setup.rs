@@ -6,6 +6,7 @@ use serde_json::Value;
 use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::host::Host;
+use tests::docker::private_engine::Options;
 use tests::docker::quorum::eventually;
 
 /// It writes each number to `a`, then random bytes, then the number to `b`.
@@ -96,4 +97,28 @@ pub fn primary_of(cluster: &Cluster) -> usize {
     let found = Vec::from_iter((0..cluster.hosts.len()).filter(runs));
     assert_eq!(found.len(), 1, "it runs on the hosts {found:?}");
     found[0]
+}
+
+/// A schedule whose time does not come.
+pub const NEVER: &str = "0 3 29 2 *";
+
+/// A cluster of one host, whose backup target `far` is the directory `repository`.
+pub fn with_local_target(options: impl Into<Options>, prepare: impl FnOnce(&mut Host)) -> Host {
+    let mut host = Host::bare(options);
+    host.allow = "host-paths";
+    prepare(&mut host);
+    host.init();
+    host.ok("ctl backup target add far $PWD/repository --new-password-file password");
+    host
+}
+
+/// The service `db`, which does nothing with its mounts.
+pub fn idle_db(mounts: &str, more: &str) -> String {
+    service("db", "trap exit TERM; sleep 1d & wait", &format!("    user: '0'\n    volumes: [{mounts}]\n{more}"))
+}
+
+/// Project `name`, whose `db` mounts the volume `a` with these further backup settings.
+pub fn backed_up(name: &str, schedule: &str, settings: &str) -> String {
+    let backup = format!("backup: {{schedule: '{schedule}', to: far, {settings}}}");
+    project(name, &[idle_db("'a:/a'", "")]) + &format!("volumes: {{a: {{x-wherry: {{max_pause: 5s, {backup}}}}}}}\n")
 }

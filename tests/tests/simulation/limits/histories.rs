@@ -2,11 +2,12 @@
 
 use orchestrator::engine::apply::{EXPIRED_TOKEN_KEPT_MS, QUEUE_MAX};
 use orchestrator::engine::command::Enrolling;
+use orchestrator::engine::copies::origin::{self, EPOCHS_KEPT};
 use orchestrator::engine::model::sealing::RETIRED_KEPT;
 use orchestrator::engine::model::{AlertChange, AlertStep, AuditNote, Authority, Content, Grant, RecoveryStep};
 use orchestrator::engine::reconcile::BLOB_KEPT_MS;
 use orchestrator::engine::state::AuditLoss;
-use orchestrator::engine::{ALERTS, Command, FIRST_RELEASE, Outcome, Rejection, STATE_VERSION, Steer};
+use orchestrator::engine::{ALERTS, CONTENTS, Command, FIRST_RELEASE, Outcome, Rejection, STATE_VERSION, Steer};
 use proto::id::{NodeId, RequestId, ServerId};
 use proto::limits::{
     AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT, CLIENT_SESSIONS_KEPT, EVENTS_KEPT,
@@ -151,6 +152,22 @@ fn retired_sealing_keys() {
         assert_eq!(cluster.state.sealing().retired, Vec::from_iter((1..=RETIRED_KEPT).map(|n| format!("k{n}"))));
         cluster.accept(Command::Recover { step: RecoveryStep::Restore { server, new_key: true } });
         assert!(cluster.state.sealing().retired.is_empty());
+    }
+}
+
+#[test]
+fn the_epochs_whose_snapshots_are_inherited() {
+    for (version, kept) in [(STATE_VERSION, EPOCHS_KEPT), (CONTENTS - 1, 0)] {
+        let (mut cluster, mut epochs) = (Cluster::of_version(version), Vec::new());
+        for server in 1..=EPOCHS_KEPT as u64 + 5 {
+            epochs.push(cluster.state.epoch());
+            cluster
+                .accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(server), new_key: false } });
+            cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: true } });
+        }
+        cluster.restart();
+        // The first epoch and the last one before the restore are always known.
+        assert_eq!(origin::ancestors(&cluster.state), [&epochs[..1], &epochs[epochs.len() - kept - 1..]].concat());
     }
 }
 
