@@ -10,6 +10,12 @@ fn data_is_as_expected_and_every_trouble_happens() {
     assert_eq!(summary.problem(), "");
 }
 
+/// The standby copy is wiped after its volume's node was lost, so that its promotion fails.
+#[test]
+fn a_copy_whose_promotion_failed_is_not_listed_as_good() {
+    all_keep::<CopyWorld>(&[110]);
+}
+
 #[test]
 fn a_seed_gives_the_same_run_line_by_line() {
     same_twice::<CopyWorld>(3, 50);

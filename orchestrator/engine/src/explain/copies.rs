@@ -103,7 +103,8 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
         None => (wall.0.saturating_sub(backup::wanted_since(state, volume, CopyKind::Standby).0) > PATIENCE_MS)
             .then(|| "the first standby copy has not finished".to_owned()),
     };
-    let is_recent = last_good.is_some() && unusable.is_none() && late.is_none();
+    // Nodes are not asked about a copy that a promotion has begun to use, so nothing vouches for it.
+    let is_recent = last_good.is_some() && !log.is_used_up && unusable.is_none() && late.is_none();
     let problem = unusable.or(log.failure.as_ref().map(|failure| failure.cause.clone())).or(late);
     let place = node.map(|node| node.info.hostname.clone()).unwrap_or_default();
     CopyStatus { place, last_good, problem, is_recent, is_outdated }
