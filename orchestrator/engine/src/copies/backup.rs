@@ -6,7 +6,7 @@ use proto_model::node::{FEATURE_RESTIC, FEATURE_RESTIC_UNUSABLE, FEATURE_SERVER_
 use proto_model::restic::HOW_TO_UPGRADE;
 use proto_model::revision::{Time, Wall};
 use proto_model::spec::{BackupHook, BackupPolicy, Cron, Retention};
-use proto_model::task_state::Phase;
+use proto_model::task_state::{Health, Phase};
 use proto_schedule::Schedule;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ use crate::state::State;
 pub const NETWORK_SCHEMES: [&str; 6] = ["s3:", "b2:", "azure:", "gs:", "swift:", "rest:"];
 /// The delay after a failure doubles from the first to the last.
 const RETRY_MS: [u64; 2] = [60_000, 3_600_000];
+/// Without a health check, a service gets this long to start before a backup ahead of the schedule runs a hook in it.
+const START_UP_MS: u64 = 15_000;
 /// A backup from further in the future shows that the clock was set back.
 const SKEW_MS: u64 = 60_000;
 
@@ -65,7 +67,7 @@ pub(super) fn due_policy(
     let is_early = !is_scheduled
         && group.is_outdated(CopyKind::Backup)
         && group.volumes().iter().all(|volume| volume.backups.failure.is_none())
-        && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook));
+        && policy.before.iter().chain(&policy.after).all(|hook| is_ready_for(state, group, hook, now));
     let keep = if group.is_outdated(CopyKind::Backup) { Retention::default() } else { policy.keep };
     let is_possible = || check_group(state, group, &policy.target).is_ok();
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
@@ -97,8 +99,10 @@ pub fn task_for<'a>(state: &'a State, group: &Group, hook: &BackupHook) -> Optio
     state.tasks_on(group.node()).filter(runs).min_by_key(|task| !task.status.is_ready())
 }
 
-fn is_ready_for(state: &State, group: &Group, hook: &BackupHook) -> bool {
-    task_for(state, group, hook).is_some_and(|task| task.status.is_ready())
+fn is_ready_for(state: &State, group: &Group, hook: &BackupHook, now: Time) -> bool {
+    let has_started_up = |task: &Task| task.ready_since.is_some_and(|since| now.since_ms(since) >= START_UP_MS);
+    task_for(state, group, hook)
+        .is_some_and(|task| task.status.is_ready() && (task.status.health == Health::Healthy || has_started_up(task)))
 }
 
 /// Refuses while only some volumes of a service have been restored. Their snapshot would hide the last whole one.
