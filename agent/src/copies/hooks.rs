@@ -13,6 +13,7 @@ use crate::runtime::pauses::is_refusal;
 
 const TIMEOUT_DEFAULT_MS: u64 = 3_600_000;
 const OUTPUT_MAX_BYTES: usize = 1024;
+const SHOWN_MAX_BYTES: usize = 300;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 /// Has the shell `$2` with the flags `$3` run the script `$1` so that a pipe fails if any of its commands fails. dash
 /// before 0.5.13 cannot do that.
@@ -94,7 +95,20 @@ pub async fn until_success(
         Ok(Ok(Err(error))) | Err(error) => error.to_string(),
     };
     process.control.hang_up().await;
-    Err(problem(if said.trim().is_empty() { why } else { format!("{why}: {}", said.trim()) }))
+    Err(problem(if said.trim().is_empty() { why } else { format!("{why}: {}", last_lines(&said)) }))
+}
+
+/// As many whole lines from the end as an error has room for, on one line.
+fn last_lines(output: &str) -> String {
+    let mut lines = output.lines().map(str::trim).filter(|line| !line.is_empty()).rev();
+    let mut shown = proto::chain::shorten(lines.next().unwrap_or_default(), SHOWN_MAX_BYTES);
+    for line in lines {
+        if line.len() + shown.len() > SHOWN_MAX_BYTES {
+            break;
+        }
+        shown = format!("{line} | {shown}");
+    }
+    shown
 }
 
 /// Does not wait for the end of the output, which a child of the command may keep open.
@@ -123,6 +137,13 @@ async fn follow(process: &mut AttachedProcess, tail: &mut Vec<u8>) -> Result<i32
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_error_has_the_last_whole_lines_of_the_output() {
+        let long = "x".repeat(SHOWN_MAX_BYTES + 1);
+        assert_eq!(last_lines(&format!("first\n{long}\n started\n\nno such table\n")), "started | no such table");
+        assert!(last_lines(&long).len() <= SHOWN_MAX_BYTES);
+    }
 
     #[test]
     fn a_pipe_fails_with_its_first_command_or_is_said_to_be_unchecked() {
