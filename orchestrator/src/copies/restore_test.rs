@@ -46,7 +46,14 @@ impl Copier {
         let step = v1::TestStep { volumes, generation, checks: hooks(&self.state(), group, &checks)? };
         let checked = self.ask(node, &mirror, Step::Test(step)).await.map_err(about)?;
         let size = v1::MirrorResult { bytes: snapshot.bytes, ..Default::default() };
-        Ok((self.good_copy(CopyPlace::Target(name.to_owned()), &size), checked.warnings))
+        let outdated = group.is_outdated(CopyKind::Backup).then(|| {
+            format!(
+                "snapshot {:.8} is from before the data was replaced; the present data has no backup yet",
+                snapshot.id
+            )
+        });
+        let warnings = checked.warnings.into_iter().chain(outdated).collect();
+        Ok((self.good_copy(CopyPlace::Target(name.to_owned()), &size), warnings))
     }
 
     /// The one that `ctl backup restore` would take.
