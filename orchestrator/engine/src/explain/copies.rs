@@ -2,6 +2,7 @@
 
 use proto_model::command;
 use proto_model::compat::causes::is_failed_promotion;
+use proto_model::id::ProjectName;
 use proto_model::revision::Wall;
 use proto_schedule::utc;
 
@@ -169,6 +170,19 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
         Some(restore) if found.group.is_outdated(CopyKind::Standby) => format!("{promote}. Instead, {restore}"),
         _ => promote,
     })
+}
+
+/// The cause and the next step, if a copy of one of the project's volumes has a problem.
+pub(super) fn trouble(state: &State, project: &ProjectName, wall: Wall) -> Option<(String, String)> {
+    let of_volume = |volume: &Volume| {
+        CopyKind::ALL.into_iter().find_map(|kind| {
+            let status = status(state, volume, kind, wall).filter(|status| !status.is_recent)?;
+            let cause = format!("{} of volume `{}`: {}", kind.as_str(), volume.key.name, status.problem.as_ref()?);
+            let age = status.age(kind, wall);
+            Some((cause, format!("the services keep running, and {age}; `ctl volume list` shows all copies")))
+        })
+    };
+    state.volumes_in(project).filter(|volume| volume.is_live()).find_map(|volume| of_volume(volume))
 }
 
 /// Completes the explanation of a service by the copies of its volumes.

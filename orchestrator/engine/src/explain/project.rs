@@ -84,6 +84,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
         None if let Some(job) = own_services(state, name).find(|job| super::job::trouble(state, job).is_some()) => {
             cause_and_next(state, job, wall)
         }
+        None if let Some(of_copy) = super::copies::trouble(state, name, wall) => of_copy,
         None => ("all of the project's services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
         Some((_, service)) => cause_and_next(state, service, wall),
     };

@@ -29,6 +29,7 @@ fn a_bad_backup_raises_an_alert_and_nothing_is_left_behind() {
     host.apply(&tested("*/2 * * * * *", CHECK));
     until_says(host, "ctl get alerts -o json", "restore-test-failed");
     assert!(status(host, "restore_test")["problem"].to_string().contains("exited with code 1"));
+    assert!(host.ok("ctl why p").contains("of volume `a`: snapshot"));
     save("good");
     eventually("a later test passes", || status(host, "restore_test")["problem"] == "");
 
