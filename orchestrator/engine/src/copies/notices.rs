@@ -39,7 +39,15 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
         } else if let Some(policy) = &policy.backup {
             let problems = backup_problems(state, spec, key, &policy.target);
             notices.extend(problems.into_iter().map(|why| format!("volume `{key}` cannot be backed up yet: {why}")));
-            if starts_empty(state, spec, key, &name) && backup::target(state, &spec.name, &policy.target).is_ok() {
+            if !starts_empty(state, spec, key, &name) {
+                continue;
+            }
+            if let Some(earlier) = present.as_ref().and_then(|present| replaced_by(present, spec, key)) {
+                notices.push(format!(
+                    "volume `{key}` starts empty, in place of `{earlier}`; that volume keeps its data, but has \
+                     copies only if the file still asks for them"
+                ));
+            } else if backup::target(state, &spec.name, &policy.target).is_ok() {
                 notices.push(format!(
                     "volume `{key}` starts empty; if you want its earlier data from the backup target `{}`, run `{}`",
                     policy.target,
@@ -65,6 +73,15 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
     }
     notices.extend(spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)));
     notices
+}
+
+/// The other volume that a service has had so far where it is to mount `key`.
+fn replaced_by<'a>(present: &'a ProjectSpec, spec: &ProjectSpec, key: &str) -> Option<&'a str> {
+    spec.services.iter().find_map(|(name, service)| {
+        let new = service.container.mounts.iter().find(|mount| mount.volume() == Some(key))?;
+        let old = present.services.get(name)?.container.mounts.iter().find(|mount| mount.target == new.target)?;
+        old.volume().filter(|earlier| *earlier != key)
+    })
 }
 
 fn starts_empty(state: &State, spec: &ProjectSpec, key: &str, docker_name: &str) -> bool {
