@@ -102,10 +102,11 @@ async fn run(session: &mut Session, source: Source<'_>, args: &RecoveryArgs) -> 
     )
     .await?;
     let (client, ctl) = (Client::connect(&layout.api_socket()).await?, host_programs::local_ctl(&args.host, &layout));
-    session.terminal.say(&format!(
-        "this is the only server now; to add more servers, create a join token with `{ctl} \
-             token create server`"
-    ));
+    if !is_rehearsal {
+        session.terminal.say(&format!(
+            "this is the only server now; to add more servers, create a join token with `{ctl} token create server`"
+        ));
+    }
     // With a new authority no other node gets in by itself, and in a rehearsal none is meant to.
     let timeout = if args.new_key || is_rehearsal { Duration::ZERO } else { args.timeout };
     let adopted = super::adopt::with(
@@ -115,6 +116,12 @@ async fn run(session: &mut Session, source: Source<'_>, args: &RecoveryArgs) -> 
         &ClusterAdoptArgs { dry_run: false, force: is_rehearsal, yes: args.yes, timeout },
     )
     .await;
+    if is_rehearsal && adopted.is_ok() {
+        session.terminal.say(
+            "this cluster is a rehearsal: it sends no alerts, and starts no scheduled jobs or backups. The other \
+             nodes belong to production, so do not connect them here",
+        );
+    }
     // The other hosts are not lost, so they can return at once. That also helps if their nodes have not reported.
     if skips && !other_servers.is_empty() {
         print_rejoin(session, &client, args, &other_servers).await?;
