@@ -171,6 +171,7 @@ fn the_key_and_the_authority(cluster: &Cluster) {
 /// The three hosts stay as nodes, and are told where the servers are now.
 fn all_servers_to_new_hosts(mut cluster: Cluster) {
     (0..3).for_each(|at| cluster.plug(Host::bare(Engines::Mixed.kind(at))));
+    cluster.hosts[3..].iter_mut().for_each(Host::use_real_timeouts);
     let (old, new) = (&cluster.hosts[..3], &cluster.hosts[3]);
     old[0].net.sh(&format!("install -D -m 600 {} {}", old[0].path("keys/seal.key"), new.path("keys/seal.key")));
     ctl(&old[0], &format!("server backup {}", new.path("backup"))).expect(0);
