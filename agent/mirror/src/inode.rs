@@ -12,6 +12,7 @@ use rustix::io::Errno;
 use crate::codec::{Decoder, Encode};
 use crate::error::{Context, ensure, if_present};
 use crate::index::{Attributes, Entry, Time, Xattrs, as_path, segments, split};
+use crate::removal::remove_tree;
 
 /// For all extended attributes of one inode, which must fit into one frame.
 const MAX_XATTR_BYTES: usize = 1 << 20;
@@ -189,7 +190,7 @@ impl Inode {
         let (parent, name) = split(path.as_ref());
         let Some(parent) = if_present(self.below(parent))? else { return Ok(()) };
         match if_present(sys::unlinkat(&parent, name, AtFlags::empty())) {
-            Err(e) if e.kind() == ErrorKind::IsADirectory => fs::remove_dir_all(parent.proc_path().join(as_path(name))),
+            Err(e) if e.kind() == ErrorKind::IsADirectory => remove_tree(&parent.proc_path().join(as_path(name))),
             other => other.map(drop),
         }
     }

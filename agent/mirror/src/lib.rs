@@ -55,6 +55,7 @@ mod link;
 mod pass;
 mod paths;
 mod receiver;
+mod removal;
 mod sender;
 mod size;
 mod space;
@@ -64,6 +65,7 @@ mod walk;
 
 pub use pass::{Mode, Report, Source, Stamp, Writers};
 pub use receiver::{data_dir, is_complete, receive, settle};
+pub use removal::remove_tree;
 pub use sender::send;
 pub use size::Size;
 pub use space::spare_bytes;

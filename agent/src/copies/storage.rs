@@ -318,7 +318,7 @@ fn remove_copy(dir: &Path) -> io::Result<()> {
 }
 
 fn remove_tree(dir: &Path) -> io::Result<()> {
-    if_present(fs::remove_dir_all(dir)).map(drop).map_err(cannot("remove", dir))
+    agent_mirror::remove_tree(dir).map_err(cannot("remove", dir))
 }
 
 pub fn if_present<T>(result: io::Result<T>) -> io::Result<Option<T>> {

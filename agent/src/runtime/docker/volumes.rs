@@ -50,7 +50,7 @@ impl DockerRuntime {
         let clear = move || {
             let entries = homes.into_iter().filter_map(|home| std::fs::read_dir(home).ok()).flatten().flatten();
             for entry in entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("_data.wherry-")) {
-                if let Err(error) = std::fs::remove_dir_all(entry.path()) {
+                if let Err(error) = agent_mirror::remove_tree(&entry.path()) {
                     tracing::warn!(%error, path = %entry.path().display(), "cannot remove an unfinished copy \
                         of a volume, so it still takes up disk space");
                 }

@@ -43,6 +43,12 @@ fn a_bad_backup_raises_an_alert_and_nothing_is_left_behind() {
             .is_empty()
     });
 
+    // The check leaves 30 000 levels of directories.
+    let deep = "'cd /a; p=d; for i in $$(seq 999); do p=$$p/d; done; mkdir t; \
+        for i in $$(seq 30); do mkdir -p n/$$p && mv t n/$$p/ && mv n t || exit; done'";
+    host.apply(&tested(NEVER, deep));
+    host.ok("ctl backup test p; ! ls -d data/wherry-copies/*/restore-test-*/copy");
+
     // The agent dies during a check.
     host.apply(&tested(NEVER, "sleep 600"));
     host.ok("ctl backup test p >said 2>&1 & until [ \"$(docker ps -q -f label=wherry.restore-test)\" ]; do sleep 0.1; done; sleep 1");
