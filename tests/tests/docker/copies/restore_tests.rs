@@ -47,7 +47,7 @@ fn a_bad_backup_raises_an_alert_and_nothing_is_left_behind() {
     let deep = "'cd /a; p=d; for i in $$(seq 999); do p=$$p/d; done; mkdir t; \
         for i in $$(seq 30); do mkdir -p n/$$p && mv t n/$$p/ && mv n t || exit; done'";
     host.apply(&tested(NEVER, deep));
-    host.ok("ctl backup test p; ! ls -d data/wherry-copies/*/restore-test-*/copy");
+    host.ok("ctl backup test p; ! ls -d data/wherry-copies/*/restore-test-*/{copy/restored,trash} 2>&- | grep .");
 
     // The agent dies during a check.
     host.apply(&tested(NEVER, "sleep 600"));
