@@ -7,6 +7,7 @@
 
 use bytes::Bytes;
 use futures_util::TryStreamExt;
+use proto::compat::causes::VOLUME_UNCHANGED;
 use proto::id::NodeId;
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1;
@@ -91,7 +92,7 @@ async fn unpack(dir: &Path, inputs: &mut Inputs) -> Result<(), StreamError> {
     let verdict = spawn_blocking(|| volume_archive::verify(reader));
     let verified = async { verdict.await.map_err(io::Error::from)?.map_err(problem) };
     match tokio::try_join!(feed(inputs, stdin, chunks), verified, finish(tar)) {
-        Err(StreamError::Problem(why)) => Err(problem(format!("{why}; the volume is unchanged"))),
+        Err(StreamError::Problem(why)) => Err(problem(format!("{why}{VOLUME_UNCHANGED}"))),
         other => Ok(other.map(|_| sync(dir.to_owned()))?.await?),
     }
 }

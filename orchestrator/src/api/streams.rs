@@ -154,30 +154,61 @@ impl Api {
     /// Passes messages both ways, with backpressure, until the agent sends `end` or either side goes away.
     /// Yields after each, so that other calls do not wait for a whole window of them.
     pub(super) fn relay(&self, inputs: Streaming<v1::StreamInput>, node: NodeStream, host: String) -> Outputs {
+        self.relay_then(inputs, node, host, |_| async {})
+    }
+
+    /// Like `relay`, and runs `then` before the operator hears of the end.
+    pub(super) fn relay_then<Then: Future<Output = ()> + Send>(
+        &self,
+        inputs: Streaming<v1::StreamInput>,
+        node: NodeStream,
+        host: String,
+        then: impl FnOnce(Ending) -> Then + Send + 'static,
+    ) -> Outputs {
         let (sender, outputs) = mpsc::channel(2);
         let stop = self.stop.clone();
         tokio::spawn(async move {
-            let mut node = node;
+            let (mut node, mut ending) = (node, Ending::default());
             let last = tokio::select! {
-                status = to_agent(inputs, &node.input) => Err(status),
+                status = to_agent(inputs, &node.input, &mut ending) => Err(status),
                 end = to_operator(&mut node.output, &sender) => {
                     end.ok_or_else(|| Status::aborted(format!("the connection to node {host} was lost")))
                 }
                 () = stop.cancelled() => Err(Status::unavailable("the server is shutting down")),
-                () = sender.closed() => return,
+                () = sender.closed() => Err(Status::cancelled("the client has left")),
             };
             drop(node);
+            if let Ok(v1::StreamOutput { output: Some(Output::End(end)), .. }) = &last {
+                ending.problem.clone_from(&end.problem);
+            }
+            then(ending).await;
             let _ = sender.send(last).await;
         });
         Box::pin(ReceiverStream::new(outputs))
     }
 }
 
+/// What is known of a stream that has ended.
+#[derive(Debug, Default)]
+pub(super) struct Ending {
+    /// The agent may have received something other than data, such as the end of the input.
+    pub got_more_than_data: bool,
+    /// Empty unless the agent has said why its action failed.
+    pub problem: String,
+}
+
 /// Returns only if the operator's side fails: output may follow long after the last input.
-async fn to_agent(mut inputs: Streaming<v1::StreamInput>, agent: &mpsc::Sender<v1::StreamInput>) -> Status {
+async fn to_agent(
+    mut inputs: Streaming<v1::StreamInput>,
+    agent: &mpsc::Sender<v1::StreamInput>,
+    ending: &mut Ending,
+) -> Status {
     loop {
         match inputs.message().await {
-            Ok(Some(input)) => drop(agent.send(input).await),
+            Ok(Some(input)) => {
+                ending.got_more_than_data |= !matches!(input.input, Some(Input::Data(_)));
+                drop(agent.send(input).await);
+            }
             Ok(None) => std::future::pending().await,
             Err(status) => return status,
         }

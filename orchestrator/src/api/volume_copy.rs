@@ -3,12 +3,14 @@
 use crate::access::CallContext;
 use std::sync::Arc;
 
+use proto::compat::causes::is_volume_unchanged;
 use proto::id::NodeId;
 use proto::streams::{Action, Input};
 use proto::v1;
 use tonic::{Request, Status, Streaming};
 
 use super::nodes::named;
+use super::streams::Ending;
 use super::{Api, Flow};
 use crate::access::admit_change;
 use crate::copies::{capture_step, volume_labels};
@@ -29,12 +31,22 @@ impl Api {
         let note = call.note(&copy.project, format!("volume/{}", copy.name), detail);
         self.change(&call, None, Command::NoteAccess { note }).await?;
         let project = copy.project.parse().ok().filter(|_| copy.write);
+        let mut replaced = None;
         if let Some(volume) = project.and_then(|project| state.record_on(&project, &copy.docker_name, node)) {
             self.copier.announce_replacement(&Group::of_one(volume)).await?;
+            replaced = self.present().volume(&volume.key).map(|now| (Arc::clone(volume), now.content));
         }
         let open = v1::StreamOpen { action: Some(Action::CopyVolume(copy)), ..Default::default() };
         let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
-        Ok(self.relay(inputs, opened, host))
+        let copier = self.copier.clone();
+        // Otherwise the data that the operator wanted to replace would be backed up at once.
+        let withdraw = |ending: Ending| async move {
+            let is_unchanged = !ending.got_more_than_data || is_volume_unchanged(&ending.problem);
+            if let Some((earlier, announced)) = replaced.filter(|_| is_unchanged) {
+                copier.withdraw_replacement(&earlier, announced).await;
+            }
+        };
+        Ok(self.relay_then(inputs, opened, host, withdraw))
     }
 }
 

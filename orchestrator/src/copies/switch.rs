@@ -2,6 +2,7 @@
 
 use proto::compat::causes::is_partly_installed;
 use proto::id::NodeId;
+use proto::revision::Uid;
 use proto::v1::mirror_action::Step;
 use proto::v1::{self, CaptureMode};
 use std::time::Duration;
@@ -130,6 +131,13 @@ impl Copier {
             return Ok(());
         }
         self.commit(CopyChange::Replace { set: group.set() }).await
+    }
+
+    /// Takes back `announce_replacement` of one volume. If that fails, the volume only gets new copies.
+    pub(crate) async fn withdraw_replacement(&self, earlier: &Volume, announced: Uid) {
+        if announced != earlier.content {
+            let _ = self.commit(CopyChange::KeepContent { set: Group::of_one(earlier).set(), announced }).await;
+        }
     }
 
     async fn prolong(&self, group: &Group) -> Status {

@@ -155,6 +155,12 @@ pub enum CopyChange {
     Replace {
         set: VolumeSet,
     },
+    /// The replacement that gave them the content `announced` has certainly not happened, so they still have the
+    /// `contents` of the set. It is ignored for a volume that has been replaced again.
+    KeepContent {
+        set: VolumeSet,
+        announced: Uid,
+    },
     /// What the mirror's node has reported. It is ignored if the volumes have a newer standby copy by now.
     StandbyReported {
         set: VolumeSet,
@@ -182,6 +188,7 @@ impl CopyChange {
             | CopyChange::Switch { cause: SwitchCause::Import, .. }
             | CopyChange::AdoptSnapshots
             | CopyChange::Replace { .. }
+            | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,

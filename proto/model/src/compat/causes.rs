@@ -9,6 +9,8 @@ use crate::route::{CERTIFICATE_PROBLEM, SERVICE_PROBLEM};
 pub const POST_START: &str = "post_start";
 /// An agent could neither finish nor undo the exchange of several volumes, so their tasks must not start yet.
 pub const PARTLY_INSTALLED: &str = "only some volumes may have been replaced";
+/// Ends the refusal of an archive.
+pub const VOLUME_UNCHANGED: &str = "; the volume is unchanged";
 pub const CHECK_FAILED: &str = "health check failed: ";
 pub const NOT_PULLED: &str = "cannot be pulled";
 pub const NOT_SHIPPED: &str = "cannot be fetched from the cluster";
@@ -51,6 +53,11 @@ pub fn lacks_address(problem: &str) -> bool {
 /// For an agent's error.
 pub fn is_partly_installed(error: &str) -> bool {
     error.contains(PARTLY_INSTALLED)
+}
+
+/// For the problem with which the restore of an archive has ended.
+pub fn is_volume_unchanged(problem: &str) -> bool {
+    problem.ends_with(VOLUME_UNCHANGED)
 }
 
 /// For the failure of a standby copy.

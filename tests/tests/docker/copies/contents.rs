@@ -90,6 +90,9 @@ fn copies_follow_the_content() {
 
     // The interval is an hour, and the schedule never comes.
     first.ok("ctl backup run p");
+    first.ok("head -c 20000 /dev/urandom >part; tar -cf whole.tar part; head -c 10240 whole.tar >cut.tar");
+    first.refuses("ctl volume restore p/pg16 cut.tar --yes", "the volume is unchanged");
+    assert_eq!(volume(first, "pg16")["backup"]["outdated"], false, "a refused archive replaces nothing");
     restore_archive(first, "first");
     until_standby_has(&cluster, first, "first");
     until_says(first, "ctl backup list p -o name | wc -l", "2");

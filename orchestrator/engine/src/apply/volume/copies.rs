@@ -76,6 +76,12 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::Replace { set } => {
             records(state, set)?.iter().for_each(|volume| replace_content(state, &volume.key))
         }
+        CopyChange::KeepContent { set, announced } => {
+            for volume in records(state, set)?.iter().filter(|volume| volume.content == *announced) {
+                let content = set.contents.get(&volume.docker_name).copied().unwrap_or_default();
+                update(state, &volume.key, |volume| volume.content = content);
+            }
+        }
         CopyChange::StandbyReported { set, mirror, is_missing } => {
             records(state, set)?.iter().for_each(|volume| note_report(state, volume, mirror, *is_missing));
         }

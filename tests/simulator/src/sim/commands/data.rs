@@ -45,8 +45,12 @@ fn volume_key(draw: &Draw<'_>) -> VolumeKey {
 
 pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let has_lost = draw.state.volumes().any(|volume| draw.state.is_volume_lost(volume));
-    // Choice 13 is a promotion.
-    let choice = if has_lost && draw.flip() { 13 } else { draw.range(0, 17) };
+    // Choice 13 is a promotion, and 16 adopts snapshots. Few States accept either.
+    let choice = match () {
+        () if draw.state.recovery().is_some() && draw.chance(300) => 16,
+        () if has_lost && draw.flip() => 13,
+        () => draw.range(0, 18),
+    };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
 }
 
@@ -83,6 +87,10 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         8 | 9 => CopyChange::Lock { set, prolong: draw.flip() },
         10 => CopyChange::Unlock { set },
         14 => CopyChange::Replace { set },
+        18 => {
+            let announced = set.contents.values().next().copied().unwrap_or_default();
+            CopyChange::KeepContent { set: VolumeSet { contents: Default::default(), ..set }, announced }
+        }
         16 => CopyChange::AdoptSnapshots,
         17 => CopyChange::Switch { set, to: mirror, cause: SwitchCause::Import, previous: warnings },
         15 => {

@@ -161,7 +161,14 @@ impl CopyWorld {
             Source::Archive => (group.node(), [(group.first().docker_name.clone(), self.new_content())].into()),
         };
         let is_in_place = node == group.node();
+        let earlier = self.state.volume(&group.first().key).map(|volume| Group::of_one(volume).set());
         if is_in_place && !self.change(CopyChange::Replace { set: group.set() }) || !self.is_on(node) {
+            return None;
+        }
+        if matches!(source, Source::Archive) && self.rng.chance(250) {
+            // The agent refuses the archive.
+            let announced = self.state.volume(&group.first().key)?.content;
+            self.change(CopyChange::KeepContent { set: earlier?, announced });
             return None;
         }
         self.install(node, &contents);
