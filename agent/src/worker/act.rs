@@ -39,7 +39,7 @@ impl Worker {
                     cancel.cancel();
                 }
             }
-            Action::CleanUpOrphan { container, step } => self.clean_up_orphan(container, step),
+            Action::CleanUpOrphan { container, step } => self.clean_up_orphan(set, container, step),
             Action::Task { task, step } => {
                 // When stopping a task that is not ready, capture its log, which may explain why.
                 if let (Step::Stop { .. }, Some(memory)) = (&step, self.memory.task(task)) {
@@ -93,7 +93,9 @@ impl Worker {
         let under_way = makes.then(|| self.making.token());
         // Removing a container deletes its log, so wait for any pending read of it.
         let log = if matches!(step, Step::Remove { .. }) { self.logs_read.remove(&task) } else { None };
+        let held = self.hold_before(set, &step);
         tokio::spawn(async move {
+            held.await;
             if let Some(read_to_the_end) = log {
                 let _ = read_to_the_end.await;
             }
@@ -104,13 +106,27 @@ impl Worker {
         });
     }
 
-    fn clean_up_orphan(&mut self, container: String, step: Step) {
+    fn clean_up_orphan(&mut self, set: &AssignmentSet, container: String, step: Step) {
         let Some(task) = self.observed.get(&container).map(|c| c.task) else { return };
         let (runner, events) = (self.runner.clone(), self.events.clone());
+        let held = self.hold_before(set, &step);
         tokio::spawn(async move {
+            held.await;
             let (done, seen) = runner.clean_up_orphan(&step).await;
             let _ = events.send(Event::OrphanCleanedUp { container, task, done, seen });
         });
+    }
+
+    /// A container protects its volumes from a prune, so it is removed only after their holders have been created.
+    fn hold_before(&self, set: &AssignmentSet, step: &Step) -> impl Future<Output = ()> + use<> {
+        let is_needed = matches!(step, Step::Remove { .. }) && !set.hold_volumes.is_empty();
+        let wanted = is_needed.then(|| (Arc::clone(&self.parts.runtime), Identity::of(set), set.hold_volumes.clone()));
+        async move {
+            if let Some((runtime, identity, names)) = wanted {
+                // `data_watch` tries the same, and reports a failure.
+                let _ = runtime.hold_volumes(&identity, &names).await;
+            }
+        }
     }
 
     /// Inspects a container. If an inspect is already in flight, schedules another after it.
