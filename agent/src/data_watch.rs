@@ -2,7 +2,8 @@
 //!
 //! # Flow
 //! A scan follows each new question of the servers at once, and each Docker event about a volume or a foreign container
-//! after a pause. No event tells of host paths, so they are polled while any is asked for.
+//! after a pause. No event tells of host paths, so they are polled while any is asked for, and scanned again
+//! when an operator asks about one.
 //!
 //! # Guarantees
 //! Scans do not overlap, so an inventory is never older than the one before it. A name is in `asked` only if the scan
@@ -16,7 +17,7 @@ use proto::revision::Wall;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::runtime::{ContainerRuntime, DataHint, Identity, RuntimeError, Scope};
@@ -49,6 +50,7 @@ impl Request {
 struct Watcher {
     runtime: Arc<dyn ContainerRuntime>,
     sets: Sets,
+    rescan: Arc<Notify>,
     inventories: watch::Sender<Option<Arc<Inventory>>>,
     /// When this process began, until the unfinished copies from before are cleared.
     began: Option<Wall>,
@@ -57,9 +59,14 @@ struct Watcher {
 }
 
 /// Runs until the assignments end.
-pub async fn run(runtime: Arc<dyn ContainerRuntime>, sets: Sets, inventories: watch::Sender<Option<Arc<Inventory>>>) {
+pub async fn run(
+    runtime: Arc<dyn ContainerRuntime>,
+    sets: Sets,
+    rescan: Arc<Notify>,
+    inventories: watch::Sender<Option<Arc<Inventory>>>,
+) {
     let began = Some(Wall(proto::peer::now_ms()));
-    let mut watcher = Watcher { runtime, sets, inventories, began, has_holders: true };
+    let mut watcher = Watcher { runtime, sets, rescan, inventories, began, has_holders: true };
     while watcher.sets.wait_for(Option::is_some).await.is_ok() && watcher.sets.has_changed().is_ok() {
         // The worker reports an engine that does not answer.
         if let Err(error) = watcher.follow().await {
@@ -127,6 +134,7 @@ impl Watcher {
                     Some(DataHint::Task) if !has_paths => {}
                     Some(_) => due = due.min(earliest),
                 },
+                () = self.rescan.notified(), if has_paths => due = due.min(earliest),
                 () = sleep_until(due) => return true,
             }
         }

@@ -26,7 +26,7 @@ use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use proto::id::NodeId;
 use proto::node::NodeConditions;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::clock::Clock;
@@ -120,12 +120,16 @@ async fn run_with(
     let reporter = Reporter::default();
 
     let network = network::start(&node, &config, &mut tasks)?;
-    let (sampler, streams) = node.start_streams(&config, &mut tasks);
+    let rescan = Arc::default();
+    let (sampler, streams) = node.start_streams(&config, Arc::clone(&rescan), &mut tasks);
     let (log_spool, exports) = node.start_exports(sampler.clone(), &mut tasks);
     let conditions = node.start_conditions(&config, &network, exports, &mut tasks);
     node.start_image_collection(&config, &mut tasks);
     let (inventory_tx, inventory) = watch::channel(None);
-    tasks.spawn("data watch", crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), inventory_tx));
+    tasks.spawn(
+        "data watch",
+        crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), rescan, inventory_tx),
+    );
     let (status_tx, status) = watch::channel("the agent is connecting".to_owned());
     tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
     let advertised = node.advertise_copies(network.advertised, &mut tasks).await;
@@ -231,7 +235,12 @@ impl Node {
     }
 
     /// Serves `exec`, `cp` and the like on the session's request, and samples the usage that `top` asks for.
-    fn start_streams(&self, config: &Config, tasks: &mut Tasks) -> (Sampler, mpsc::UnboundedSender<StreamRequest>) {
+    fn start_streams(
+        &self,
+        config: &Config,
+        rescan: Arc<Notify>,
+        tasks: &mut Tasks,
+    ) -> (Sampler, mpsc::UnboundedSender<StreamRequest>) {
         let history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
         let sampler = Sampler {
             history,
@@ -254,6 +263,7 @@ impl Node {
             sampler: sampler.clone(),
             copies,
             rooms: Default::default(),
+            rescan,
             data_dir: config.data_dir.clone(),
             wireguard_port: config.advertised.wireguard_port,
             runtime: Arc::clone(&self.runtime),

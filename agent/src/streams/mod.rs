@@ -21,7 +21,7 @@ use proto::v1;
 use proto::v1::agent_streams_client::AgentStreamsClient;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -52,6 +52,8 @@ pub struct Streams {
     pub sampler: Sampler,
     pub(crate) copies: Copies,
     pub(crate) rooms: Rooms,
+    /// Asks for a new inventory of the node's data.
+    pub(crate) rescan: Arc<Notify>,
     pub data_dir: std::path::PathBuf,
     pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
@@ -164,6 +166,9 @@ impl Streams {
                 outputs.while_open(take_over::step(&*self.runtime, action, outputs)).await?
             }
             Some(Action::MeasureData(request)) => {
+                if request.names.iter().any(|name| proto::inventory::is_path(name)) {
+                    self.rescan.notify_one();
+                }
                 outputs.send(Output::DataSizes(measure::sizes(&*self.runtime, request.names).await)).await?;
             }
             Some(Action::PortForward(to)) => {

@@ -1,17 +1,22 @@
 //! Asks a node about a host path before `ctl volume use` chooses it.
 //!
 //! The engine decides by the node's inventory. That has only the paths which the cluster already uses there, and it
-//! may be 30 s old, because no event reports a change to a path.
+//! may be 30 s old, because no event reports a change to a path. So the question also makes the agent scan again.
 
 use proto::inventory::{Content, Inventory, is_path};
 use proto::streams::{Action, Output};
 use proto::v1;
+use std::sync::Arc;
+use std::time::Duration;
 use tonic::Status;
 
 use super::{Api, refusal};
 use crate::engine::command::VolumeAction;
 use crate::engine::model::VolumeKey;
 use crate::engine::{Command, State, preview};
+
+/// Until the new inventory is in State. An agent of 0.3.0 sends none.
+const RESCAN_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Objection {
@@ -46,13 +51,19 @@ impl Api {
             Output::DataSizes(answer) => answered(&answer),
             _ => None,
         };
-        let Some(objection) = objection(seen, reported(inventory, path), action == VolumeAction::UseEmpty) else {
-            return Ok(());
+        let objection_in = |state: &State| {
+            let reported = state.inventory(key.node).and_then(|inventory| reported(inventory, path));
+            objection(seen, reported, action == VolumeAction::UseEmpty)
         };
+        let mut states = self.state.clone();
+        let is_current = |state: &Arc<State>| objection_in(state) != Some(Objection::Outdated);
+        drop(tokio::time::timeout(RESCAN_WITHIN, states.wait_for(is_current)).await);
+        let state = self.present();
+        let Some(objection) = objection_in(&state) else { return Ok(()) };
         // The engine's own refusal comes first: the path may be mistyped, or its services may still run.
         if objection != Objection::Outdated {
             let command = Command::ChangeVolume { volume: key.clone(), action };
-            preview::dry_run(state, command, state.clock(), state.wall())
+            preview::dry_run(&state, command, state.clock(), state.wall())
                 .map_err(|rejection| refusal::rejected(&rejection, "ChangeVolume"))?;
         }
         Err(Status::failed_precondition(format!("host path {} on {host} {}", key.title(), objection.words())))

@@ -74,7 +74,15 @@ fn a_path_is_chosen_only_with_its_data(cluster: &Cluster, path: &str) {
     assert!(!first.ok("ctl volume list -p group").contains("abandoned"), "a refusal keeps the selected copy");
     first.ok(&format!("cp {path}.away/row {path}"));
     first.refuses(&format!("{choose} --empty"), "has data");
-    first.ok(&format!("{choose}; ctl start group"));
+    first.ok(&choose);
+    // That node's inventory now covers the path, and no event tells it of a change.
+    for _ in 0..2 {
+        first.ok(&format!("rm {path}/row"));
+        let refusal = first.sh(&choose).expect(1).err;
+        assert!(!refusal.contains("try again"), "{refusal}");
+        first.ok(&format!("cp {path}.away/row {path}; {choose}"));
+    }
+    first.ok("ctl start group");
     assert_eq!(row(&cluster.hosts[other], "group-web-1").as_deref(), Some("kept"));
     let back = format!("ctl volume use group:{path} --node {} --yes", Cluster::node_name(home));
     first.refuses(&back, "was abandoned earlier");
