@@ -33,11 +33,10 @@ impl Api {
         let project = copy.project.parse().ok().filter(|_| copy.write);
         let mut replaced = None;
         if let Some(volume) = project.and_then(|project| state.record_on(&project, &copy.docker_name, node)) {
-            self.copier.announce_replacement(&Group::of_one(volume)).await?;
+            self.copier.announce_replacement(&Group::of_one(volume), false).await?;
             replaced = self.present().volume(&volume.key).map(|now| (Arc::clone(volume), now.content));
         }
         let open = v1::StreamOpen { action: Some(Action::CopyVolume(copy)), ..Default::default() };
-        let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
         let copier = self.copier.clone();
         // Otherwise the data that the operator wanted to replace would be backed up at once.
         let withdraw = |ending: Ending| async move {
@@ -46,7 +45,13 @@ impl Api {
                 copier.withdraw_replacement(&earlier, announced).await;
             }
         };
-        Ok(self.relay_then(inputs, opened, host, withdraw))
+        match self.switchboard.open_stream(node, open).await {
+            Ok(opened) => Ok(self.relay_then(inputs, opened, host, withdraw)),
+            Err(error) => {
+                withdraw(Ending::default()).await;
+                Err(error.status(&host))
+            }
+        }
     }
 }
 

@@ -105,7 +105,7 @@ impl Copier {
                 self.commit(CopyChange::UseUpStandby { set: group.set() }).await?;
             }
             if matches!(cause, SwitchCause::Restore | SwitchCause::Import) && mirror.node == group.node() {
-                self.announce_replacement(group).await?;
+                self.announce_replacement(group, cause == SwitchCause::Restore).await?;
             }
             self.install(&mirror, targets, progress).await.map(|previous| (mirror, previous))
         });
@@ -126,11 +126,11 @@ impl Copier {
     }
 
     /// Must precede every write that replaces the content of volumes where they are.
-    pub(crate) async fn announce_replacement(&self, group: &Group) -> Result<(), Status> {
+    pub(crate) async fn announce_replacement(&self, group: &Group, is_from_backups: bool) -> Result<(), Status> {
         if self.state().version() < CONTENTS {
             return Ok(());
         }
-        self.commit(CopyChange::Replace { set: group.set() }).await
+        self.commit(CopyChange::Replace { set: group.set(), is_from_backups }).await
     }
 
     /// Takes back `announce_replacement` of one volume. If that fails, the volume only gets new copies.

@@ -154,6 +154,10 @@ pub enum CopyChange {
     /// Their content is about to be replaced where they are. It is said beforehand, since nobody may hear the outcome.
     Replace {
         set: VolumeSet,
+        /// The new content comes from their own backups. If those have the present content too, no backup is due ahead
+        /// of the schedule: after a failed restore, it would make the unwanted data the newest snapshot.
+        #[serde(default, skip_serializing_if = "super::is_default")]
+        is_from_backups: bool,
     },
     /// The replacement that gave them the content `announced` has certainly not happened, so they still have the
     /// `contents` of the set. It is ignored for a volume that has been replaced again.

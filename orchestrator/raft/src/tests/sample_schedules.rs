@@ -92,7 +92,9 @@ pub(super) fn with_contents() -> (Vec<(&'static str, Command)>, State) {
         "import-snapshot-12",
         change(CopyChange::Switch { set: set.clone(), to, cause: SwitchCause::Import, previous: Vec::new() }),
     );
-    add(&mut state, "replace-content-12", change(CopyChange::Replace { set: set.clone() }));
+    let replace = |is_from_backups| change(CopyChange::Replace { set: set.clone(), is_from_backups });
+    add(&mut state.clone(), "replace-from-backups-12", replace(true));
+    add(&mut state, "replace-content-12", replace(false));
     let announced = volume(&state).content;
     add(&mut state.clone(), "keep-content-12", change(CopyChange::KeepContent { set, announced }));
     let (set, standby) = (Group::of_one(&volume(&state)).set(), volume(&state).standby.clone());

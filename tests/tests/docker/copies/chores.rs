@@ -1,11 +1,12 @@
 //! What people ask of backups on an ordinary day, on one host.
 
+use tests::docker::IMAGE;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::Engines;
 use tests::docker::host::Host;
 use tests::docker::quorum::eventually;
 
-use super::setup::{NEVER, backed_up, idle_db, with_local_target};
+use super::setup::{NEVER, backed_up, idle_db, status, with_local_target};
 use crate::data::setup::until_says;
 
 const RESTIC: &str = "restic -q -r repository -p password";
@@ -61,6 +62,21 @@ fn a_volume_whose_backups_have_ended_is_restored_only_by_name_or_if_it_is_missin
     let restored = said(host, "ctl backup restore p --yes");
     assert!(restored.contains("It is missing, so it is restored from its last snapshot, taken "), "{restored}");
     assert_eq!(rows(), "saved\nsaved");
+}
+
+#[test]
+fn a_refused_restore_can_be_repeated_and_brings_the_same_snapshot() {
+    let host = &host();
+    host.apply(&backed_up("p", NEVER, ""));
+    host.ok("cd data/volumes/p_a/_data; echo good >row; ctl backup run p; echo corrupt >row");
+    host.ok(&format!(
+        "docker run -d --name reader --network none -v p_a:/a:ro --entrypoint /bin/sh {IMAGE} -c 'sleep 1d'"
+    ));
+    host.refuses("ctl backup restore p --yes", "stopping the tasks");
+    assert_eq!(status(host, "backup")["outdated"], false, "no backup of the corrupt data is due");
+    host.ok("docker rm -f reader");
+    eventually("the restore succeeds", || host.sh("ctl backup restore p --yes").exit == 0);
+    assert_eq!(host.ok("cat data/volumes/p_a/_data/row"), "good");
 }
 
 #[test]

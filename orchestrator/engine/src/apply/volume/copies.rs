@@ -73,8 +73,13 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::UseUpStandby { set } => records(state, set)?
             .iter()
             .for_each(|volume| update(state, &volume.key, |volume| volume.standby.is_used_up = true)),
-        CopyChange::Replace { set } => {
-            records(state, set)?.iter().for_each(|volume| replace_content(state, &volume.key))
+        CopyChange::Replace { set, is_from_backups } => {
+            for volume in records(state, set)? {
+                replace_content(state, &volume.key);
+                if *is_from_backups && volume.backups.last_good.is_some() && !volume.is_outdated(CopyKind::Backup) {
+                    update(state, &volume.key, |volume| volume.backups.content = volume.content);
+                }
+            }
         }
         CopyChange::KeepContent { set, announced } => {
             for volume in records(state, set)?.iter().filter(|volume| volume.content == *announced) {

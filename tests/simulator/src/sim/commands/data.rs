@@ -86,7 +86,7 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         7 => CopyChange::UseUpStandby { set },
         8 | 9 => CopyChange::Lock { set, prolong: draw.flip() },
         10 => CopyChange::Unlock { set },
-        14 => CopyChange::Replace { set },
+        14 => CopyChange::Replace { set, is_from_backups: draw.flip() },
         18 => {
             let announced = set.contents.values().next().copied().unwrap_or_default();
             CopyChange::KeepContent { set: VolumeSet { contents: Default::default(), ..set }, announced }

@@ -162,7 +162,8 @@ impl CopyWorld {
         };
         let is_in_place = node == group.node();
         let earlier = self.state.volume(&group.first().key).map(|volume| Group::of_one(volume).set());
-        if is_in_place && !self.change(CopyChange::Replace { set: group.set() }) || !self.is_on(node) {
+        let is_from_backups = matches!(source, Source::Snapshot { .. });
+        if is_in_place && !self.change(CopyChange::Replace { set: group.set(), is_from_backups }) || !self.is_on(node) {
             return None;
         }
         if matches!(source, Source::Archive) && self.rng.chance(250) {
