@@ -24,7 +24,7 @@ pub(super) fn choose(
 ) -> Result<Vec<BackupSnapshot>, Failure> {
     let mut found = candidates(args, listed)?;
     if args.snapshot.is_some() {
-        return Ok(newest_of_each(found));
+        return Ok(newest_of_each(found, None));
     }
     if args.from.is_none() {
         doubt_inherited(&mut found);
@@ -43,7 +43,7 @@ pub(super) fn choose(
         let note = |key| format!("{project}/{key} is not restored: cluster {chosen} has no snapshot of it");
         session.terminal.notes(before.difference(&keys(&found)).map(note));
     }
-    match newest_of_each(found) {
+    match newest_of_each(found, args.from.as_deref()) {
         chosen if chosen.is_empty() => Err(Failure::refused(format!("no volume of {} was restored", args.subject))),
         chosen => Ok(chosen),
     }
@@ -210,9 +210,13 @@ fn ask_for_origin(session: &mut Session, found: &[BackupSnapshot], now_ms: u64) 
     chosen.map(|origin| Some((*origin).to_owned())).ok_or(refusal)
 }
 
-fn newest_of_each(mut found: Vec<BackupSnapshot>) -> Vec<BackupSnapshot> {
+/// The cluster that `from` names comes before its predecessors, even if this cluster is one of those.
+fn newest_of_each(mut found: Vec<BackupSnapshot>, from: Option<&str>) -> Vec<BackupSnapshot> {
     found.reverse();
-    found.sort_by_key(|backup| (backup.provenance(), Reverse(backup.at_unix_ms)));
+    match from {
+        Some(from) => found.sort_by_key(|backup| (origin(backup) != from, Reverse(backup.at_unix_ms))),
+        None => found.sort_by_key(|backup| (backup.provenance(), Reverse(backup.at_unix_ms))),
+    }
     // A key that was renamed still means the same volume in Docker.
     let (mut keys, mut names) = (BTreeSet::new(), BTreeSet::new());
     found.retain_mut(|backup| {

@@ -222,6 +222,17 @@ async fn a_restore_takes_the_clusters_own_data_and_does_not_choose_between_other
 }
 
 #[tokio::test]
+async fn a_cluster_that_is_named_comes_before_the_one_whose_snapshots_it_has_adopted() {
+    use v1::BackupProvenance::{Foreign, Inherited, Own};
+    for provenance in [Own, Inherited] {
+        let mut world = world();
+        taken_by(&world, &[("c", provenance, &[]), ("c.3", Foreign, &["c"])]);
+        check(&mut world, "backup restore blog --from c.3", 0, &[]).await;
+        assert_eq!(restored(&world), ["of-c.3 db"]);
+    }
+}
+
+#[tokio::test]
 async fn after_a_rollback_a_key_gets_the_snapshot_of_the_volume_that_it_means_again() {
     let mut world = world();
     let of = |at_unix_ms, name: &str| v1::BackupSnapshot {
