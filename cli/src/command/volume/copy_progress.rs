@@ -54,10 +54,7 @@ async fn until_known(
     previous: &mut Vec<String>,
 ) -> Result<CopyEnd, Failure> {
     let mut attempts = if matches!(call, CopyCall::Move(_) | CopyCall::Backup(_)) { ATTEMPTS } else { 0 };
-    let since_unix_ms = match &call {
-        CopyCall::Backup(_) => client.snapshot("", 0).await?.at_unix_ms,
-        _ => 0,
-    };
+    let before = if attempts > 0 { client.snapshot("", 0).await? } else { v1::Snapshot::default() };
     loop {
         let each = |progress: &v1::CopyProgress| {
             previous.extend(progress.previous.iter().cloned());
@@ -71,7 +68,7 @@ async fn until_known(
         };
         attempts -= 1;
         session.terminal.say(&format!("the leader was lost during {}; checking whether it has finished", call.what()));
-        match outcome::find(client, &call, since_unix_ms).await {
+        match outcome::find(client, &call, &before).await {
             Found::Done(result) => return Ok(CopyEnd::Done(result)),
             Found::NotDone if attempts > 0 => session.terminal.say("it has not finished; starting it again"),
             Found::NotDone | Found::Unknown => return Err(unknown.into()),

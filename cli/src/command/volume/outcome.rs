@@ -25,14 +25,14 @@ pub(super) enum Found {
     Unknown,
 }
 
-/// `since_unix_ms` is the cluster's time from before the call.
-pub(super) async fn find(client: &Client, call: &CopyCall, since_unix_ms: u64) -> Found {
+/// `before` is the cluster as it was before the call.
+pub(super) async fn find(client: &Client, call: &CopyCall, before: &v1::Snapshot) -> Found {
     let end = Instant::now() + KNOWN_WITHIN;
     sleep(FIRST_LOOK_AFTER).await;
     while Instant::now() < end {
         match (client.snapshot("", 0).await, call) {
-            (Ok(now), CopyCall::Move(request)) if let Some(found) = of_move(&now, request) => return found,
-            (Ok(now), CopyCall::Backup(request)) => return of_backup(&now, request, since_unix_ms),
+            (Ok(now), CopyCall::Move(request)) if let Some(found) = of_move(before, &now, request) => return found,
+            (Ok(now), CopyCall::Backup(request)) => return of_backup(&now, request, before.at_unix_ms),
             _ => sleep(LOOK_EVERY).await,
         }
     }
@@ -40,7 +40,7 @@ pub(super) async fn find(client: &Client, call: &CopyCall, since_unix_ms: u64) -
 }
 
 /// `None` while the move may still be under way.
-fn of_move(now: &v1::Snapshot, request: &v1::MoveVolumesRequest) -> Option<Found> {
+fn of_move(before: &v1::Snapshot, now: &v1::Snapshot, request: &v1::MoveVolumesRequest) -> Option<Found> {
     let is_meant = |v: &&v1::Volume| {
         v.project == request.project && request.volumes.iter().any(|name| [&v.name, &v.docker_name].contains(&name))
     };
@@ -50,6 +50,11 @@ fn of_move(now: &v1::Snapshot, request: &v1::MoveVolumesRequest) -> Option<Found
         return None;
     } else if live.is_empty() || live.iter().any(|volume| volume.node == request.node) {
         return Some(Found::NotDone);
+    }
+    // A promotion changes the node too, and has lost the last writes.
+    let is_same = |v: &&v1::Volume| before.volumes.iter().filter(is_meant).any(|old| old.content == v.content);
+    if !live.iter().all(is_same) {
+        return Some(Found::Unknown);
     }
     let sentences = live.iter().map(|v| format!("{} has moved to {}; the old copy is kept", title(v), host(now, v)));
     Some(Found::Done(Vec::from_iter(sentences).join("\n")))
@@ -92,9 +97,16 @@ mod tests {
             node: "h0".into(),
             ..Default::default()
         };
-        assert!(of_move(&with(&[("h0", "locked")]), &request).is_none());
-        assert!(matches!(of_move(&with(&[("h0", "in-use"), ("h1", "abandoned")]), &request), Some(Found::NotDone)));
-        let moved = of_move(&with(&[("h0", "abandoned"), ("h1", "idle")]), &request);
+        let before = &with(&[("h0", "in-use")]);
+        let mut promoted = with(&[("h0", "abandoned"), ("h1", "in-use")]);
+        promoted.volumes[1].content = "other".into();
+        assert!(matches!(of_move(before, &promoted, &request), Some(Found::Unknown)));
+        assert!(of_move(before, &with(&[("h0", "locked")]), &request).is_none());
+        assert!(matches!(
+            of_move(before, &with(&[("h0", "in-use"), ("h1", "abandoned")]), &request),
+            Some(Found::NotDone)
+        ));
+        let moved = of_move(before, &with(&[("h0", "abandoned"), ("h1", "idle")]), &request);
         assert!(matches!(moved, Some(Found::Done(said)) if said.starts_with("p/a has moved to h1")));
         let (request, now) =
             (v1::RunBackupRequest { project: "p".into(), volume: "a".into() }, with(&[("h0", "idle")]));
