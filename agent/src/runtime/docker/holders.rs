@@ -31,7 +31,9 @@ impl DockerRuntime {
     /// Creates and removes holders, so that exactly the volumes among `names` that exist have one.
     pub(super) async fn keep_holders(&self, identity: &Identity, names: &BTreeSet<String>) -> Result<(), RuntimeError> {
         let ours = format!("{}={}", label::HOLDER, identity.node);
-        let holders = self.listed(HashMap::from([("label".to_owned(), vec![ours])])).await?;
+        let mut holders = self.listed(HashMap::from([("label".to_owned(), vec![ours])])).await?;
+        // A task's container has the labels of its image too.
+        holders.retain(|holder| holder.label(label::TASK).is_empty());
         let mut missing = names.clone();
         for holder in &holders {
             if !holder.mounts.iter().flatten().any(|mount| missing.remove(&mount.name)) {

@@ -106,6 +106,11 @@ fn create_body(
     });
     host.extend(own.as_object().cloned().unwrap_or_default());
     let config = &model["Config"];
+    // Docker adds the image's labels, and an image from `docker commit` has those of a task.
+    let inherited =
+        config["Labels"].as_object().into_iter().flat_map(Map::keys).filter(|key| key.starts_with("wherry."));
+    let mut labels: HashMap<&str, String> = inherited.map(|key| (key.as_str(), String::new())).collect();
+    labels.extend([(label::CLUSTER, identity.cluster.to_string()), (label::RESTORE_TEST, identity.node.to_string())]);
     let body = json!({
         "Image": model["Image"],
         "Env": config["Env"],
@@ -113,7 +118,7 @@ fn create_body(
         "User": wanted.user.as_deref().or(config["User"].as_str()),
         "Entrypoint": wanted.command,
         "Healthcheck": {"Test": ["NONE"]},
-        "Labels": {label::CLUSTER: identity.cluster.to_string(), label::RESTORE_TEST: identity.node.to_string()},
+        "Labels": labels,
         "HostConfig": host,
     });
     serde_json::from_value(body).map_err(|error| error.to_string())

@@ -1,5 +1,6 @@
 //! A backup is proved by restoring it, apart from the live data and the network.
 
+use tests::docker::IMAGE;
 use tests::docker::engine_kind::Engines;
 use tests::docker::quorum::eventually;
 
@@ -55,4 +56,16 @@ fn a_bad_backup_raises_an_alert_and_nothing_is_left_behind() {
     host.end("agent", rustix::process::Signal::KILL);
     host.init();
     eventually("its container is removed", || host.ok("docker ps -aq -f label=wherry.restore-test").is_empty());
+}
+
+#[test]
+fn a_check_is_never_taken_for_a_task() {
+    let host = &with_local_target(Engines::Mixed.kind(0), |_| {});
+    host.apply(&backed_up("other", NEVER, ""));
+    let task = host.ok("docker commit --pause=false other-db-1 committed >&2; docker ps -q -f name=other-db-1");
+    host.apply(&tested(NEVER, "sleep 600").replace(IMAGE, "committed"));
+    host.ok("ctl backup run p; ctl backup test p >said 2>&1 &");
+    let checks = || host.ok("docker ps -aq -f label=wherry.restore-test");
+    eventually("the check runs", || !checks().is_empty());
+    assert_eq!(host.ok("docker ps -aq -f label=wherry.project=other"), task);
 }
