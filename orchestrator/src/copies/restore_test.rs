@@ -21,7 +21,16 @@ impl Copier {
 
     /// The caller has the project's turn.
     pub(super) async fn test_restore(&self, group: &Group, target: &str, progress: &Progress) -> Copied {
-        let tested = Box::pin(self.restore_and_check(group, target, progress)).await;
+        let checks = restore_test::checks(&self.state(), group);
+        let tested = tokio::select! {
+            tested = Box::pin(self.restore_and_check(group, target, progress)) => tested,
+            // That says nothing about the backup, so it is not recorded.
+            () = self.until(|state| !restore_test::is_wanted(state, group, &checks)) => {
+                return Err(Status::failed_precondition(
+                    "the test was cancelled, because the volume was moved or removed, or its check has changed",
+                ));
+            }
+        };
         self.record(group, CopyKind::RestoreTest, tested).await
     }
 

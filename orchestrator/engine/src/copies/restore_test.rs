@@ -29,6 +29,12 @@ pub fn checks(state: &State, group: &Group) -> Vec<BackupHook> {
     checks
 }
 
+/// Whether a test that began with these checks should go on.
+pub fn is_wanted(state: &State, group: &Group, begun_with: &[BackupHook]) -> bool {
+    let is_backed_up = |v: &Volume| v.is_live() && state.copy_policy(v).is_some_and(|policy| policy.backup.is_some());
+    group.in_state(state).is_some_and(|now| now.volumes().iter().all(is_backed_up) && checks(state, &now) == begun_with)
+}
+
 /// The name of the claim that a test needs. One test of a project runs at a time, whatever its volumes' schedules.
 pub fn turn_of(project: &ProjectName) -> String {
     format!("restore-test-of-{project}")

@@ -59,7 +59,7 @@ fn a_bad_backup_raises_an_alert_and_nothing_is_left_behind() {
 }
 
 #[test]
-fn a_check_is_never_taken_for_a_task() {
+fn a_check_is_never_taken_for_a_task_and_ends_with_its_project() {
     let host = &with_local_target(Engines::Mixed.kind(0), |_| {});
     host.apply(&backed_up("other", NEVER, ""));
     let task = host.ok("docker commit --pause=false other-db-1 committed >&2; docker ps -q -f name=other-db-1");
@@ -68,4 +68,10 @@ fn a_check_is_never_taken_for_a_task() {
     let checks = || host.ok("docker ps -aq -f label=wherry.restore-test");
     eventually("the check runs", || !checks().is_empty());
     assert_eq!(host.ok("docker ps -aq -f label=wherry.project=other"), task);
+
+    host.ok("ctl delete project p --volumes --yes");
+    until_says(host, "cat said", "cancelled");
+    eventually("the check and the restored data are gone", || {
+        checks().is_empty() && host.sh("ls -d data/wherry-copies/*/restore-test-*/copy/restored").exit != 0
+    });
 }
