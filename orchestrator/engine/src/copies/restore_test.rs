@@ -55,6 +55,16 @@ pub(super) fn is_due(state: &State, group: &Group, target: &str, now: Time, wall
     group.volumes().iter().any(|volume| has_come(volume) == Some(true))
         && group.volumes().iter().all(|volume| volume.backups.last_good.is_some())
         && backup::check_group(state, group, target).is_ok()
+        && checks(state, group).iter().all(|check| backup::task_for(state, group, check).is_some())
+}
+
+/// When the test after the last good one should begin. The first test also waits for the first scheduled backup.
+pub(crate) fn expected_at(state: &State, volume: &Volume, wall: Wall) -> Option<Wall> {
+    let policy = state.copy_policy(volume)?.backup.as_ref().filter(|_| volume.backups.last_good.is_some())?;
+    let (log, since) = (&volume.restore_tests, wanted_since(state, volume, CopyKind::RestoreTest));
+    let scheduled = next(&policy.test.as_ref()?.schedule, log, since, wall)?;
+    let first_backup = next(&policy.schedule, &CopyLog::default(), since, wall).filter(|_| log.last_good.is_none());
+    Some(scheduled.max(first_backup.unwrap_or(since)))
 }
 
 pub fn check_node(state: &State, group: &Group) -> Result<(), String> {

@@ -7,7 +7,7 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
-use crate::copies::{Group, backup, promotion, standby};
+use crate::copies::{Group, backup, promotion, restore_test, standby};
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use crate::model::{Service, Volume};
 use crate::state::State;
@@ -15,6 +15,8 @@ use crate::words::{ago, span};
 
 /// How long a backup, or the first standby copy, may take before that is a problem.
 const PATIENCE_MS: u64 = 3_600_000;
+/// A restore test downloads all of the data, and waits for the project's other tests and for its service.
+const TEST_PATIENCE_MS: u64 = 6 * PATIENCE_MS;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CopyStatus {
@@ -57,6 +59,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         let (log, is_scheduled) = (&volume.restore_tests, policy.test.is_some());
         // Nothing would end the failure of a test that has no schedule.
         let problem = log.failure.as_ref().filter(|_| is_scheduled).map(|failure| failure.cause.clone());
+        let problem = problem.or_else(|| overdue_test(state, volume, wall));
         let (place, last_good) = (policy.target.clone(), log.last_good.clone());
         let status = CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false };
         return (is_scheduled || status.last_good.is_some()).then_some(status);
@@ -117,6 +120,18 @@ pub fn of_state(name: &str, target: &BackupTarget, wall: Wall) -> Option<CopySta
     let problem = backup_problem(log, backup::state_due(target, wall), wall);
     let (place, last_good) = (name.to_owned(), log.last_good.clone());
     Some(CopyStatus { place, last_good, problem, is_recent: false, is_outdated: false })
+}
+
+fn overdue_test(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
+    let due = restore_test::expected_at(state, volume, wall).filter(|_| !state.is_rehearsal())?;
+    (wall.0.saturating_sub(due.0) > TEST_PATIENCE_MS).then(|| {
+        let check = restore_test::settings(state, volume).and_then(|test| test.check.as_ref());
+        let why = match check.filter(|check| backup::task_for(state, &Group::of_one(volume), check).is_none()) {
+            Some(check) => format!("its check needs the service `{}`, which is not running", check.service),
+            None => format!("it has not finished after more than {}", span(TEST_PATIENCE_MS)),
+        };
+        format!("the test that was due at {} is overdue: {why}", utc(due.0))
+    })
 }
 
 fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String> {

@@ -74,7 +74,10 @@ fn of_volume(state: &State, volume: &Volume, kind: CopyKind, moment: &Moment) ->
         ),
         CopyKind::RestoreTest => (
             (RestoreTestFailed, Warning, AT_ONCE),
-            format!("the newest backup of volume {title} failed its restore test"),
+            match volume.restore_tests.failure {
+                Some(_) => format!("the newest backup of volume {title} failed its restore test"),
+                None => format!("the restore test of volume {title} is overdue"),
+            },
             format!(
                 "{age}. Fix the cause; to test again before the next scheduled time, run `{}`",
                 command!("ctl backup test {}", title)
