@@ -2,6 +2,7 @@
 
 use proto::command;
 use proto::id::{NodeId, ProjectName, ServiceKey};
+use proto::node::FEATURE_COPY_CHECKS;
 use proto::spec::{BackupHook, BackupPolicy};
 use proto::streams::{CHUNK_BYTES, Input};
 use proto::v1::mirror_action::Step;
@@ -114,6 +115,11 @@ impl Copier {
         let (state, target) = (self.state(), self.target(&policy.target)?);
         let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
         let excluded = backup::excluded(&state, group);
+        let is_old = state.node(group.node()).is_some_and(|node| !node.info.features.contains(FEATURE_COPY_CHECKS));
+        let ignored = (is_old && !excluded.is_empty()).then(|| {
+            let host = state.node_name(group.node());
+            format!("the agent of {host} is too old for `exclude`, so it saved all paths; run `ctl cluster upgrade`")
+        });
         let step = v1::CaptureStep { before, after, excluded, ..capture_step(&state, group, CaptureMode::Paused) };
         let (generation, mirror) = (step.generation, group.mirror_name(CopyKind::Backup.as_str()));
         let captured = self.ask(group.node(), &mirror, Step::Capture(step)).await?;
@@ -134,7 +140,7 @@ impl Copier {
         let _repository = self.claim_repository(&target).await;
         let uploaded =
             self.follow(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?, progress).await?;
-        Ok((copy, [captured.warnings, uploaded.warnings].concat()))
+        Ok((copy, [Vec::from_iter(ignored), captured.warnings, uploaded.warnings].concat()))
     }
 
     pub(crate) async fn save_state(&self, name: &str, progress: &Progress) -> Copied {
