@@ -3,6 +3,7 @@
 use bollard::models::ContainerCreateBody;
 use bollard::query_parameters::{CreateContainerOptions, RemoveContainerOptions};
 use proto::label;
+use proto::needs::DEFAULT_CAPABILITIES;
 use proto::revision::Wall;
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
@@ -14,11 +15,19 @@ use super::failure::Object;
 use super::{DockerRuntime, gone_is_fine, plain};
 
 /// What limits a container or shapes its process. Nothing here gives access to the host or to other containers.
-const INHERITED: [&str; 15] = [
+const INHERITED: [&str; 24] = [
+    "BlkioDeviceReadBps",
+    "BlkioDeviceReadIOps",
+    "BlkioDeviceWriteBps",
+    "BlkioDeviceWriteIOps",
+    "BlkioWeight",
+    "BlkioWeightDevice",
     "CapDrop",
+    "CgroupParent",
     "CpuPeriod",
     "CpuQuota",
     "CpuShares",
+    "CpusetCpus",
     "GroupAdd",
     "Memory",
     "MemorySwap",
@@ -28,6 +37,7 @@ const INHERITED: [&str; 15] = [
     "Runtime",
     "SecurityOpt",
     "ShmSize",
+    "StorageOpt",
     "Tmpfs",
     "Ulimits",
 ];
@@ -77,6 +87,10 @@ fn create_body(
     model: &Value,
 ) -> Result<ContainerCreateBody, String> {
     let mut host = Map::from_iter(INHERITED.map(|key| (key.to_owned(), model["HostConfig"][key].clone())));
+    // After `cap_drop: [ALL]`, a service adds back the ordinary capabilities that it needs.
+    let added = model["HostConfig"]["CapAdd"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let ordinary = added.filter(|name| DEFAULT_CAPABILITIES.contains(&name.trim_start_matches("CAP_")));
+    host.insert("CapAdd".to_owned(), ordinary.collect());
     let (mut binds, mut in_memory) = (Vec::new(), Vec::new());
     for mount in model["HostConfig"]["Mounts"].as_array().into_iter().flatten() {
         let dir =
@@ -143,14 +157,17 @@ mod tests {
                 {"Type": "volume", "Source": "p_live", "Target": "/live"},
                 {"Type": "bind", "Source": "/srv", "Target": "/srv"},
             ]);
-            let host =
-                json!({"Mounts": mounts, "Binds": ["/x:/x"], "Privileged": true, "PidMode": "host", "Memory": 7});
+            let host = json!({
+                "Mounts": mounts, "Binds": ["/x:/x"], "Privileged": true, "PidMode": "host", "Memory": 7,
+                "CapAdd": ["CAP_SETUID", "CAP_SYS_ADMIN"],
+            });
             let identity = Identity { cluster: ClusterId(1), epoch: Epoch(1), node: NodeId(2) };
             create_body(&identity, &wanted, &json!({"HostConfig": host})).map(|body| body.host_config.unwrap())
         };
         let host = host_with("sub").unwrap();
         assert_eq!(host.binds, Some(vec![format!("{}/sub:/a:z", dir.path().canonicalize().unwrap().display())]));
         assert_eq!((host.mounts, host.privileged, host.pid_mode, host.memory), (Some(Vec::new()), None, None, Some(7)));
+        assert_eq!(host.cap_add, Some(vec!["CAP_SETUID".to_owned()]));
         assert!(host_with("out").is_err() && host_with("..").is_err() && host_with("").is_ok());
     }
 }

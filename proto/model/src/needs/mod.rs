@@ -15,7 +15,7 @@ pub use deployer::{asks_of_deployer, is_log_address, missing_grants, without_pas
 pub use permission::{Grants, NodePolicy, Permission, words};
 
 /// Docker's default capabilities minus NET_RAW, which would let a container spoof its neighbours.
-const DEFAULT_CAPABILITIES: [&str; 13] = [
+pub const DEFAULT_CAPABILITIES: [&str; 13] = [
     "AUDIT_WRITE",
     "CHOWN",
     "DAC_OVERRIDE",
