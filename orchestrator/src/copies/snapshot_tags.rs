@@ -28,7 +28,8 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     }
     tags.extend(group.map(|group| format!("lineage={:.8}", group.lineage())));
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
-    tags.extend((state.epoch() != FIRST_EPOCH).then(|| format!("epoch={}", state.epoch().0)));
+    // The first epoch too, because restic cannot select by the absence of a tag.
+    tags.push(format!("epoch={}", state.epoch().0));
     tags.extend(origin::adopted(state).into_iter().map(|epoch| format!("succeeds={}", epoch.0)));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
     tags

@@ -100,6 +100,8 @@ fn production_keeps_its_data_and_its_snapshots() {
     // A cluster without snapshots of its own does not choose.
     let origin =
         production.ok("ctl backup list p -o json | jq -r 'first(.items[] | select(.provenance == \"own\")).origin'");
+    let by_hand = format!("{restic} restore latest --tag project=p,cluster={origin},epoch=1 --target plain >&2");
+    assert_eq!(new.ok(&format!("{by_hand}; cat plain/p_a/row")), "real");
     new.ok(&format!("{restic} forget {}", Vec::from_iter(snapshots(new, "own")).join(" ")));
     new.refuses("ctl backup restore p --yes", "several other clusters");
     assert!(
