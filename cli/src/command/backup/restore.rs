@@ -64,6 +64,16 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
         let later = chosen[index + 1..].iter().flat_map(|later| later.volumes.keys());
         restored.map_err(|failure| failure.lines(later.map(|key| format!("{project}/{key} was not restored"))))?;
     }
+    if args.snapshot.is_some() && args.rename.is_none() && chosen.iter().any(|one| is_superseded(one, &before)) {
+        let save = command!("{} backup run {}", session.ctl(), project);
+        warn(
+            session,
+            &format!(
+                "the newest snapshot still has the data that you replaced, and a restore without --snapshot would bring \
+                 that back. To keep the restored data, run `{save}`"
+            ),
+        );
+    }
     if !before.projects.iter().any(|known| known.name == project) {
         session
             .terminal
@@ -83,6 +93,12 @@ fn destination(args: &BackupRestoreArgs, chosen: &[BackupSnapshot]) -> Result<(S
         return Err(failure.hint(format!("specify one volume, such as {project}/{}", keys[0])));
     }
     Ok((if new.project.is_empty() { project } else { &new.project }.clone(), vec![new.volume.clone()]))
+}
+
+/// Whether the cluster has backed up one of its volumes since. Another cluster's data is saved at once anyway.
+fn is_superseded(chosen: &BackupSnapshot, cluster: &v1::Snapshot) -> bool {
+    let mut backups = chosen.volumes.keys().filter_map(|key| live_volume(cluster, chosen, key)?.backup.as_ref());
+    chosen.provenance() != BackupProvenance::Foreign && backups.any(|last| last.taken_at_unix_ms() > chosen.at_unix_ms)
 }
 
 fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {

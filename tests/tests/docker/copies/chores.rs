@@ -80,6 +80,19 @@ fn a_refused_restore_can_be_repeated_and_brings_the_same_snapshot() {
 }
 
 #[test]
+fn the_restore_of_an_older_snapshot_says_how_to_keep_its_data() {
+    let host = &host();
+    host.apply(&backed_up("p", NEVER, ""));
+    let save = |row: &str| host.ok(&format!("echo {row} >data/volumes/p_a/_data/row; ctl backup run p"));
+    save("good");
+    let restore = format!("ctl backup restore p --yes --snapshot {}", host.ok("ctl backup list p -o name"));
+    assert!(!said(host, &restore).contains("backup run"));
+    save("mistake");
+    assert!(said(host, &restore).contains("To keep the restored data, run `ctl backup run p`"));
+    host.ok("ctl backup run p; ctl backup restore p --yes; grep -x good data/volumes/p_a/_data/row");
+}
+
+#[test]
 fn another_projects_snapshots_hide_none() {
     let host = &host();
     for name in ["quiet", "busy"] {
