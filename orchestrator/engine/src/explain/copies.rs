@@ -182,7 +182,9 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
     };
     Some(match restore {
         Some(restore) if is_doubtful => format!("{promote}; if the copy is unusable, {restore}"),
-        Some(restore) if found.group.is_outdated(CopyKind::Standby) => format!("{promote}. Instead, {restore}"),
+        Some(restore) if found.group.is_outdated(CopyKind::Standby) => {
+            format!("{restore}. For the earlier data, {promote}")
+        }
         _ => promote,
     })
 }
