@@ -81,3 +81,22 @@ fn of_copies(policy: &CopyPolicy) -> Option<String> {
     }
     of_cron(&backup.schedule).or_else(|| of_cron(&backup.test.as_ref()?.schedule))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::spec::BackupPolicy;
+
+    #[test]
+    fn excluded_paths_are_limited_in_number_and_length() {
+        let is_accepted = |count: usize, path: &str| {
+            let schedule = Cron { expression: "0 3 * * *".to_owned(), ..Cron::default() };
+            let (target, exclude) = ("far".to_owned(), vec![path.to_owned(); count]);
+            let backup = Some(BackupPolicy { schedule, target, exclude, ..BackupPolicy::default() });
+            of_copies(&CopyPolicy { backup, ..CopyPolicy::default() }).is_none()
+        };
+        assert!(is_accepted(BACKUP_EXCLUDES_MAX, &"a".repeat(1024)));
+        assert!(!is_accepted(BACKUP_EXCLUDES_MAX + 1, "a"));
+        assert!(!is_accepted(1, &"a".repeat(1025)) && !is_accepted(1, "../other"));
+    }
+}
