@@ -24,6 +24,9 @@ fn shop_hashes(archive: &Path) -> [&'static str; 5] {
         Some("data-3901b0a.tar.gz") => {
             ["34774bfc0bfe4f39", "8369bf4a0ca25300", "65010056ef3aae19", "72cd6dae675d8df5", "3197a9ed659bb3e5"]
         }
+        Some("data-91f1dd58.tar.gz") => {
+            ["33c22d84e1dce423", "506217f5ac0f2aff", "593a5db31a8d4163", "ecb8bf5832bc3eb6", "9eb79f1dbfaab6b6"]
+        }
         _ => panic!("the hashes of {} are missing here", archive.display()),
     }
 }

@@ -2,6 +2,7 @@
 
 mod bad_input;
 mod consistency;
+mod earlier_copies;
 mod faults;
 mod fidelity;
 mod rig;

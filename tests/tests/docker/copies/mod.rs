@@ -10,3 +10,4 @@ mod postgres;
 mod rehearsals;
 mod restore_tests;
 mod setup;
+mod upgrade;
