@@ -18,6 +18,8 @@ use super::{IMAGE, SLACK, engine, traces, until_true};
 
 /// Longest time one call of `ctl` may take.
 const DEADLINE: Duration = Duration::from_secs(100);
+/// In Docker's refusal to remove a network.
+const ACTIVE_ENDPOINTS: &str = "has active endpoints";
 
 /// How a call of `ctl` ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -258,10 +260,26 @@ impl Dev {
     #[track_caller]
     pub fn down(&mut self) {
         let pid = self.daemon();
-        self.ctl(&["dev", "down", "--volumes", "--name", &self.name]).expect(0);
+        let said = self.ctl(&["dev", "down", "--volumes", "--name", &self.name]);
+        if said.err.contains(ACTIVE_ENDPOINTS) && self.has_only_a_stuck_network() {
+            eprintln!("Docker cannot remove an empty network: {}", said.err);
+            self.down = true;
+            return self.scour();
+        }
+        said.expect(0);
         self.down = true;
         until_true("the daemon has ended", || gone(pid));
         assert_eq!(self.traces(), [] as [String; 0], "left after `ctl dev down --volumes`");
+    }
+
+    /// Docker 20.10 can miscount a network's endpoints, and then lets nobody remove it (moby/moby#42119).
+    fn has_only_a_stuck_network(&self) -> bool {
+        let left = traces::labelled(&self.cluster);
+        let [only] = &left[..] else { return false };
+        only.strip_prefix("network ").is_some_and(|name| {
+            engine::attempt(&["network", "inspect", "-f", "{{len .Containers}}", name]).is_ok_and(|n| n.trim() == "0")
+                && engine::attempt(&["network", "rm", name]).is_err_and(|why| why.contains(ACTIVE_ENDPOINTS))
+        })
     }
 
     /// It was removed by other means: nothing is to be done when it is dropped.
