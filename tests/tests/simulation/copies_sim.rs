@@ -17,6 +17,11 @@ fn a_copy_whose_promotion_failed_is_not_listed_as_good() {
 }
 
 #[test]
+fn a_first_standby_copy_that_fails_twice_does_not_wait_for_its_interval() {
+    all_keep::<CopyWorld>(&[1123]);
+}
+
+#[test]
 fn a_seed_gives_the_same_run_line_by_line() {
     same_twice::<CopyWorld>(3, 50);
 }

@@ -17,7 +17,7 @@ use crate::state::State;
 
 /// After the first failure. Later attempts keep to the interval, because each may pause the service.
 const FIRST_RETRY_MS: u64 = 5_000;
-/// While the copy is outdated or missing, the delay doubles instead, up to about ten minutes.
+/// While there is no copy, or it is outdated, the delay doubles instead, up to about ten minutes.
 const DOUBLINGS: u32 = 7;
 
 /// The node to copy to, if it is time.
@@ -31,7 +31,7 @@ pub(super) fn due(state: &State, group: &Group, now: Time, wall: Wall) -> Option
         (Some(failure), _) if failure.in_a_row == 1 || is_failed_promotion(&failure.cause) => {
             now.since_ms(failure.at) >= every_ms.min(FIRST_RETRY_MS)
         }
-        (Some(failure), _) if is_useless => {
+        (Some(failure), copy) if is_useless || copy.is_none() => {
             now.since_ms(failure.at)
                 >= every_ms.min(FIRST_RETRY_MS << failure.in_a_row.saturating_sub(1).min(DOUBLINGS))
         }
