@@ -168,12 +168,17 @@ impl StateCopy<'_> {
 
     /// Whether any service of the project is still changing, so that advancing the clock may help.
     fn is_under_way(&self) -> bool {
+        let is_moving = |s: &Service| self.copy.tasks_of(&s.key).any(|task| task.move_to.is_some());
         let word = |s: &Service| super::explain::service(&self.copy, s).state;
         self.copy.services_of(self.project).any(|s| {
-            matches!(
-                word(s),
-                ServiceState::Updating | ServiceState::RollingBack | ServiceState::Starting | ServiceState::Deleting
-            )
+            is_moving(s)
+                || matches!(
+                    word(s),
+                    ServiceState::Updating
+                        | ServiceState::RollingBack
+                        | ServiceState::Starting
+                        | ServiceState::Deleting
+                )
         })
     }
 

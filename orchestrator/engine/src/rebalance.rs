@@ -1,9 +1,11 @@
 //! Chooses the moves that spread tasks evenly: first each service over the nodes, then the number of tasks per node.
 //!
 //! Only tasks that move without an outage are chosen, and each move is an improvement, so repeating it comes to rest.
-//! Called by the API for `ctl rebalance`, and by `reconcile/moves` for a node that has joined or returned.
+//! Called by the API for `ctl rebalance`, and by `reconcile/moves` for a node that has joined or returned,
+//! and for a service whose update ends.
 
 use proto_model::id::{NodeId, ServiceKey, TaskId};
+use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
@@ -19,32 +21,30 @@ pub const TARGETS_MAX: usize = 32;
 
 /// The moves to make, besides those under way. With `only`, no other node gets a task.
 pub fn plan(state: &State, only: Option<NodeId>) -> Vec<(TaskId, NodeId)> {
-    let mut balance = Balance {
-        state,
-        capacity: FreeCapacity::of(state),
-        totals: BTreeMap::new(),
-        targets: BTreeSet::new(),
-        moves: BTreeMap::new(),
-    };
-    for service in state.services() {
-        for (node, count) in balance.counts(service) {
-            *balance.totals.entry(node).or_default() += count;
-        }
-    }
-    let open = state
-        .nodes()
-        .filter(|n| usable(n).is_ok() && !n.draining && !n.is_shutting_down() && only.is_none_or(|id| id == n.info.id));
-    balance.targets = open.map(|node| (balance.total(node.info.id), node.info.id)).collect();
+    let mut balance = Balance::of(state, state.services().map(|service| &**service), only);
     let coupled = sharing_a_network_namespace(state);
-    let is_free = |s: &Service| {
-        let is_settled = s.is_active() && s.rollout.as_ref().is_none_or(|rollout| rollout.is_done());
-        let is_job = s.spec.restart == proto_model::spec::RestartPolicy::No;
-        is_settled && !is_job && !s.is_global() && !moves::stops_first(s) && !coupled.contains(&s.key)
-    };
+    let is_free = |s: &Service| !s.is_updating() && moves_without_outage(s) && !coupled.contains(&s.key);
     for by_totals in [false, true] {
         state.services().filter(|s| is_free(s)).for_each(|service| balance.spread(service, by_totals));
     }
     balance.moves.into_iter().collect()
+}
+
+/// The moves that spread a service again when its update ends. A node without room for the old and the new task at
+/// once has lost its replica to another node. Only tasks that were created since `began` move.
+pub(crate) fn after_update(state: &State, service: &Service, began: Time) -> BTreeMap<TaskId, NodeId> {
+    if service.replicas() < 2 || !moves_without_outage(service) {
+        return BTreeMap::new();
+    }
+    let mut balance = Balance { created_since: began, ..Balance::of(state, std::iter::once(service), None) };
+    state.tasks_of(&service.key).filter(|task| !task.is_wanted()).for_each(|task| balance.capacity.release(task));
+    balance.spread(service, false);
+    balance.moves
+}
+
+fn moves_without_outage(service: &Service) -> bool {
+    let is_job = service.spec.restart == proto_model::spec::RestartPolicy::No;
+    service.is_active() && !is_job && !service.is_global() && !moves::stops_first(service)
 }
 
 fn sharing_a_network_namespace(state: &State) -> BTreeSet<ServiceKey> {
@@ -63,9 +63,26 @@ struct Balance<'a> {
     /// Nodes that may get tasks, the emptiest first.
     targets: BTreeSet<(u32, NodeId)>,
     moves: BTreeMap<TaskId, NodeId>,
+    /// Older tasks stay where they are.
+    created_since: Time,
 }
 
-impl Balance<'_> {
+impl<'a> Balance<'a> {
+    /// Counts the tasks of these services.
+    fn of(state: &'a State, services: impl Iterator<Item = &'a Service>, only: Option<NodeId>) -> Balance<'a> {
+        let (totals, targets, moves, created_since) = Default::default();
+        let mut balance = Balance { state, capacity: FreeCapacity::of(state), totals, targets, moves, created_since };
+        for service in services {
+            for (node, count) in balance.counts(service) {
+                *balance.totals.entry(node).or_default() += count;
+            }
+        }
+        let open = state.nodes().filter(|n| usable(n).is_ok() && !n.draining && !n.is_shutting_down());
+        let open = open.map(|node| node.info.id).filter(|id| only.is_none_or(|only| only == *id));
+        balance.targets = open.map(|id| (balance.total(id), id)).collect();
+        balance
+    }
+
     fn total(&self, node: NodeId) -> u32 {
         self.totals.get(&node).copied().unwrap_or(0)
     }
@@ -85,6 +102,7 @@ impl Balance<'_> {
         let is_chosen = task.move_to.is_some() || self.moves.contains_key(&task.id);
         is_alone
             && !is_chosen
+            && task.created >= self.created_since
             && task.is_wanted()
             && task.status.is_ready()
             && moves::obstacle(self.state, service, task).is_none()

@@ -10,6 +10,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 
 use super::FreeCapacity;
 use super::filter::{TaskRequirements, check_node, usable};
+use super::free_capacity::TaskCount;
 use super::score::{Spread, values};
 use crate::model::{Node, Service};
 use crate::state::State;
@@ -64,7 +65,7 @@ pub struct Candidates {
 #[derive(Debug, Default)]
 struct Group {
     /// Nodes with tasks of the service: how many, and their load.
-    held: BTreeSet<(u32, Load)>,
+    held: BTreeSet<(TaskCount, Load)>,
     /// Nodes without a task of the service that passed the filters.
     fit: BTreeSet<Load>,
     /// Nodes not looked at yet.
@@ -127,7 +128,7 @@ impl Candidates {
         let mut by_spread: Vec<(Vec<u32>, Vec<String>)> =
             self.groups.keys().map(|values| (self.spread.shared(values), values.clone())).collect();
         by_spread.sort();
-        let mut best: Option<(Vec<u32>, u32, Load)> = None;
+        let mut best: Option<(Vec<u32>, TaskCount, Load)> = None;
         for (shared, values) in by_spread {
             if best.as_ref().is_some_and(|(least, ..)| *least < shared) {
                 break;
@@ -144,15 +145,25 @@ impl Candidates {
         best.map(|(_, _, load)| load.2)
     }
 
+    /// Whether a replacement should stay on its slot's node instead of going to `best`. It should if that spreads the
+    /// service as well in the end, and `best` has another slot's old task, which it would join for a while.
+    pub fn prefers_own(&self, state: &State, free_capacity: &FreeCapacity, own: &Node, best: &Node) -> bool {
+        let count = |node: &Node| self.spread.tasks.get(&node.info.id).copied().unwrap_or_default();
+        let rank = |node: &Node| (self.spread.shared(&values(self.wanted.spec(), node)), count(node).staying);
+        count(best).leaving > 0
+            && rank(own) == rank(best)
+            && check_node(state, free_capacity, &self.wanted, own).is_ok()
+    }
+
     /// Updates the ranking after a task was placed on `node`, changing its load from `before` to `after`.
     pub fn placed(&mut self, node: &Node, before: Load, after: Load) {
         let values = values(self.wanted.spec(), node);
         self.spread.count(&values, 1);
         let tasks = self.spread.tasks.entry(node.info.id).or_default();
-        *tasks += 1;
         let group = self.groups.entry(values).or_default();
         group.fit.remove(&before);
-        group.held.remove(&(*tasks - 1, before));
+        group.held.remove(&(*tasks, before));
+        tasks.staying += 1;
         group.held.insert((*tasks, after));
     }
 }
@@ -164,7 +175,7 @@ struct Search<'a> {
     order: &'a Order,
     wanted: &'a TaskRequirements,
     /// Tasks of the service by node.
-    tasks: &'a BTreeMap<NodeId, u32>,
+    tasks: &'a BTreeMap<NodeId, TaskCount>,
     avoid: Option<NodeId>,
 }
 
@@ -185,9 +196,9 @@ impl Search<'_> {
 // === impl Group ===
 
 impl Group {
-    fn best(&mut self, search: &Search<'_>) -> Option<(u32, Load)> {
+    fn best(&mut self, search: &Search<'_>) -> Option<(TaskCount, Load)> {
         let free = self.best_free(search);
-        free.map(|load| (0, load)).or_else(|| self.best_held(search))
+        free.map(|load| (TaskCount::default(), load)).or_else(|| self.best_held(search))
     }
 
     /// The best fitting node that has no task of the service.
@@ -220,7 +231,7 @@ impl Group {
     }
 
     /// The best fitting node that already has tasks of the service.
-    fn best_held(&mut self, search: &Search<'_>) -> Option<(u32, Load)> {
+    fn best_held(&mut self, search: &Search<'_>) -> Option<(TaskCount, Load)> {
         let mut refused = Vec::new();
         let found = self.held.iter().filter(|(_, load)| !search.is_avoided(load)).find(|held| {
             let fits = search.can_hold(&held.1);

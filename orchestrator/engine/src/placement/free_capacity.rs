@@ -12,6 +12,14 @@ use crate::model::data::name_of;
 use crate::model::{Node, Service, Task, Usage};
 use crate::state::State;
 
+/// The tasks of one service on one node. Those that stay decide how it is spread, and the others only break ties.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct TaskCount {
+    pub staying: u32,
+    /// Outdated or stopping.
+    pub leaving: u32,
+}
+
 /// Free capacity by node.
 #[derive(Debug, Clone, Default)]
 pub struct FreeCapacity {
@@ -101,10 +109,16 @@ impl FreeCapacity {
     }
 
     /// How many tasks of a service each node has, the planned ones included; nodes without any are absent.
-    pub fn tasks_of(&self, state: &State, service: &ServiceKey) -> BTreeMap<NodeId, u32> {
-        let mut counts: BTreeMap<NodeId, u32> = self.planned_of.get(service).cloned().unwrap_or_default();
-        for task in state.tasks_of(service) {
-            *counts.entry(task.node).or_default() += 1;
+    pub fn tasks_of(&self, state: &State, service: &Service) -> BTreeMap<NodeId, TaskCount> {
+        let planned = self.planned_of.get(&service.key).into_iter().flatten();
+        let mut counts =
+            BTreeMap::from_iter(planned.map(|(node, &staying)| (*node, TaskCount { staying, leaving: 0 })));
+        for task in state.tasks_of(&service.key) {
+            let count = counts.entry(task.node).or_default();
+            match task.is_wanted() && task.spec_hash == service.spec_hash {
+                true => count.staying += 1,
+                false => count.leaving += 1,
+            }
         }
         counts
     }

@@ -59,6 +59,14 @@ impl<'a> Placer<'a> {
         why
     }
 
+    /// Like `choose`, for a task that starts beside its slot's old task, which is on `own`.
+    pub fn choose_successor(&mut self, service: &Service, own: NodeId) -> Result<NodeId, Unplaceable> {
+        let (state, best) = (self.state, self.choose(service, None)?);
+        let ranking = self.candidates.as_ref().zip(state.node(own).zip(state.node(best)));
+        let stays = ranking.is_some_and(|(all, (own, best))| all.prefers_own(state, &self.free_capacity, own, best));
+        Ok(if stays { own } else { best })
+    }
+
     /// The plan marks this node as lost: nothing is placed there.
     pub fn lose(&mut self, node: NodeId) {
         self.free_capacity.lose(node);

@@ -91,8 +91,10 @@ impl<'a> Draft<'a> {
         slot: Slot,
         avoid: Option<NodeId>,
     ) -> Result<NodeId, Unplaceable> {
+        let old = self.state.tasks_in(&service.key, slot).find(|task| task.is_wanted() && avoid.is_none());
         match self.required_node(service, set, slot) {
             Some(node) => placement::place_on(self.state, self.placer.free_capacity(), service, node),
+            None if let Some(old) = old => self.placer.choose_successor(service, old.node),
             None => self.placer.choose(service, avoid),
         }
     }

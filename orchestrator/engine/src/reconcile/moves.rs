@@ -50,6 +50,12 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
                 };
                 draft.change(change, requires, reason);
             }
+            // An old task of an update is about to make room.
+            Err(_)
+                if slots
+                    .values()
+                    .flat_map(|s| &s.stopping)
+                    .any(|t| Some(t.node) == target && state.is_node_up(t.node)) => {}
             Err(_) if target.is_some() => {
                 draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::MoveFailed);
             }
@@ -92,6 +98,16 @@ pub(super) fn refill(draft: &mut Draft<'_>) {
         draft.change(Change::Refill { node, tasks }, Vec::new(), Reason::Rebalancing);
         if wants_work {
             return;
+        }
+    }
+}
+
+/// Called by `rollout` when the update that started at `began` ends.
+pub(super) fn spread_again(draft: &mut Draft<'_>, service: &Service, began: Time) {
+    for (task, node) in rebalance::after_update(draft.state, service, began) {
+        // The change would cancel a refill that is still to come.
+        if draft.state.node(node).is_some_and(|node| node.refill_at.is_none()) {
+            draft.change(Change::Refill { node, tasks: vec![task] }, Vec::new(), Reason::Rebalancing);
         }
     }
 }

@@ -21,6 +21,7 @@ use std::collections::BTreeSet;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
+use super::moves;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node, overdue_at, serves, slots};
 use super::worklist::Worklist;
 use crate::failover;
@@ -458,6 +459,7 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
     if is_whole && !slots.values().any(|t| !t.outdated.is_empty() || !t.misplaced.is_empty()) {
         let reason = if without_node > 0 { Reason::PlacedDone { without_node } } else { Reason::AllDone };
         draft.change(Change::FinishRollout { service: key }, requires(service, &[]), reason);
+        moves::spread_again(draft, service, rollout.began);
     } else if rollout.is_running() && undone > 0 && undone == failed {
         draft.change(Change::FailRollout { service: key }, requires(service, &[]), Reason::OthersDone);
     }
