@@ -44,6 +44,11 @@ impl AffinityRules {
         rules
     }
 
+    /// For a service whose node is still being chosen, together with those that it runs beside.
+    pub(super) fn without_beside(self) -> AffinityRules {
+        AffinityRules { beside: Vec::new(), ..self }
+    }
+
     /// A planned task keeps others away, but does not attract them: the filters must be monotonic.
     pub fn check(&self, state: &State, planned: &FreeCapacity, node: NodeId) -> Result<(), AffinityRefusal> {
         let is_here = |key: &ServiceKey| state.tasks_on(node).any(|task| task.is_wanted() && task.service == *key);

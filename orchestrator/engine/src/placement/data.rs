@@ -1,6 +1,7 @@
 //! The scheduler's filter for data: a task runs where its volumes and host paths are, and never on an empty twin.
 
 use proto_model::command;
+use proto_model::compat::versions::COMPANIONS;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs;
 use proto_model::node::FEATURE_VOLUMES;
@@ -78,6 +79,9 @@ impl DataRules {
                 let task = former_writer(state, service, need)?;
                 Some(DataRefusal::StillWritten(need.to_string(), task.service.clone()))
             });
+        }
+        if rules.hold.is_none() && !is_settled && state.version() >= COMPANIONS {
+            rules.hold = unanswered_of_companions(state, service);
         }
         if rules.needs.is_empty() || service.is_global() || !state.has_inventories() {
             return rules;
@@ -283,6 +287,18 @@ fn former_writer<'a>(state: &'a State, service: &Service, need: &Need) -> Option
     tasks.filter(is_former).find(|task| !shares_already(task.node))
 }
 
+/// The first task of a service must not choose a node before it is known where its companions' data is.
+fn unanswered_of_companions(state: &State, service: &Service) -> Option<DataRefusal> {
+    if state.tasks_of(&service.key).next().is_some() {
+        return None;
+    }
+    let needs = group::companions(state, service).into_iter().flat_map(|(_, needs)| needs);
+    needs.filter(|need| need.tie != Tie::Shared && is_open(state, &service.key.project, need)).find_map(|need| {
+        let node = state.unanswered(&need.name).next()?;
+        Some(DataRefusal::Unanswered(need.to_string(), node.info.hostname.clone()))
+    })
+}
+
 fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     let mut located = needs.iter().filter_map(|(need, location)| match location {
         Location::Recorded(nodes) | Location::Found(nodes) if need.tie == Tie::Node => Some((need, nodes)),
@@ -305,7 +321,7 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} is on {there}; {hint}")))
 }
 
-fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
+pub(super) fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
     let granted = state.granted(&service.key.project);
     let lacks = needs::lack(&service.spec.container, &service.volumes, &node.info.features, granted, &[]);
     service.spec.replicas == 0 && service.spec.job.is_none() || is_eligible(&service.spec, node) && lacks.is_none()

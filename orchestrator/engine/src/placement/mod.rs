@@ -4,6 +4,7 @@
 
 pub mod affinity;
 mod candidates;
+mod companions;
 pub mod constraint;
 pub mod data;
 pub mod filter;
@@ -22,6 +23,7 @@ use std::collections::BTreeMap;
 use super::model::{Node, Service, Task};
 use super::plan::Unplaceable;
 use super::state::State;
+use companions::{Companions, Objections};
 pub use filter::Refusal;
 pub use free_capacity::FreeCapacity;
 pub use placer::Placer;
@@ -39,7 +41,8 @@ pub fn place(
     let mut why = Unplaceable::default();
     let wanted = filter::TaskRequirements::of(state, service);
     let spread = score::Spread::of(state, free_capacity, service);
-    let mut best: Option<(score::Score, NodeId)> = None;
+    let companions = Companions::of(state, service);
+    let mut best: Option<(Objections, score::Score, NodeId)> = None;
     for node in state.nodes() {
         why.nodes += 1;
         let verdict = match avoid {
@@ -48,7 +51,8 @@ pub fn place(
         };
         match verdict {
             Ok(()) => {
-                let candidate = (score::score(free_capacity, &spread, service, node), node.info.id);
+                let objections = companions.objections(state, free_capacity, service, node);
+                let candidate = (objections, score::score(free_capacity, &spread, service, node), node.info.id);
                 if best.as_ref().is_none_or(|b| candidate < *b) {
                     best = Some(candidate);
                 }
@@ -62,7 +66,7 @@ pub fn place(
             }
         }
     }
-    best.map(|(_, node)| node).ok_or(why)
+    best.map(|(.., node)| node).ok_or(why)
 }
 
 /// Checks the one node that a slot is tied to, because the service is global or its volumes are there.

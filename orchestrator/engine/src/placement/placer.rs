@@ -6,6 +6,7 @@ use proto_model::id::NodeId;
 use proto_model::revision::Time;
 
 use super::candidates::{Candidates, Order, load};
+use super::companions::Companions;
 use super::{FreeCapacity, Unplaceable, place};
 use crate::model::Service;
 use crate::state::State;
@@ -40,6 +41,11 @@ impl<'a> Placer<'a> {
     pub fn choose(&mut self, service: &Service, avoid: Option<NodeId>) -> Result<NodeId, Unplaceable> {
         let order = self.order.get_or_insert_with(|| Order::of(self.state, &self.free_capacity));
         if self.candidates.as_ref().is_none_or(|c| !c.is_of(service)) {
+            // Their objections change with each placement, so no ranking can be kept.
+            if !Companions::of(self.state, service).is_empty() {
+                self.candidates = None;
+                return place(self.state, &self.free_capacity, service, avoid);
+            }
             self.candidates = Some(Candidates::of(self.state, &self.free_capacity, order, service));
             self.refused = None;
         }
