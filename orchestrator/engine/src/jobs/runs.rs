@@ -1,6 +1,7 @@
 //! The next step of one run: it waits, starts, runs and ends, and then its container is removed.
 
 use proto_model::command;
+use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::revision::Time;
 use proto_model::spec::{Concurrency, Dependency, DependencyCondition};
@@ -204,6 +205,9 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
             ))
         });
     };
+    if target.is_asleep() && state.version() >= SLEEP_WITH_JOBS_AND_DATA {
+        return Some(Obstacle::Passing(format!("the run waits for `{name}`, which sleeps and is being woken")));
+    }
     let Some(record) = state.job(&key) else {
         let condition = match how.condition {
             DependencyCondition::Started => "started",

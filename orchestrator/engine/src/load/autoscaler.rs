@@ -13,6 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::discriminant;
 
 use super::readings::{Load, Readings, ready};
+use crate::jobs;
 use crate::model::{Brake, LoadStep, ScaleLimit, Service};
 use crate::placement::{self, FreeCapacity, preemption};
 use crate::state::State;
@@ -68,6 +69,9 @@ impl Autoscaler {
         self.samples.push_front(self.readings.load(state, service, scale, now));
         if self.hold(state, service, scale, now).is_some() {
             (self.low, self.last_used) = (None, now);
+        }
+        if scale.min == 0 && jobs::needing(state, &service.key).is_some() {
+            self.last_used = now;
         }
         if scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms() {
             return Some(self.scale_to(0, format!("the service was idle for {}", age(scale.idle_ms()))));
@@ -180,6 +184,9 @@ impl Autoscaler {
         }));
         lines.extend((scale.min == 0).then(|| match self.readings.wake_problem(state, now) {
             Some(why) => format!("the service stays awake, because {why}"),
+            None if let Some(job) = jobs::needing(state, &service.key) => {
+                format!("the service stays awake for the job `{job}`")
+            }
             None => format!(
                 "the service scales to zero in {} if it has no request or open connection",
                 left(self.last_used, scale.idle_ms())

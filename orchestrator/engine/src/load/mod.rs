@@ -19,6 +19,7 @@ use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
 use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::jobs;
 use crate::model::{CanaryPhase, LoadStep, ScaleLimit, Service};
 use crate::state::State;
 use autoscaler::Autoscaler;
@@ -57,12 +58,17 @@ impl Observer {
 
     pub fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, LoadStep)> {
         let Observer { mut autoscalers, mut canaries, to_wake } = std::mem::take(self);
-        let wake = || LoadStep::Scale { from: 0, to: 1, cause: "a client tried to reach the service".to_owned() };
-        let mut steps = Vec::from_iter(to_wake.into_iter().map(|key| (key, wake())));
-        for service in
-            state.services().filter(|service| !state.is_paused() && service.is_active() && !service.is_asleep())
-        {
+        let wake = |key, cause| (key, LoadStep::Scale { from: 0, to: 1, cause });
+        let mut steps =
+            Vec::from_iter(to_wake.into_iter().map(|key| wake(key, "a client tried to reach the service".to_owned())));
+        for service in state.services().filter(|service| !state.is_paused() && service.is_active()) {
             let key = &service.key;
+            if service.is_asleep() {
+                steps.extend(
+                    jobs::needing(state, key).map(|job| wake(key.clone(), format!("the job `{job}` needs it"))),
+                );
+                continue;
+            }
             if let Some(scale) = &service.spec.scale {
                 let mut autoscaler = autoscalers.remove(key).unwrap_or_else(|| Autoscaler::new(now));
                 steps.extend(autoscaler.step(state, service, scale, now).map(|step| (key.clone(), step)));

@@ -73,6 +73,8 @@ pub const SCALING: u32 = 11;
 pub const POOLS: u32 = 12;
 /// A service waits for the nodes' reports about the data of services that must run on its node.
 pub const COMPANIONS: u32 = 12;
+/// A run waits until the services that it depends on are awake, and a service with local data can sleep.
+pub const SLEEP_WITH_JOBS_AND_DATA: u32 = 12;
 /// A job's run with another command does not count as a run of the job.
 pub const OTHER_COMMANDS: u32 = 12;
 /// A volume's content has an identity, which its copies record. Nodes report their standby copies, and rollbacks bring
