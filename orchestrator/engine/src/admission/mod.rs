@@ -16,6 +16,7 @@ mod reserved_ports;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;
 
+use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
 use proto_model::endpoint::OPEN_NETWORK;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
@@ -45,6 +46,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
         admit_service(state, spec, name, service, &mut problems);
     }
     problems.extend(scaling_problems(spec).iter().map(|found| problem(&found.field(), &found.message, &found.hint)));
+    scale_with_data(state, spec, &mut problems);
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);
     ports(state, spec, &mut problems);
@@ -54,6 +56,16 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     fixed_addresses::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());
     problems
+}
+
+/// An older server refuses such a service, and all servers must agree on a log entry.
+fn scale_with_data(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
+    for (name, service) in spec.services.iter().filter(|_| state.version() < SLEEP_WITH_JOBS_AND_DATA) {
+        if service.scale.as_ref().is_some_and(|scale| scale.max == 1) && service.local_data().is_some() {
+            let message = "a service with local data cannot have `scale` until all servers have been upgraded";
+            problems.push(problem(&format!("services.{name}.x-wherry.scale"), message, "run `ctl cluster upgrade`"));
+        }
+    }
 }
 
 fn problem(field: &str, message: &str, hint: &str) -> FieldProblem {

@@ -59,9 +59,12 @@ pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Resul
     let writers = Vec::from_iter(group.services(state).filter(writes));
     let tasks = writers.iter().flat_map(|service| state.tasks_of(&service.key));
     let tasks = Vec::from_iter(tasks.filter(|task| task.node == group.node() && !task.is_complete()));
+    // A sleeping service has no task to fence. It waits as long as one would, in case the node is only restarting.
+    let sleepers = writers.iter().filter(|service| service.spec.can_sleep());
+    let patience_ms = sleepers.filter_map(|service| service.spec.failover.lease_ms()).max();
     if let Some(task) = tasks.iter().find(|task| task.lease_ms.is_none()) {
         return Err(format!("{} does not have `on_lost: fence`", task.service));
-    } else if tasks.is_empty() || !writers.iter().any(|service| service.is_active()) {
+    } else if tasks.is_empty() && patience_ms.is_none() || !writers.iter().any(|service| service.is_active()) {
         return Err("no service with `on_lost: fence` was using the volume".to_owned());
     } else if state.is_node_expected(group.node()) {
         return Err(format!("{} was shut down cleanly, and is expected to return", node.info.hostname));
@@ -87,7 +90,7 @@ pub fn automatic_at(state: &State, Promotion { group, .. }: &Promotion) -> Resul
             ));
         }
     }
-    Ok(tasks.iter().filter_map(|task| lease_end(state, task)).max().unwrap_or(since))
+    Ok(tasks.iter().filter_map(|task| lease_end(state, task)).max().unwrap_or(since.after_ms(patience_ms.unwrap_or(0))))
 }
 
 pub(super) fn due(state: &State, now: Time) -> impl Iterator<Item = Promotion> {

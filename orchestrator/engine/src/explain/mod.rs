@@ -227,7 +227,7 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
         return Summary::new(ServiceState::Degraded, problem.problem.clone());
     }
     if service.is_asleep() {
-        return scaling::sleeping();
+        return scaling::sleeping(state, service);
     }
     if !set.has_any() {
         return Summary::new(ServiceState::Failed, global::nowhere(state, service));

@@ -1,12 +1,16 @@
 //! Explains autoscaling and sleep from State. The leader adds the present load: see `load::Observer::describe`.
 
 use proto_model::command;
+use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
+use std::collections::BTreeSet;
 
 use super::{Explanation, NOTHING_TO_DO, Summary};
 use crate::load::describe_limit;
 use crate::model::{ScaleLimit, Scaling, Service};
+use crate::placement::{self, FreeCapacity, preemption};
+use crate::state::State;
 use crate::words::ago;
 
 fn scaling(service: &Service) -> Option<&Scaling> {
@@ -23,11 +27,25 @@ pub fn limit(service: &Service) -> Option<String> {
     Some(describe_limit(service, scaling(service)?.limit.as_ref()?))
 }
 
-pub(super) fn sleeping() -> Summary<ServiceState> {
-    Summary::new(ServiceState::Sleeping, "the next request wakes the service")
+/// Checks that a node could run the sleeping service. The one with its data may be lost or full.
+fn check_wake(state: &State, service: &Service) -> Result<(), String> {
+    let mut free = FreeCapacity::of(state);
+    state.tasks_of(&service.key).for_each(|task| free.release(task));
+    let only = state.volume_node(service, Slot(1));
+    match placement::place_slot(state, &free, service, only) {
+        Err(why) if preemption::find(state, &free, service, only, &BTreeSet::new()).is_none() => {
+            Err(format!("the service cannot wake now: {why}"))
+        }
+        _ => Ok(()),
+    }
 }
 
-pub(super) fn why_asleep(service: &Service, wall: Wall) -> Explanation {
+pub(super) fn sleeping(state: &State, service: &Service) -> Summary<ServiceState> {
+    let obstacle = check_wake(state, service).err();
+    Summary::new(ServiceState::Sleeping, obstacle.as_deref().unwrap_or("the next request wakes the service"))
+}
+
+pub(super) fn why_asleep(state: &State, service: &Service, wall: Wall) -> Explanation {
     let key = &service.key;
     Explanation {
         now: format!("{key} is sleeping"),
@@ -36,7 +54,7 @@ pub(super) fn why_asleep(service: &Service, wall: Wall) -> Explanation {
             "the service wakes on a request to its route, published port or name, or when you run `{}`",
             command!("ctl start {}", key)
         ),
-        detail: Vec::new(),
+        detail: Vec::from_iter(check_wake(state, service).err()),
     }
 }
 

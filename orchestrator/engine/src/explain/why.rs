@@ -89,7 +89,7 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
     if service.is_stopped() {
         return super::stopped::why(state, service);
     } else if service.is_asleep() && port_problem(state, &service.key).is_none() {
-        return super::scaling::why_asleep(service, wall);
+        return super::scaling::why_asleep(state, service, wall);
     }
     let troubled = first_troubled(state, service);
     let is_about_all = slot.is_none() && SlotSet::of(state, service).has_any();

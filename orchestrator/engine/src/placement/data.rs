@@ -150,6 +150,11 @@ impl DataRules {
         self.partners = partners;
     }
 
+    /// Whether the service has kept data on this node.
+    pub fn ties_to(&self, node: NodeId) -> bool {
+        self.needs.iter().any(|(_, location)| matches!(location, Location::Recorded(nodes) if nodes.contains(&node)))
+    }
+
     /// What the service waits for, if that needs no operator: a node's inventory, or the end of an old task.
     pub fn brief_wait(&self, state: &State) -> Option<String> {
         let is_stuck = |key: &ServiceKey| {

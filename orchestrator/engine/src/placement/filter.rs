@@ -155,7 +155,9 @@ pub fn check_node(
     if free_capacity.is_lost(id) {
         return Err(Refusal::Down);
     }
-    if node.draining && !wanted.is_global {
+    // A drain leaves a service with its data, so a sleeping one must be able to wake there.
+    let may_wake = || wanted.spec.can_sleep() && wanted.data.ties_to(id);
+    if node.draining && !wanted.is_global && !may_wake() {
         return Err(Refusal::Draining);
     }
     if node.is_shutting_down() && !wanted.is_global {

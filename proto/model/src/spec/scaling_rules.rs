@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::{
-    BLUE_GREEN_STEPS, CanarySpec, Collision, EndpointMode, Mount, MountSource, PortMode, ProjectSpec, RestartPolicy,
-    ScaleMetric, ScaleSpec, ServiceMode, ServiceSpec, UpdateOrder,
+    BLUE_GREEN_STEPS, CanarySpec, Collision, CopyPolicy, EndpointMode, MountSource, PortMode, ProjectSpec,
+    RestartPolicy, ScaleMetric, ScaleSpec, ServiceMode, ServiceSpec, UpdateOrder,
 };
 use crate::duration::age;
 use crate::id::ServiceName;
@@ -46,6 +46,7 @@ pub fn scaling_problems(spec: &ProjectSpec) -> Vec<ScalingProblem> {
                 .or_else(|| of_targets(service, scale))
                 .or_else(|| of_replication(spec, name, service, scale))
                 .or_else(|| of_sleep(service, scale))
+                .or_else(|| of_sleep_with_data(spec, name, service))
         });
         let canary =
             service.canary.as_ref().and_then(|canary| of_steps(canary).or_else(|| of_overlap(service, canary)));
@@ -141,15 +142,36 @@ fn of_metric(metric: &ScaleMetric) -> Option<Fault> {
     }
 }
 
+impl ServiceSpec {
+    /// The first of its volumes and paths that is stored on a single node, in words.
+    pub fn local_data(&self) -> Option<String> {
+        self.container.mounts.iter().find_map(|mount| match mount.volume().or(mount.data_path()) {
+            Some(data) => (!self.is_shared_storage(data)).then(|| format!("`{data}`")),
+            None => (mount.source == MountSource::Anonymous).then(|| format!("the volume at `{}`", mount.target)),
+        })
+    }
+}
+
+/// What a service with local data needs a container for.
+fn of_sleep_with_data(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) -> Option<Fault> {
+    service.local_data().filter(|_| service.can_sleep())?;
+    if let Some(mount) = service.container.mounts.iter().find(|mount| mount.source == MountSource::Anonymous) {
+        let message = format!("a service with an anonymous volume (at `{}`) cannot scale to zero", mount.target);
+        return fault("scale.min", message, "mount a named volume there, or remove `scale`");
+    }
+    let runs_here =
+        |policy: &CopyPolicy| policy.backup.iter().flat_map(|b| b.hooks()).any(|hook| hook.service == *name);
+    let (volume, _) = spec.copies.iter().find(|(_, policy)| runs_here(policy))?;
+    let message =
+        format!("the backup of `{volume}` runs a command in the service, which has no container while it sleeps");
+    fault("scale.min", message, "remove `scale`, or remove the backup's `before`, `after` and `test.check`")
+}
+
 /// What keeps replicas from coming and going on any node.
 fn of_replication(spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, scale: &ScaleSpec) -> Option<Fault> {
     let container = &service.container;
-    let local = |mount: &Mount| match mount.volume().or(mount.data_path()) {
-        Some(data) => (!service.is_shared_storage(data)).then(|| format!("`{data}`")),
-        None => (mount.source == MountSource::Anonymous).then(|| format!("the volume at `{}`", mount.target)),
-    };
     let lends_network = spec.services.values().any(|other| other.container.isolation.network_of.as_ref() == Some(name));
-    if let Some(data) = container.mounts.iter().find_map(local) {
+    if let Some(data) = service.local_data().filter(|_| scale.max > 1) {
         let hint = "keep the data in another service; or, if all nodes share this storage, list it in \
              `x-wherry.shared_storage`";
         fault(

@@ -20,6 +20,7 @@ fn services_follow_their_load_and_sleep_without_it() {
     sleep::deploy(&cluster);
     autoscaling::by_requests(&cluster);
     sleep::each_way_wakes(&cluster);
+    sleep::a_job_wakes_a_service_on_its_data(&cluster);
     let users = sleep::keep_using(&cluster);
     autoscaling::by_cpu_and_metric(&cluster);
     sleep::only_the_unused_sleep(&cluster, users);

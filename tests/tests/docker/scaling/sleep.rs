@@ -31,10 +31,25 @@ pub fn deploy(cluster: &Cluster) {
         // Without a health check, it is ready before it listens.
         service("named", "sleep 2; exec /shop hello", &format!("    x-wherry: {{{SLEEPS}}}\n")),
         service("echo", "exec nc -ll -p 8080 -e /bin/cat", &format!("    x-wherry: {{{SLEEPS}}}\n")),
+        service(
+            "diary",
+            "echo started >>/data/log; exec /shop hello",
+            &format!("    user: '0'\n    volumes: ['diary:/data']\n    x-wherry: {{{SLEEPS}, {HEALTH}}}\n"),
+        ),
         caller("caller", ""),
         caller("outsider", "    networks: [other]\n"),
     ];
-    cluster.hosts[0].apply(&(project("night", &services) + "networks: {other: {}}\n"));
+    let keys = "    volumes: ['diary:/data:ro']\n    depends_on: {diary: {condition: service_healthy}}\n    triggers: {manual: true}\n";
+    let rest = format!(
+        "jobs:\n{}networks: {{other: {{}}}}\nvolumes: {{diary: {{}}}}\n",
+        service("read", "cat /data/log", keys)
+    );
+    cluster.hosts[0].apply(&(project("night", &services) + &rest));
+}
+
+pub fn a_job_wakes_a_service_on_its_data(cluster: &Cluster) {
+    until_ready(cluster, "night/diary", 0);
+    assert_eq!(says(cluster, "run night/read"), "started\nstarted\n");
 }
 
 fn address(cluster: &Cluster, name: &str) -> SocketAddr {
