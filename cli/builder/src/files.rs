@@ -1,22 +1,30 @@
 //! Lists and reads a build context for BuildKit's file sync protocol.
 //!
-//! Entries are reported as owned by root; devices and sockets are skipped; modes, times and links are preserved. Does
-//! blocking I/O. Called by `session`.
+//! Entries are reported as owned by root; devices are skipped, and sockets become empty files; modes, times, links and
+//! extended attributes are preserved. Does blocking I/O. Called by `session`.
 
 use super::ignore::Ignore;
+use super::sources::Sources;
 use bollard_buildkit_proto::fsutil::types::Stat;
-use shipping::platform::{attributes, with_slashes};
+use shipping::platform::{attributes, extended_attributes, with_slashes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::io::{self, Read};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 /// Bits of Go's `os.FileMode`, which BuildKit uses.
 const DIRECTORY: u32 = 1 << 31;
 const SYMLINK: u32 = 1 << 27;
+const NAMED_PIPE: u32 = 1 << 25;
 const SETUID: u32 = 1 << 23;
 const SETGID: u32 = 1 << 22;
 const STICKY: u32 = 1 << 20;
+
+/// File types in a Unix mode.
+const S_IFMT: u32 = 0o170_000;
+const S_IFIFO: u32 = 0o010_000;
+const S_IFSOCK: u32 = 0o140_000;
 
 /// Files to send: a directory on disk, in-memory files, or both.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +38,7 @@ pub struct Tree {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FileSelection {
     pub ignore: Ignore,
-    /// Only what is at or below these paths; empty: all.
+    /// Only what is at or below these paths, which may have wildcards; empty: all.
     pub paths: Vec<String>,
 }
 
@@ -52,7 +60,8 @@ pub enum BuildFilesError {
 /// One walk through a tree.
 struct Walk<'a> {
     tree: &'a Tree,
-    wanted: &'a FileSelection,
+    ignore: &'a Ignore,
+    sources: Sources,
     /// Directories whose entry is sent only once an entry inside them is.
     pending: Vec<Stat>,
     /// The first path seen for each hard-linked file, by device and inode.
@@ -69,9 +78,8 @@ impl Tree {
         wanted: &FileSelection,
         send: &mut dyn FnMut(Stat) -> Result<(), BuildFilesError>,
     ) -> Result<(), BuildFilesError> {
-        let paths = if self.leads_elsewhere(&wanted.paths) { Vec::new() } else { wanted.paths.clone() };
-        let wanted = FileSelection { paths, ignore: wanted.ignore.clone() };
-        let mut walk = Walk { tree: self, wanted: &wanted, pending: Vec::new(), linked: BTreeMap::new(), send };
+        let (ignore, sources) = (&wanted.ignore, Sources::of(&self.on_disk(""), &wanted.paths));
+        let mut walk = Walk { tree: self, ignore, sources, pending: Vec::new(), linked: BTreeMap::new(), send };
         walk.directory("")
     }
 
@@ -86,6 +94,9 @@ impl Tree {
             return text.chunks(part).try_for_each(|part| send(part.to_vec()));
         }
         let unreadable = |cause| self.unreadable(path, cause);
+        if !fs::symlink_metadata(self.on_disk(path)).map_err(unreadable)?.is_file() {
+            return Ok(());
+        }
         let mut file = fs::File::open(self.on_disk(path)).map_err(unreadable)?;
         loop {
             let mut bytes = Vec::with_capacity(part);
@@ -105,18 +116,6 @@ impl Tree {
         BuildFilesError::Read { path: self.on_disk(path), cause }
     }
 
-    /// Whether any of `paths` goes through a symlink. It could point anywhere, so the whole tree is then sent.
-    fn leads_elsewhere(&self, paths: &[String]) -> bool {
-        let Some(root) = &self.root else { return false };
-        paths.iter().any(|path| {
-            let mut whole = root.clone();
-            Path::new(path).components().filter(|part| matches!(part, Component::Normal(_))).any(|part| {
-                whole.push(part);
-                whole.is_symlink()
-            })
-        })
-    }
-
     /// The names in a directory, including in-memory files.
     fn names(&self, inside: &str) -> Result<BTreeSet<String>, BuildFilesError> {
         let below = if inside.is_empty() { String::new() } else { format!("{inside}/") };
@@ -127,23 +126,9 @@ impl Tree {
         }
         let failed = |cause| self.unreadable(inside, cause);
         for entry in fs::read_dir(self.on_disk(inside)).map_err(failed)? {
-            let name = entry.map_err(failed)?.file_name();
-            let Some(name) = name.to_str() else {
-                return Err(failed(io::Error::other(format!("the name {name:?} is not UTF-8"))));
-            };
-            names.insert(name.to_owned());
+            names.insert(entry.map_err(failed)?.file_name().to_string_lossy().into_owned());
         }
         Ok(names)
-    }
-}
-
-impl FileSelection {
-    /// Returns (`path` is selected, `path` is selected or is an ancestor of a selected path).
-    fn reaches(&self, path: &str) -> (bool, bool) {
-        let below =
-            |path: &str, of: &str| path.strip_prefix(of).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
-        let is_wanted = self.paths.is_empty() || self.paths.iter().any(|p| below(path, p));
-        (is_wanted, is_wanted || self.paths.iter().any(|p| below(p, path)))
     }
 }
 
@@ -151,33 +136,53 @@ impl FileSelection {
 
 impl Walk<'_> {
     fn directory(&mut self, inside: &str) -> Result<(), BuildFilesError> {
-        for name in self.tree.names(inside)? {
+        let names = match self.tree.names(inside) {
+            Err(BuildFilesError::Read { cause, .. }) if self.can_do_without(inside, &cause) => return Ok(()),
+            names => names?,
+        };
+        for name in names {
             let path = if inside.is_empty() { name } else { format!("{inside}/{name}") };
             self.entry(path)?;
         }
         Ok(())
     }
 
+    /// What was only searched for wanted entries may be unreadable, and a running program may delete its files.
+    fn can_do_without(&self, path: &str, cause: &io::Error) -> bool {
+        match cause.kind() {
+            _ if path.is_empty() => false,
+            io::ErrorKind::PermissionDenied => self.ignore.ignores(path) || !self.sources.contain(path),
+            kind => kind == io::ErrorKind::NotFound,
+        }
+    }
+
     fn entry(&mut self, path: String) -> Result<(), BuildFilesError> {
         if let Some(text) = self.tree.texts.get(&path) {
             let size = i64::try_from(text.len()).unwrap_or(i64::MAX);
-            return self.tell(Stat { path, mode: 0o644, size, ..Stat::default() });
+            // BuildKit keeps its copy of a file whose size and time are the same.
+            let mod_time = i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos()).unwrap_or_default();
+            return self.tell(Stat { path, mode: 0o644, size, mod_time, ..Stat::default() });
         }
         let has_texts = self.tree.texts.keys().any(|text| text.strip_prefix(&path).is_some_and(|r| r.starts_with('/')));
-        let (is_wanted, leads_to_wanted) = self.wanted.reaches(&path);
-        let is_ignored = self.wanted.ignore.ignores(&path);
+        let is_wanted = self.sources.contain(&path) || self.sources.are_reached_through(&path);
+        let is_ignored = self.ignore.ignores(&path);
         // Do not even stat ignored entries: they may be unreadable on purpose.
-        let is_of_no_use = !leads_to_wanted || is_ignored && !self.wanted.ignore.takes_back();
+        let is_of_no_use = !is_wanted || is_ignored && !self.ignore.takes_back_inside(&path);
         if is_of_no_use && !has_texts {
             return Ok(());
         }
         let metadata = match fs::symlink_metadata(self.tree.on_disk(&path)) {
             Ok(metadata) => metadata,
             Err(_) if has_texts => return self.below(Stat { path, mode: DIRECTORY | 0o755, ..Stat::default() }),
+            Err(_) if !is_ignored && path.contains(char::REPLACEMENT_CHARACTER) => {
+                return Err(self.tree.unreadable(&path, io::Error::other("its name is not UTF-8")));
+            }
+            Err(cause) if self.can_do_without(&path, &cause) => return Ok(()),
             Err(cause) => return Err(self.tree.unreadable(&path, cause)),
         };
         let is_told = is_wanted && !is_ignored;
-        let stat = Stat { path, mode: mode(&metadata), mod_time: modified(&metadata), ..Stat::default() };
+        let xattrs = extended_attributes(&self.tree.on_disk(&path)).into_iter().collect();
+        let stat = Stat { path, mode: mode(&metadata), mod_time: modified(&metadata), xattrs, ..Stat::default() };
         if metadata.is_dir() {
             if is_told {
                 self.tell(stat.clone())?;
@@ -193,7 +198,7 @@ impl Walk<'_> {
             let target = target.map_err(|cause| self.tree.unreadable(&stat.path, cause))?;
             return self.tell(Stat { linkname: with_slashes(&target), ..stat });
         }
-        if metadata.is_file() {
+        if metadata.is_file() || matches!(attributes(&metadata).mode & S_IFMT, S_IFIFO | S_IFSOCK) {
             return self.file(stat, &metadata);
         }
         Ok(())
@@ -229,6 +234,7 @@ fn mode(metadata: &Metadata) -> u32 {
     let kind = match metadata.file_type() {
         kind if kind.is_dir() => DIRECTORY,
         kind if kind.is_symlink() => SYMLINK,
+        _ if mode & S_IFMT == S_IFIFO => NAMED_PIPE,
         _ => 0,
     };
     kind | mode & 0o777 | bit(0o4000, SETUID) | bit(0o2000, SETGID) | bit(0o1000, STICKY)
@@ -295,10 +301,14 @@ mod tests {
     }
 
     #[test]
-    fn a_link_on_the_way_asks_for_everything() {
+    fn links_and_wildcards_select_what_they_lead_to() {
         let dir = directory(&[("real/x", ""), ("other", "")]);
         std::os::unix::fs::symlink("real", dir.path().join("link")).unwrap();
-        assert_eq!(names(&dir, "", &["link/x"]), "link other real real/x");
+        assert_eq!(names(&dir, "", &["link/x"]), "link real real/x");
+        std::os::unix::fs::symlink("../../other", dir.path().join("real/up.txt")).unwrap();
+        std::os::unix::fs::symlink("/loop", dir.path().join("loop")).unwrap();
+        assert_eq!(names(&dir, "", &["real/*.txt"]), "other real real/up.txt");
+        assert_eq!(names(&dir, "", &["oth*", "loop/x"]), "loop other");
     }
 
     #[test]

@@ -2,7 +2,9 @@
 //!
 //! Follows Docker's documented rules: one pattern per line, relative to the context root; `#` comments; `*`, `?` and
 //! `[a-z]` within a name, `**` across directories; `!` re-includes; the last match wins; a match on a directory covers
-//! its contents.
+//! its contents. Where Docker's client departs from them, it follows the client: the image must be the same.
+
+pub(crate) const WILDCARDS: [char; 4] = ['*', '?', '[', '\\'];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ignore {
@@ -24,9 +26,9 @@ enum Part {
     Name,
     /// `**/`: any number of directories, also none.
     Directories,
-    /// `**`: anything.
+    /// `**` at the end, or at the start of an otherwise literal pattern: anything.
     Anything,
-    /// `[a-z]`, `[^a-z]`.
+    /// `[a-z]`, `[^a-z]`. Unlike in a shell, `!` does not negate, and `/` can match.
     Class {
         not: bool,
         ranges: Vec<(char, char)>,
@@ -48,11 +50,14 @@ impl Ignore {
     /// # Errors
     /// `PatternError` for a lone `!` and for a bracket that is not closed.
     pub fn parse(text: &str) -> Result<Ignore, PatternError> {
+        let lines = text.trim_start_matches('\u{feff}').lines();
+        Ignore::of(lines.map(|line| if line.starts_with('#') { "" } else { line }))
+    }
+
+    /// Takes the patterns that BuildKit has read from an ignore file. None of them is a comment.
+    pub(crate) fn of<'a>(lines: impl Iterator<Item = &'a str>) -> Result<Ignore, PatternError> {
         let mut patterns = Vec::new();
-        for (index, line) in text.trim_start_matches('\u{feff}').lines().enumerate() {
-            if line.starts_with('#') {
-                continue;
-            }
+        for (index, line) in lines.enumerate() {
             let failed = |cause| PatternError { line: index + 1, cause };
             let line = line.trim();
             let (takes_back, pattern) = match line.strip_prefix('!') {
@@ -71,18 +76,45 @@ impl Ignore {
     }
 
     /// Whether a relative, `/`-separated path is excluded from the build context.
+    ///
+    /// A match on a directory covers its contents only if it changed the verdict on that directory. So after
+    /// `**/.env`, the line `!src` does not bring `src/.env` back.
     pub fn ignores(&self, path: &str) -> bool {
-        let fits = |pattern: &&Pattern| {
-            let ends = path.match_indices('/').map(|(at, _)| at).chain([path.len()]);
-            ends.into_iter().any(|end| matches(&pattern.parts, &path[..end]))
-        };
+        let mut covers = vec![false; self.patterns.len()];
+        let mut is_ignored = false;
+        for level in levels(path) {
+            is_ignored = false;
+            for (pattern, covers) in self.patterns.iter().zip(&mut covers) {
+                *covers = *covers || pattern.takes_back == is_ignored && matches(&pattern.parts, level, Fit::Whole);
+                if *covers {
+                    is_ignored = !pattern.takes_back;
+                }
+            }
+        }
+        is_ignored
+    }
+
+    /// Whether the documented rules exclude a file. If `ignores` does not, Docker's client sends it as an empty file.
+    pub(crate) fn hides_content(&self, path: &str) -> bool {
+        let fits = |pattern: &&Pattern| levels(path).any(|level| matches(&pattern.parts, level, Fit::Whole));
         self.patterns.iter().rev().find(fits).is_some_and(|pattern| !pattern.takes_back)
     }
 
-    /// Whether there is a `!` pattern, which could re-include files under an ignored directory.
-    pub fn takes_back(&self) -> bool {
-        self.patterns.iter().any(|pattern| pattern.takes_back)
+    /// Whether a `!` pattern could re-include something in an ignored directory.
+    pub(crate) fn takes_back_inside(&self, directory: &str) -> bool {
+        let start = format!("{directory}/");
+        self.patterns.iter().any(|pattern| pattern.takes_back && matches(&pattern.parts, &start, Fit::Start))
     }
+}
+
+/// `a`, `a/b` and `a/b/c` for `a/b/c`.
+pub(crate) fn levels(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
+}
+
+/// Whether one part of a `COPY` source, such as `*.json`, may mean this name.
+pub(crate) fn matches_name(pattern: &str, name: &str) -> bool {
+    pattern == name || parts(pattern).is_ok_and(|parts| matches(&parts, name, Fit::Whole))
 }
 
 /// Normalizes a pattern: drops leading, trailing and repeated slashes, and resolves `.` and `..`.
@@ -91,7 +123,7 @@ fn cleaned(pattern: &str) -> String {
     for name in pattern.split('/') {
         match name {
             "" | "." => {}
-            ".." => drop(names.pop()),
+            ".." if names.last().map_or(pattern.starts_with('/'), |last| *last != "..") => drop(names.pop()),
             other => names.push(other),
         }
     }
@@ -100,12 +132,13 @@ fn cleaned(pattern: &str) -> String {
 
 fn parts(pattern: &str) -> Result<Vec<Part>, &'static str> {
     let mut parts = Vec::new();
+    let is_suffix = pattern.strip_prefix("**").is_some_and(|rest| !rest.contains(WILDCARDS));
     let mut chars = pattern.chars().peekable();
     while let Some(c) = chars.next() {
         parts.push(match c {
             '*' if chars.next_if_eq(&'*').is_some() => match chars.next_if_eq(&'/') {
-                Some(_) => Part::Directories,
-                None => Part::Anything,
+                None if chars.peek().is_none() || is_suffix => Part::Anything,
+                _ => Part::Directories,
             },
             '*' => Part::Name,
             '?' => Part::One,
@@ -119,7 +152,7 @@ fn parts(pattern: &str) -> Result<Vec<Part>, &'static str> {
 
 fn class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Part, &'static str> {
     const OPEN: &str = "`[` is not closed";
-    let not = chars.next_if(|c| matches!(c, '^' | '!')).is_some();
+    let not = chars.next_if_eq(&'^').is_some();
     let mut ranges = Vec::new();
     loop {
         let from = match chars.next().ok_or(OPEN)? {
@@ -139,23 +172,25 @@ fn class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Part, &
     }
 }
 
-fn matches(parts: &[Part], text: &str) -> bool {
+/// How much of a matching path a text must be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Fit {
+    Whole,
+    Start,
+}
+
+fn matches(parts: &[Part], text: &str, fit: Fit) -> bool {
     let Some((first, rest)) = parts.split_first() else { return text.is_empty() };
-    let one = |fits: &dyn Fn(char) -> bool| {
-        let mut chars = text.chars();
-        chars.next().is_some_and(|c| c != '/' && fits(c)) && matches(rest, chars.as_str())
-    };
+    let from = |at: usize| matches(rest, &text[at..], fit);
+    let one = |fits: &dyn Fn(char) -> bool| text.chars().next().is_some_and(|c| fits(c) && from(c.len_utf8()));
     match first {
-        Part::Char('/') => text.strip_prefix('/').is_some_and(|text| matches(rest, text)),
+        _ if text.is_empty() && fit == Fit::Start => true,
         Part::Char(wanted) => one(&|c| c == *wanted),
-        Part::One => one(&|_| true),
+        Part::One => one(&|c| c != '/'),
         Part::Class { not, ranges } => one(&|c| ranges.iter().any(|(a, b)| (*a..=*b).contains(&c)) != *not),
-        Part::Name => cuts(text).take_while(|at| !text[..*at].contains('/')).any(|at| matches(rest, &text[at..])),
-        Part::Anything => cuts(text).any(|at| matches(rest, &text[at..])),
-        Part::Directories => {
-            let after = text.match_indices('/').map(|(at, _)| at + 1);
-            [0].into_iter().chain(after).any(|at| matches(rest, &text[at..]))
-        }
+        Part::Name => cuts(text).take_while(|at| !text[..*at].contains('/')).any(from),
+        Part::Anything => cuts(text).any(from),
+        Part::Directories => [0].into_iter().chain(text.match_indices('/').map(|(at, _)| at + 1)).any(from),
     }
 }
 
@@ -195,7 +230,7 @@ mod tests {
         check("a/**/z", &["a/z", "a/b/z", "a/b/c/z"], &["az", "a/bz"]);
         check("**", &["a", "a/b"], &[]);
         check("[a-c]x", &["ax", "cx"], &["dx", "x"]);
-        check("[^a-c]x", &["dx"], &["ax", "/x"]);
+        check("[^a-c]x", &["dx"], &["ax", "x"]);
         check("[]-]x", &["]x", "-x"], &["ax"]);
         check(r"\*", &["*"], &["a"]);
         check("ä*", &["äö", "ä"], &["a"]);
@@ -210,8 +245,29 @@ mod tests {
         check("*.md\nREADME-secret.md\n!README*.md", &["a.md"], &["README-secret.md"]);
         check("dir\n! dir/keep", &["dir/a", "dir"], &["dir/keep", "dir/keep/x"]);
         check("!a\n*", &["a"], &[]);
-        assert!(Ignore::parse("a\n!b").unwrap().takes_back());
-        assert!(!Ignore::parse("a\n#!b").unwrap().takes_back());
+    }
+
+    #[test]
+    fn what_dockers_client_does_beyond_its_documentation() {
+        check("[!a]x", &["ax", "!x"], &["bx"]);
+        check("a[^x]b", &["a/b"], &["axb"]);
+        check("a/**.log", &["a/b/.log"], &["a/b.log"]);
+        check("../a", &[], &["a"]);
+        check("**/.env\n!src", &["src/.env"], &["src/a"]);
+        check("src\n**/.env\n!src", &[], &["src/.env"]);
+        let twice = Ignore::parse("a\n!a/b\na").unwrap();
+        assert!(!twice.ignores("a/b") && twice.hides_content("a/b"));
+    }
+
+    #[test]
+    fn only_some_exceptions_reach_into_a_directory() {
+        let reaches = |line: &str| Ignore::parse(&format!("var/db\n{line}")).unwrap().takes_back_inside("var/db");
+        for line in ["!var/db/a", "!*/d?/a/b", "!**/a", "!**.md", "!var/**"] {
+            assert!(reaches(line), "{line}");
+        }
+        for line in ["", "#!var/db/a", "!a", "!*.md", "!var/*.md", "!var/db2/a", "var/db/a"] {
+            assert!(!reaches(line), "{line}");
+        }
     }
 
     #[test]

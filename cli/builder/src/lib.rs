@@ -14,6 +14,7 @@ pub mod ignore;
 mod progress;
 mod session;
 mod solve;
+mod sources;
 
 use proto_model::build::{BuildContext, BuildSpec, Dockerfile};
 use proto_model::login::Login;
@@ -189,6 +190,9 @@ fn recipe(spec: &BuildSpec) -> Result<Option<Recipe>, BuildError> {
         (Dockerfile::Path(path), None) if path.is_absolute() => path.clone(),
         (Dockerfile::Path(_), None) => return Ok(None),
     };
+    let in_lower_case = path.with_file_name("dockerfile");
+    let path =
+        if path.ends_with("Dockerfile") && !path.exists() && in_lower_case.is_file() { in_lower_case } else { path };
     if !path.is_file() {
         return Err(BuildError::NoDockerfile { path });
     }

@@ -130,7 +130,9 @@ fn send(
         push(Packet::default())?;
         while let Some(id) = asked.blocking_recv() {
             if let Some(path) = usize::try_from(id).ok().and_then(|id| paths.get(id)) {
-                tree.read(path, PART, &mut |part| data(id, part))?;
+                if !wanted.ignore.hides_content(path) || tree.texts.contains_key(path) {
+                    tree.read(path, PART, &mut |part| data(id, part))?;
+                }
                 data(id, Vec::new())?;
             }
         }
@@ -143,25 +145,18 @@ fn send(
 }
 
 fn wanted(options: &MetadataMap) -> Result<FileSelection, Status> {
-    let ignore = Ignore::parse(&values(options, "exclude-patterns").join("\n"));
+    let ignore = Ignore::of(values(options, "exclude-patterns").iter().map(String::as_str));
     let ignore = ignore.map_err(|e| Status::invalid_argument(format!(".dockerignore: {}", e.cause)))?;
     let mut paths = values(options, "followpaths");
     paths.extend(values(options, "include-patterns"));
-    // Cut each path at its first wildcard: sending too much is safe, too little is not.
-    let plain = paths.iter().map(|path| {
-        let parts = path.split('/').filter(|part| !part.is_empty() && *part != ".");
-        parts.take_while(|part| !part.contains(['*', '?', '[', '\\']) && *part != "..").collect::<Vec<_>>().join("/")
-    });
-    let paths: Vec<String> = plain.collect();
-    let is_all = paths.iter().any(String::is_empty);
-    Ok(FileSelection { ignore, paths: if is_all { Vec::new() } else { paths } })
+    Ok(FileSelection { ignore, paths })
 }
 
-/// The values of a gRPC metadata key. BuildKit URL-encodes non-ASCII values.
+/// The values of a gRPC metadata key. BuildKit URL-encodes non-ASCII values, except in Docker 20.10.
 fn values(options: &MetadataMap, key: &str) -> Vec<String> {
     let is_encoded = options.get(format!("{key}-encoded")).is_some_and(|v| v == "1");
-    let texts = options.get_all(key).iter().filter_map(|value| value.to_str().ok());
-    texts.map(|text| if is_encoded { decoded(text) } else { text.to_owned() }).collect()
+    let texts = options.get_all(key).iter().map(|value| String::from_utf8_lossy(value.as_encoded_bytes()));
+    texts.map(|text| if is_encoded { decoded(&text) } else { text.into_owned() }).collect()
 }
 
 fn decoded(text: &str) -> String {

@@ -37,6 +37,8 @@ const METHODS: [&str; 5] = [
 ];
 /// Largest message read from BuildKit, in bytes: its own limit.
 const MESSAGE_MAX: usize = 16 << 20;
+/// Each line of `.dockerignore` arrives as a header, and the default of 16 KiB holds only some 250.
+const HEADERS_MAX_BYTES: u32 = 1 << 20;
 /// Longest time without output. Steps may compute silently for a long time.
 const SILENCE: Duration = Duration::from_secs(600);
 /// How long to wait for remaining status updates after the build has ended.
@@ -125,6 +127,7 @@ async fn serve(stream: LocalStream, files: FileService, spec: BuildSpec, auth: R
     // BuildKit closes a session that does not answer gRPC health checks.
     let (_, health) = tonic_health::server::health_reporter();
     let served = Server::builder()
+        .http2_max_header_list_size(HEADERS_MAX_BYTES)
         .add_service(health)
         .add_service(AuthServer::new(auth))
         .add_service(FileSyncServer::new(files))

@@ -43,6 +43,22 @@ pub fn attributes(metadata: &Metadata) -> Attributes {
     }
 }
 
+/// The extended attributes that mean something in an image: capabilities, and the user's own.
+pub fn extended_attributes(path: &Path) -> Vec<(String, Vec<u8>)> {
+    // With an empty buffer, both calls return the size.
+    let read = |call: &dyn Fn(&mut [u8]) -> rustix::io::Result<usize>| {
+        let mut bytes = vec![0; call(&mut []).ok()?];
+        let length = call(&mut bytes).ok()?;
+        bytes.truncate(length);
+        Some(bytes)
+    };
+    let names = read(&|buffer| rustix::fs::llistxattr(path, buffer)).unwrap_or_default();
+    let names = String::from_utf8_lossy(&names);
+    let kept = names.split('\0').filter(|name| name.starts_with("user.") || *name == "security.capability");
+    kept.filter_map(|name| Some((name.to_owned(), read(&|buffer| rustix::fs::lgetxattr(path, name, buffer))?)))
+        .collect()
+}
+
 pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     file.read_at(buffer, offset)
 }

@@ -80,6 +80,11 @@ pub fn attributes(metadata: &Metadata) -> Attributes {
     }
 }
 
+/// Windows has none that mean something in an image.
+pub fn extended_attributes(_: &Path) -> Vec<(String, Vec<u8>)> {
+    Vec::new()
+}
+
 /// Also moves the file's cursor.
 pub(crate) fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
     file.seek_read(buffer, offset)
