@@ -8,7 +8,9 @@ use super::session::{FileService, RegistryAuth, SecretStore, SshAgents};
 use super::{BuildEngine, BuildError, BuildLine, Logins, Recipe, frontend};
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::SecretsServer;
 use bollard_buildkit_proto::moby::buildkit::v1::control_client::ControlClient;
-use bollard_buildkit_proto::moby::buildkit::v1::{CacheOptions, CacheOptionsEntry, SolveRequest, StatusRequest};
+use bollard_buildkit_proto::moby::buildkit::v1::{
+    CacheOptions, CacheOptionsEntry, ListWorkersRequest, SolveRequest, StatusRequest,
+};
 use bollard_buildkit_proto::moby::filesync::v1::auth_server::AuthServer;
 use bollard_buildkit_proto::moby::filesync::v1::file_sync_server::FileSyncServer;
 use bollard_buildkit_proto::moby::sshforward::v1::ssh_server::SshServer;
@@ -39,8 +41,10 @@ const METHODS: [&str; 5] = [
 const MESSAGE_MAX: usize = 16 << 20;
 /// Each line of `.dockerignore` arrives as a header, and the default of 16 KiB holds only some 250.
 const HEADERS_MAX_BYTES: u32 = 1 << 20;
-/// Longest time without output. Steps may compute silently for a long time.
-const SILENCE: Duration = Duration::from_secs(600);
+/// A step may be silent for any time, so the engine is asked this often whether it is still there.
+const PROBE_EVERY: Duration = Duration::from_secs(30);
+/// Generous, because a build can make its machine swap.
+const PROBE_WITHIN: Duration = Duration::from_secs(600);
 /// How long to wait for remaining status updates after the build has ended.
 const LAST_WORDS: Duration = Duration::from_secs(3);
 
@@ -80,7 +84,11 @@ async fn follow(
     take: &mut (dyn FnMut(BuildStatus) + Send),
 ) -> Result<Result<(), Status>, BuildError> {
     let about = StatusRequest { r#ref: request.r#ref.clone() };
-    let (mut solver, mut watcher) = (control.clone(), control);
+    let (mut solver, mut watcher) = (control.clone(), control.clone());
+    let mut hung = pin!(until_unanswered(move || {
+        let mut control = control.clone();
+        async move { control.list_workers(ListWorkersRequest::default()).await }
+    }));
     let mut solving = pin!(async move { solver.solve(request).await.map(|_| ()) });
     let news = stream::once(async move { watcher.status(about).await.map(tonic::Response::into_inner) }).try_flatten();
     let mut news = pin!(news.take_while(|news| std::future::ready(news.is_ok())).fuse());
@@ -88,9 +96,7 @@ async fn follow(
         tokio::select! {
             Some(Ok(said)) = news.next() => take(said),
             answer = &mut solving => break answer,
-            () = tokio::time::sleep(SILENCE) => {
-                return Err(BuildError::Broken(format!("the build has printed nothing for {} s", SILENCE.as_secs())));
-            }
+            error = &mut hung => return Err(error),
         }
     };
     // Drain the status stream; BuildKit closes it after the last update.
@@ -101,6 +107,16 @@ async fn follow(
     };
     let _ = tokio::time::timeout(LAST_WORDS, rest).await;
     Ok(answer)
+}
+
+/// Ends when a probe gets no answer. An error is an answer too: a lost connection ends the build by itself.
+async fn until_unanswered<F: Future>(probe: impl Fn() -> F) -> BuildError {
+    loop {
+        tokio::time::sleep(PROBE_EVERY).await;
+        if tokio::time::timeout(PROBE_WITHIN, probe()).await.is_err() {
+            return BuildError::Broken(format!("the Docker Engine has not answered for {} s", PROBE_WITHIN.as_secs()));
+        }
+    }
 }
 
 fn identity() -> Result<String, BuildError> {
@@ -375,5 +391,14 @@ ulimit=nofile=1:2"#;
         }
         let said = cause(pull, Some("docker/dockerfile:1"));
         assert!(said.starts_with("the Dockerfile requires the frontend image `docker/dockerfile:1`"), "{said}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_build_goes_on_while_the_engine_answers() {
+        let for_a_day = |delay| {
+            tokio::time::timeout(Duration::from_secs(86_400), until_unanswered(move || tokio::time::sleep(delay)))
+        };
+        assert!(for_a_day(PROBE_WITHIN / 2).await.is_err());
+        assert!(for_a_day(PROBE_WITHIN * 2).await.unwrap().to_string().ends_with("has not answered for 600 s"));
     }
 }
