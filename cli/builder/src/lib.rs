@@ -76,11 +76,6 @@ pub enum BuildError {
     NoDockerfile { path: PathBuf },
     #[error("{path} cannot be read: {cause}")]
     Read { path: PathBuf, cause: std::io::Error },
-    #[error(
-        "the Docker Engine cannot build with BuildKit; use Docker Engine 18.09 or later, or build the image \
-         elsewhere and set `image` to its name"
-    )]
-    NoBuildKit,
     #[error("the build was interrupted: {0}")]
     Broken(String),
     /// The engine's BuildKit is too old for a part of the request.

@@ -17,7 +17,7 @@ use bollard_buildkit_proto::moby::sshforward::v1::ssh_server::SshServer;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper_util::rt::TokioIo;
 use proto_model::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
-use shipping::engine::{BuildSession, EngineError};
+use shipping::engine::BuildSession;
 use shipping::platform::LocalStream;
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
@@ -125,18 +125,11 @@ fn identity() -> Result<String, BuildError> {
     Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }
 
-fn without_buildkit(error: EngineError) -> BuildError {
-    match error {
-        EngineError::Refused { status: 404 | 405, .. } => BuildError::NoBuildKit,
-        other => other.into(),
-    }
-}
-
 /// Opens the connection for BuildKit's callbacks. The shared key is per context, so unchanged files are not resent.
 async fn open_session(engine: &dyn BuildEngine, spec: &BuildSpec, id: &str) -> Result<LocalStream, BuildError> {
     let shared_key = proto_model::digest::short_hash(&format!("{:?}", spec.context));
     let session = BuildSession { id: id.to_owned(), shared_key, methods: METHODS.map(str::to_owned).into() };
-    engine.connect(Some(&session)).await.map_err(without_buildkit)
+    Ok(engine.connect(Some(&session)).await?)
 }
 
 async fn serve(stream: LocalStream, files: FileService, spec: BuildSpec, auth: RegistryAuth, ended: CancellationToken) {
@@ -162,7 +155,7 @@ async fn control(engine: &dyn BuildEngine) -> Result<ControlClient<Channel>, Bui
 }
 
 pub(super) async fn channel(engine: &dyn BuildEngine) -> Result<Channel, BuildError> {
-    let stream = engine.connect(None).await.map_err(without_buildkit)?;
+    let stream = engine.connect(None).await?;
     let mut stream = Some(TokioIo::new(stream));
     // The URI is ignored, as the stream is already open. No reconnect: a build dies with its connection.
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| {

@@ -203,6 +203,13 @@ impl Engine {
         let (stream, line) = self.within(LOOK_WITHIN, async { upgrade.await.map_err(|e| self.lost(&e)) }).await?;
         match line.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0) {
             101 => Ok(stream),
+            status @ (404 | 405 | 410 | 501) => {
+                let message = format!(
+                    "the Docker Engine does not offer the API endpoint {path}, which ctl needs to build; build the \
+                     image with `docker build`, set `image` to its name, and run `ctl apply --no-build`"
+                );
+                Err(EngineError::Refused { status, message })
+            }
             status => Err(EngineError::Refused { status, message: line }),
         }
     }

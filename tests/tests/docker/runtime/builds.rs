@@ -1,6 +1,7 @@
 //! Images built by the engine.
 
 use crate::runtime::lab::{DOCKERFILE, Lab, build, built, context, docker, images};
+use crate::runtime::strange_engine::{Answer, StrangeEngine};
 use agent::runtime::ContainerRuntime;
 use builder::{BuildError, BuildLine};
 use proto::build::{BuildContext, BuildSecret, BuildSpec, Dockerfile};
@@ -97,4 +98,18 @@ async fn recipes_that_cannot_be_followed() {
     std::fs::remove_file(context.path().join("Dockerfile")).unwrap();
     let error = build(&lab.runtime, context.path(), &lab.image).await.unwrap_err();
     assert!(matches!(error, BuildError::NoDockerfile { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn an_engine_without_the_endpoints_of_buildkit_is_told_apart() {
+    let strange = StrangeEngine::start(|path| match path {
+        "/info" => Answer::Whole(200, r#"{"ServerVersion": "40.0.0"}"#),
+        _ => Answer::Whole(404, r#"{"message": "page not found"}"#),
+    });
+    let (engine, context) = (shipping::engine::Engine::at(&strange.endpoint()), context(DOCKERFILE));
+    let spec = BuildSpec { context: BuildContext::Directory(context.path().to_owned()), ..BuildSpec::default() };
+    let error = Box::pin(builder::build_image(&engine, &spec, None, &mut |_| ())).await.unwrap_err().to_string();
+    assert!(error.contains("does not offer the API endpoint /session") && error.contains("--no-build"), "{error}");
+    let on_a_node = engine.buildkit(None).await.unwrap_err().to_string();
+    assert!(on_a_node.contains("does not offer the API endpoint /grpc"), "{on_a_node}");
 }
