@@ -4,6 +4,7 @@
 //! file. Line numbers are preserved. A heredoc that cannot be rewritten is an error. Pure.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// Directory in the build context for the files generated from heredocs.
 const FILES: &str = ".wherry.heredocs";
@@ -47,7 +48,7 @@ struct Rewriter {
 pub fn without(text: &str) -> Result<PlainRecipe, NeedsHeredoc> {
     let lines: Vec<&str> = text.lines().collect();
     let mut recipe = Rewriter {
-        escape: if directive(&lines, "escape") == Some("`") { '`' } else { '\\' },
+        escape: escape(&lines),
         shell: default_shell(),
         stage: None,
         shells: BTreeMap::new(),
@@ -79,6 +80,23 @@ pub fn without(text: &str) -> Result<PlainRecipe, NeedsHeredoc> {
         Some(line) if copies_all => Err(NeedsHeredoc { line }),
         _ => Ok(recipe.written),
     }
+}
+
+/// Each instruction in one line, with the lines that it is written on. The bodies of heredocs are left out.
+pub fn instructions(lines: &[&str]) -> Vec<(String, Range<usize>)> {
+    let (mut all, mut at, escape) = (Vec::new(), 0, escape(lines));
+    while at < lines.len() {
+        let (instruction, end) = instruction(lines, at, escape);
+        let written = at..end;
+        at = end;
+        bodies(lines, &mut at, heredocs(&instruction));
+        all.push((instruction, written));
+    }
+    all
+}
+
+fn escape(lines: &[&str]) -> char {
+    if directive(lines, "escape") == Some("`") { '`' } else { '\\' }
 }
 
 /// Whether a `COPY` or `ADD` could also pick up the files generated from heredocs.
@@ -129,7 +147,7 @@ fn instruction(lines: &[&str], from: usize, escape: char) -> (String, usize) {
 }
 
 /// Splits a line at unquoted whitespace, keeping the quotes.
-fn words(line: &str) -> Vec<&str> {
+pub fn words(line: &str) -> Vec<&str> {
     let (mut words, mut begun, mut quote) = (Vec::new(), None, None);
     let mut is_escaped = false;
     for (at, c) in line.char_indices() {

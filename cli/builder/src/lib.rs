@@ -7,6 +7,7 @@
 //! (`session`). Only context files that the Dockerfile copies and that BuildKit has not cached are sent. `content` reads
 //! the result from an engine with the containerd image store.
 
+mod bases;
 pub mod content;
 mod files;
 mod heredocs;
@@ -20,9 +21,14 @@ use proto_model::build::{BuildContext, BuildSpec, Dockerfile};
 use proto_model::login::Login;
 use shipping::engine::{BuildSession, Engine, EngineError};
 use shipping::platform::LocalStream;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use bases::familiar;
+
+/// How a named context that is an image begins.
+const IMAGE_SCHEME: &str = "docker-image://";
 /// How often a build is tried that fails through no fault of its own.
 const ATTEMPTS_MAX: u32 = 3;
 
@@ -33,6 +39,10 @@ pub trait BuildEngine: Send + Sync {
     async fn version(&self) -> Result<String, EngineError>;
     /// See `Engine::buildkit`.
     async fn connect(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError>;
+    /// The images that it has under another name than builds use, by `familiar` name.
+    fn renamed(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
+    }
 }
 
 #[tonic::async_trait]
@@ -123,8 +133,9 @@ pub async fn build_image(
     let version = engine.version().await?;
     let mut recipe = recipe(spec)?;
     let mut heredocs = Vec::new();
-    let is_early = is_before_23(&version);
-    if let Some(recipe) = recipe.as_mut().filter(|recipe| is_early && frontend(&recipe.text).is_none()) {
+    let is_early = is_before_23(&version) && recipe.as_ref().is_some_and(|recipe| frontend(&recipe.text).is_none());
+    let spec = &with_engines_names(spec, recipe.as_mut(), engine.renamed(), is_early);
+    if let Some(recipe) = recipe.as_mut().filter(|_| is_early) {
         let too_old = |what, remedy| BuildError::TooOld { what, version: version.clone(), remedy };
         if !spec.contexts.is_empty() {
             return Err(too_old(
@@ -157,6 +168,56 @@ pub async fn build_image(
             outcome => return outcome,
         }
     }
+}
+
+/// The `familiar` names of the images that a build starts from or copies from. A remote Dockerfile is not read.
+pub fn base_images(spec: &BuildSpec) -> BTreeSet<String> {
+    // The build itself reports a Dockerfile that cannot be read.
+    let text = recipe(spec).ok().flatten().map(|recipe| recipe.text).unwrap_or_default();
+    let mut images = bases::read(&text, &spec.args, &BTreeMap::new()).images;
+    images.retain(|image| spec.contexts.keys().all(|name| familiar(name) != image));
+    images.extend(spec.contexts.values().filter_map(image_of).map(str::to_owned));
+    images
+}
+
+fn image_of(context: &BuildContext) -> Option<&str> {
+    match context {
+        BuildContext::Remote(url) => url.strip_prefix(IMAGE_SCHEME).map(familiar),
+        BuildContext::Directory(_) => None,
+    }
+}
+
+/// Makes a build use the `renamed` images. The Dockerfile is edited where there is one, because a named context would
+/// also replace a stage of that name. `is_early`: the frontend knows no named contexts, so those that are images are
+/// written into the Dockerfile too.
+fn with_engines_names(
+    spec: &BuildSpec,
+    recipe: Option<&mut Recipe>,
+    mut renamed: BTreeMap<String, String>,
+    is_early: bool,
+) -> BuildSpec {
+    let as_context = |image: &str| BuildContext::Remote(format!("{IMAGE_SCHEME}{image}"));
+    let mut spec = spec.clone();
+    for context in spec.contexts.values_mut() {
+        if let Some(other) = image_of(context).and_then(|image| renamed.get(image)) {
+            *context = as_context(other);
+        }
+    }
+    renamed.retain(|image, _| spec.contexts.keys().all(|name| familiar(name) != image));
+    let Some(recipe) = recipe else {
+        spec.contexts.extend(renamed.into_iter().map(|(name, other)| (name, as_context(&other))));
+        return spec;
+    };
+    if is_early {
+        let stages = bases::read(&recipe.text, &spec.args, &BTreeMap::new()).stages;
+        spec.contexts.retain(|name, context| {
+            let image = image_of(context).filter(|_| !stages.contains(name));
+            renamed.extend(image.map(|image| (familiar(name).to_owned(), image.to_owned())));
+            image.is_none()
+        });
+    }
+    recipe.text = bases::read(&recipe.text, &spec.args, &renamed).text;
+    spec
 }
 
 /// With the containerd image store, garbage collection can delete a layer while BuildKit unpacks the next one

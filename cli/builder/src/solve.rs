@@ -5,7 +5,7 @@
 use super::files::Tree;
 use super::progress::Progress;
 use super::session::{FileService, RegistryAuth, SecretStore, SshAgents};
-use super::{BuildEngine, BuildError, BuildLine, Logins, Recipe, frontend};
+use super::{BuildEngine, BuildError, BuildLine, Logins, Recipe, familiar, frontend};
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::SecretsServer;
 use bollard_buildkit_proto::moby::buildkit::v1::control_client::ControlClient;
 use bollard_buildkit_proto::moby::buildkit::v1::{
@@ -249,7 +249,7 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
             BuildContext::Directory(_) => format!("local:{}", local(name)),
             BuildContext::Remote(url) => url.clone(),
         };
-        set(&format!("context:{name}"), value);
+        set(&format!("context:{}", familiar(name)), value);
     }
     match spec.network {
         BuildNetwork::Default => {}

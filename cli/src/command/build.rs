@@ -9,13 +9,12 @@ use crate::manifest_loader;
 use crate::session::Session;
 use crate::ship::builds::{self, LocalEngine};
 use crate::ship::cluster::Deployment;
-use crate::ship::{Purpose, Shipment};
+use crate::ship::{Purpose, Shipment, build_order};
 
 pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;
     let services = chosen(&loaded, &args.services)?;
-    let all = builds::shared(loaded.builds.iter().filter(|(name, _)| services.contains(name)));
-    if all.is_empty() {
+    if !services.iter().any(|name| loaded.builds.contains_key(*name)) {
         session.terminal.say("no service has a `build` section; there is nothing to do");
         return Ok(Exit::Done);
     }
@@ -23,10 +22,16 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply };
     let engine = LocalEngine::find(session, shipment).await;
-    for mut build in all {
+    let is_pulled = |name: &ServiceName| {
+        cluster.present(name, loaded.builds[name].tag()).is_some_and(|present| !present.image_digest.is_empty())
+    };
+    let mut all = build_order::ordered(&loaded, &|name| services.contains(&name), &|base| !is_pulled(base));
+    for build in &mut all {
         build.spec.no_cache |= args.no_cache;
         build.spec.pull |= args.pull;
-        let id = Box::pin(builds::build(session, shipment, &engine, &build, &loaded.spec)).await?;
+    }
+    let ids = Box::pin(builds::build(session, shipment, &engine, &all, &loaded.spec)).await?;
+    for (build, id) in all.iter().zip(ids).filter_map(|(build, id)| Some((build, id?))) {
         session.terminal.line(&format!("{}  {id}", build.spec.tag()))?;
     }
     Ok(Exit::Done)

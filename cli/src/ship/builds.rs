@@ -4,10 +4,11 @@
 //! that, this machine's engine tries by emulation.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
-use builder::{BuildEngine, BuildLine, build_image};
-use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, repository};
+use builder::{BuildEngine, BuildLine, build_image, familiar};
+use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, local_name, repository};
 use proto::build::BuildSpec;
 use proto::command;
 use proto::id::ServiceName;
@@ -19,6 +20,7 @@ use shipping::engine::{Engine, EngineFacts, LocalImage};
 use shipping::platform::{ENDPOINT_KIND, SCHEME};
 use shipping::saved::{SavedImage, left_out};
 
+use super::build_order::{SharedBuild, needed_architectures};
 use super::cluster::DeploymentNode;
 use super::logins::{BuildLogins, docker_config};
 use super::node_engine::NodeEngine;
@@ -34,13 +36,6 @@ use crate::session::Session;
 pub struct LocalEngine {
     pub engine: Engine,
     pub facts: EngineFacts,
-}
-
-/// One build, with the names of all services that share it among its tags.
-#[derive(Debug, Clone)]
-pub struct SharedBuild {
-    pub spec: BuildSpec,
-    pub services: Vec<ServiceName>,
 }
 
 impl LocalEngine {
@@ -92,95 +87,101 @@ fn dev_endpoint(_: Shipment<'_>) -> Option<String> {
     None
 }
 
-pub fn shared<'a>(builds: impl IntoIterator<Item = (&'a ServiceName, &'a BuildSpec)>) -> Vec<SharedBuild> {
-    let mut all: Vec<SharedBuild> = Vec::new();
-    for (service, spec) in builds {
-        let is_same = |known: &&mut SharedBuild| BuildSpec { tags: spec.tags.clone(), ..known.spec.clone() } == *spec;
-        match all.iter_mut().find(is_same) {
-            None => all.push(SharedBuild { spec: spec.clone(), services: vec![service.clone()] }),
-            Some(known) => {
-                let new = Vec::from_iter(spec.tags.iter().filter(|tag| !known.spec.tags.contains(tag)).cloned());
-                known.spec.tags.extend(new);
-                known.services.push(service.clone());
-            }
-        }
-    }
-    all
+/// Where the images for one architecture are built.
+enum Builder<'a> {
+    Here(&'a LocalEngine),
+    Node(NodeEngine<'a>),
 }
 
-/// Images are pinned by their names, so both services would run the last build.
-pub fn refuse_one_name_for_two(builds: &[SharedBuild]) -> Result<(), Failure> {
-    let mut owners = BTreeMap::new();
-    for SharedBuild { spec, services } in builds {
-        if let Some(other) = owners.insert(spec.tag(), &services[0]) {
-            let why = format!("{other} and {} build different images under the name `{}`", services[0], spec.tag());
-            return Err(Failure::refused(why).hint("give each service its own `image` name, or omit `image`"));
-        }
-    }
-    Ok(())
-}
-
-/// Builds, and returns the id by which the cluster has the image.
+/// Runs the builds in their order, and returns the ids by which the cluster has the images. An image that only other
+/// builds use has none.
 pub async fn build(
     session: &mut Session,
     shipment: Shipment<'_>,
     local: &Result<LocalEngine, String>,
-    build: &SharedBuild,
+    builds: &[SharedBuild],
     project: &ProjectSpec,
-) -> Result<String, Failure> {
-    let (cluster, name) = (shipment.cluster, build.spec.tag());
-    if cluster.is_dev {
-        return for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await;
+) -> Result<Vec<Option<String>>, Failure> {
+    let mut ids = vec![None; builds.len()];
+    if shipment.cluster.is_dev {
+        for (build, id) in builds.iter().zip(&mut ids) {
+            *id = Some(for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await?);
+        }
+        return Ok(ids);
     }
-    if !cluster.can_ship {
+    let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
+    let shipped = Vec::from_iter(builds.iter().map(|build| architectures(shipment, build, project, native)));
+    let needed = needed_architectures(builds, &shipped);
+    let mut all = Vec::from_iter(BTreeSet::from_iter(shipped.iter().flatten()));
+    // This machine's own comes last, so that the names mean those images here.
+    all.sort_by_key(|arch| Some(arch.as_str()) == native);
+    let mut images = vec![(Vec::new(), Vec::new()); builds.len()];
+    // One architecture at a time, so that a build finds the right base image under its name.
+    for arch in all {
+        let due = Vec::from_iter((0..builds.len()).filter(|index| needed[*index].contains(arch)));
+        let mut builder = choose(session, shipment, local, arch, &builds[due[0]])?;
+        for index in due {
+            let (build, shipped, (stored, saved)) = (&builds[index], &shipped[index], &mut images[index]);
+            let (name, is_shipped) = (build.spec.tag(), shipped.contains(arch));
+            match &mut builder {
+                Builder::Node(node) => stored.extend(is_shipped.then_some(on_node(session, node, build).await?)),
+                Builder::Here(local) => {
+                    let id = on_this_machine(session, shipment, local, build, arch).await?;
+                    if is_shipped && shipped.len() == 1 {
+                        ids[index] = kept(shipment, &id).await;
+                    }
+                    if is_shipped && ids[index].is_none() {
+                        saved.push(local.save(session, name, &id).await?);
+                    }
+                }
+            }
+            if is_shipped && stored.len() + saved.len() == shipped.len() {
+                ids[index] =
+                    Some(send(session, shipment, name, ArtifactOrigin::Built, take(stored), take(saved)).await?);
+            }
+        }
+    }
+    Ok(ids)
+}
+
+/// `first` is the build that a refusal names.
+fn choose<'a>(
+    session: &mut Session,
+    shipment: Shipment<'a>,
+    local: &'a Result<LocalEngine, String>,
+    arch: &str,
+    first: &SharedBuild,
+) -> Result<Builder<'a>, Failure> {
+    if !shipment.cluster.can_ship {
         let why = format!(
             "service {} has `build`, but the cluster's version is too old to take images from ctl",
-            build.services[0]
+            first.services[0]
         );
         return Err(Failure::refused(why).hint(
-            "upgrade the cluster; or push the image to a registry, set `image` to its name, and add \
-                 --no-build",
+            "upgrade the cluster; or push the image to a registry, set `image` to its name, and add --no-build",
         ));
     }
-    let (mut images, mut saved) = (Vec::new(), Vec::new());
-    let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
-    let mut wanted = Vec::from_iter(architectures(shipment, build, project, native));
-    // This machine's own comes last, so that the name means that one here.
-    wanted.sort_by_key(|arch| Some(arch.as_str()) == native);
-    for arch in &wanted {
-        let is_native = Some(arch.as_str()) == native;
-        let local = match (local, builder_for(shipment, arch)) {
-            (_, Ok(node)) if !is_native => {
-                session.terminal.notes(local.as_ref().err().map(|why| {
-                    format!("building on a cluster node, because your Docker Engine is unavailable ({why})")
-                }));
-                images.push(on_node(session, shipment, node, build).await?);
-                continue;
-            }
-            (Ok(local), _) => local,
-            (Err(why), refusal) => {
-                let failure = Failure::refused(format!("no Docker Engine is available to build {name} for {arch}"))
-                    .lines([why.clone()]);
-                return Err(failure.hint(format!(
-                    "start Docker on this machine. If you cannot build here, {}",
-                    refusal.err().unwrap_or_default()
-                )));
-            }
-        };
-        let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
-        let place = if is_native { String::new() } else { format!(" by emulating {arch}") };
-        run(session, shipment, &local.engine, build, &BuildSpec { platform, ..build.spec.clone() }, &place).await?;
-        let id = local.built(name).await?.id;
-        let known =
-            cluster.artifact_with(&id).filter(|known| wanted.len() == 1 && known.origin == ArtifactOrigin::Built);
-        if let Some(known) = known
-            && shipment.client.keep_artifact(cluster.project.as_str(), &known.id).await.is_ok()
-        {
-            return Ok(known.id.clone());
+    let local = local.as_ref().map_err(String::as_str);
+    match (local, builder_for(shipment, arch)) {
+        (Ok(local), Ok(_)) if local.facts.arch == arch => Ok(Builder::Here(local)),
+        (Ok(local), Err(_)) => Ok(Builder::Here(local)),
+        (_, Ok(node)) => {
+            let note = |why| format!("building on a cluster node, because your Docker Engine is unavailable ({why})");
+            session.terminal.notes(local.err().map(note));
+            Ok(Builder::Node(NodeEngine { shipment, node, renamed: BTreeMap::new() }))
         }
-        saved.push(local.save(session, name, &id).await?);
+        (Err(why), Err(remedy)) => {
+            Err(Failure::refused(format!("no Docker Engine is available to build {} for {arch}", first.spec.tag()))
+                .lines([why.to_owned()])
+                .hint(format!("start Docker on this machine. If you cannot build here, {remedy}")))
+        }
     }
-    send(session, shipment, name, ArtifactOrigin::Built, images, saved).await
+}
+
+/// The artifact of an earlier build with the same result, which the cluster then keeps.
+async fn kept(Shipment { client, cluster, .. }: Shipment<'_>, image_id: &str) -> Option<String> {
+    let known = cluster.artifact_with(image_id).filter(|known| known.origin == ArtifactOrigin::Built)?;
+    client.keep_artifact(cluster.project.as_str(), &known.id).await.is_ok().then(|| known.id.clone())
 }
 
 /// Stores the artifact of the `stored` images, whose layers the cluster has, and the `saved` ones. Returns its id.
@@ -209,6 +210,9 @@ fn architectures(
     project: &ProjectSpec,
     native: Option<&str>,
 ) -> BTreeSet<String> {
+    if !build.services.iter().any(|name| project.services.contains_key(name)) {
+        return BTreeSet::new();
+    }
     if let Some(arch) = build.spec.platform.as_deref().and_then(|platform| platform.split('/').nth(1)) {
         return [architecture(arch).to_owned()].into();
     }
@@ -239,26 +243,44 @@ fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentN
     })
 }
 
-async fn on_node(
+/// Returns the engine's id of the image.
+async fn on_this_machine(
     session: &mut Session,
     shipment: Shipment<'_>,
-    node: &DeploymentNode,
+    local: &LocalEngine,
+    build: &SharedBuild,
+    arch: &str,
+) -> Result<String, Failure> {
+    let is_native = local.facts.arch == arch;
+    let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
+    let place = if is_native { String::new() } else { format!(" by emulating {arch}") };
+    run(session, shipment, &local.engine, build, BuildSpec { platform, ..build.spec.clone() }, &place).await?;
+    Ok(local.built(build.spec.tag()).await?.id)
+}
+
+async fn on_node(
+    session: &mut Session,
+    engine: &mut NodeEngine<'_>,
     build: &SharedBuild,
 ) -> Result<ImageManifest, Failure> {
+    let (shipment, node) = (engine.shipment, engine.node);
     // The image gets none of its own names there: they could be those of other projects' images.
     let project = &shipment.cluster.project;
     let built_as = format!("{}:build-{:016x}", repository(project), getrandom::u64().unwrap_or_default());
     let spec = BuildSpec { tags: vec![built_as.clone()], ..build.spec.clone() };
-    run(session, shipment, &NodeEngine { shipment, node }, build, &spec, &format!(" on {}", node.name)).await?;
+    run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)).await?;
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
-    image.ok_or_else(|| {
+    let image: ImageManifest = image.ok_or_else(|| {
         Failure::refused(
             "the build finished, but the server sent an invalid image description; \
              check for a version mismatch with `ctl version`",
         )
-    })
+    })?;
+    let there = local_name(&shipment.cluster.project, &image.config);
+    engine.renamed.extend(build.spec.tags.iter().map(|tag| (familiar(tag).to_owned(), there.clone())));
+    Ok(image)
 }
 
 #[cfg(target_os = "linux")]
@@ -269,8 +291,7 @@ async fn for_dev_cluster(
     build: &SharedBuild,
 ) -> Result<String, Failure> {
     let before = crate::dev::built::ImagesBefore::of(&dev_endpoint(shipment).unwrap_or_default()).await;
-    run(session, shipment, &local.engine, build, &build.spec, "").await?;
-    let id = local.built(build.spec.tag()).await?.id;
+    let id = on_this_machine(session, shipment, local, build, &local.facts.arch).await?;
     if let Some(dir) = shipment.client.socket().and_then(std::path::Path::parent) {
         before.note_new(dir, &id);
     }
@@ -292,7 +313,7 @@ async fn run(
     shipment: Shipment<'_>,
     engine: &dyn BuildEngine,
     build: &SharedBuild,
-    spec: &BuildSpec,
+    mut spec: BuildSpec,
     place: &str,
 ) -> Result<(), Failure> {
     let (client, project) = (shipment.client.clone(), shipment.cluster.project.to_string());
@@ -300,7 +321,11 @@ async fn run(
     let (terminal, name) = (&mut session.terminal, build.spec.tag());
     let services = Vec::from_iter(build.services.iter().map(ServiceName::as_str)).join(", ");
     terminal.say(&format!("building {name} for {services}{place}"));
-    let built = Box::pin(build_image(engine, spec, Some(logins.clone()), &mut |line| show(terminal, &line))).await;
+    // BuildKit pulls all base images or none, and a registry has at best an older one.
+    if !build.bases.is_empty() && take(&mut spec.pull) {
+        terminal.notes([format!("the base images of {name} are not pulled again, because one of them was just built")]);
+    }
+    let built = Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut |line| show(terminal, &line))).await;
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
     }

@@ -13,6 +13,7 @@ use proto::spec::{ContainerSpec, ProjectSpec, PullPolicy};
 use proto::v1;
 use shipping::engine::{EngineError, LocalImage};
 
+use super::build_order::{self, SharedBuild};
 use super::builds::{self, LocalEngine};
 use super::logins::{self, docker_config};
 use super::{Purpose, Shipment};
@@ -91,12 +92,12 @@ pub async fn pin(
             )]);
         }
     }
-    let all = builds::shared(loaded.builds.iter().filter(|(_, build)| to_build.contains(build.tag())));
-    builds::refuse_one_name_for_two(&all)?;
-    for build in all {
-        let id = pinning.build(session, &build, spec).await?;
-        pinning.shipped.extend(build.spec.tags.into_iter().map(|tag| (tag, id.clone())));
-    }
+    let is_active = |name: &ServiceName| spec.services.contains_key(name);
+    let is_due = |name: &ServiceName| is_active(name) && to_build.contains(loaded.builds[name].tag());
+    // A base whose service keeps its existing image is not built for others either.
+    let all = build_order::ordered(loaded, &is_due, &|base| pinning.builds() && !is_active(base));
+    build_order::refuse_one_name_for_two(&all)?;
+    pinning.build(session, &all, spec).await?;
     for (name, service) in &mut spec.services {
         let shipped = pinning.shipped.get(&service.container.image).map(|id| (id.clone(), String::new()));
         let found =
@@ -296,17 +297,28 @@ impl Pinning<'_> {
         Ok(())
     }
 
-    /// A plan, and an apply with `--no-build`, take the image that was built last.
-    async fn build(
-        &self,
-        session: &mut Session,
-        build: &builds::SharedBuild,
-        spec: &ProjectSpec,
-    ) -> Result<String, Failure> {
-        let (Shipment { cluster, args, purpose, .. }, name) = (self.shipment, build.spec.tag());
-        if purpose == Purpose::Apply && !args.no_build {
-            return Box::pin(builds::build(session, self.shipment, &self.engine, build, spec)).await;
+    fn builds(&self) -> bool {
+        self.shipment.purpose == Purpose::Apply && !self.shipment.args.no_build
+    }
+
+    async fn build(&mut self, session: &mut Session, all: &[SharedBuild], spec: &ProjectSpec) -> Result<(), Failure> {
+        let mut ids = Vec::new();
+        if self.builds() {
+            ids = Box::pin(builds::build(session, self.shipment, &self.engine, all, spec)).await?;
+        } else {
+            for build in all {
+                ids.push(Some(self.last_build(session, build).await?));
+            }
         }
+        for (build, id) in all.iter().zip(ids) {
+            self.shipped.extend(build.spec.tags.iter().filter_map(|tag| Some((tag.clone(), id.clone()?))));
+        }
+        Ok(())
+    }
+
+    /// A plan, and an apply with `--no-build`, take the image that was built last.
+    async fn last_build(&self, session: &mut Session, build: &SharedBuild) -> Result<String, Failure> {
+        let (Shipment { cluster, purpose, .. }, name) = (self.shipment, build.spec.tag());
         let local = self
             .local(name)
             .await?

@@ -1,10 +1,12 @@
 //! Brings to the cluster what a Compose file means on this machine: images to build, local images, and relative paths.
 //!
 //! `cluster` is what the cluster has said about the project. `paths/` decides and uploads files and directories; `images`
-//! chooses where each image comes from, `builds` builds, `node_engine` on a node, and `upload` sends layers.
+//! chooses where each image comes from, `build_order` what is built when, `builds` builds, `node_engine` on a node, and
+//! `upload` sends layers.
 //! `permissions` and `logins` ask for what the project lacks. `submit` puts them in order.
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
+pub mod build_order;
 pub mod builds;
 pub mod cluster;
 pub mod conditions;

@@ -1,5 +1,7 @@
 //! A node's engine as one that builds: each of BuildKit's connections is a stream through the servers.
 
+use std::collections::BTreeMap;
+
 use builder::BuildEngine;
 use futures_util::TryStreamExt;
 use proto::streams::{Action, CHUNK_BYTES, Input, Output};
@@ -17,12 +19,18 @@ use crate::client::streams::TaskStream;
 pub struct NodeEngine<'a> {
     pub shipment: Shipment<'a>,
     pub node: &'a DeploymentNode,
+    /// The names that the images built so far have there.
+    pub renamed: BTreeMap<String, String>,
 }
 
 #[tonic::async_trait]
 impl BuildEngine for NodeEngine<'_> {
     async fn version(&self) -> Result<String, EngineError> {
         Ok(self.node.engine_version.clone())
+    }
+
+    fn renamed(&self) -> BTreeMap<String, String> {
+        self.renamed.clone()
     }
 
     async fn connect(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError> {
