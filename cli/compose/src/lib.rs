@@ -115,7 +115,7 @@ pub struct Loaded {
     pub spec: ProjectSpec,
     /// Contents of the configs and secrets that services use.
     pub blobs: Vec<Blob>,
-    /// The images to build, by service.
+    /// The images to build, by service. A service without an active profile is here if another build uses its image.
     pub builds: BTreeMap<ServiceName, BuildSpec>,
     /// The project's directory, absolute.
     pub dir: PathBuf,

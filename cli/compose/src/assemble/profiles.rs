@@ -44,6 +44,7 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
             if !wanted {
                 left_out.push(Skipped { kind, name: entry.key.clone(), at: entry.at, profiles: profiles.clone() });
                 cx.left_out.insert(entry.key.clone(), profiles);
+                cx.left_out_builds.extend(entry.value.get("build").map(|_| (entry.key.clone(), entry.value.clone())));
             }
             wanted
         });

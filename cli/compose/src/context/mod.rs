@@ -36,6 +36,8 @@ pub struct Context<'a> {
     pub sources: &'a dyn Sources,
     /// Services skipped for lack of an active profile, each with its profiles.
     pub left_out: BTreeMap<String, Vec<String>>,
+    /// Those of them that have `build`, which another build may need.
+    pub left_out_builds: BTreeMap<String, crate::tree::Node>,
     origins: Vec<Origin>,
     problems: BTreeSet<(u16, Problem)>,
     problems_kept: usize,
@@ -63,6 +65,7 @@ impl<'a> Context<'a> {
         Context {
             sources,
             left_out: BTreeMap::new(),
+            left_out_builds: BTreeMap::new(),
             origins: Vec::new(),
             problems: BTreeSet::new(),
             problems_kept: PROBLEMS_KEPT,

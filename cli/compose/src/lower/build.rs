@@ -117,17 +117,17 @@ fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
     platforms.into_iter().next()
 }
 
-/// Parses `additional_contexts`: directories, images and repositories by name.
+/// Parses `additional_contexts`: directories, images and repositories by name. `service_contexts` resolves services.
 fn contexts(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, BuildContext> {
     let mut contexts = BTreeMap::new();
     for (name, value, at) in cx.pairs(field) {
         let value = value.unwrap_or_default();
         if value.is_empty() {
             cx.problem(at, format!("`{}`: `{}` has no value", field.path, shorten(&name)), "write NAME=DIRECTORY");
-        } else if value.starts_with("service:") || value.starts_with("oci-layout://") {
+        } else if value.starts_with("oci-layout://") {
             let message = format!("`{}`: `{}` is not supported", field.path, shorten(&value));
             cx.problem(at, message, "specify an image as `docker-image://NAME`, or specify a directory");
-        } else if value.starts_with("docker-image://") {
+        } else if value.starts_with("docker-image://") || value.starts_with("service:") {
             contexts.insert(name, BuildContext::Remote(value));
         } else if let Some(context) = context(cx, &value, at) {
             contexts.insert(name, context);

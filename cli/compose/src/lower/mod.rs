@@ -32,6 +32,7 @@ mod routes;
 mod scaling;
 mod scheduler_labels;
 mod service;
+mod service_contexts;
 mod triggers;
 mod update;
 mod volume_specs;
@@ -128,6 +129,7 @@ fn lower_sections(
     let blobs = blobs::contents(cx, &services, &origins);
     let copies = copies::policies(cx, sections.volumes.as_ref(), &services, &declared);
     let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();
+    let builds = service_contexts::resolve(cx, root, builds, &declared);
     let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();
     let used = services.values().flat_map(|s| s.networks.iter().cloned());
     let networks = declared.networks.iter().map(|name| (*name).to_owned()).chain(used).collect();

@@ -15,6 +15,7 @@ mod places;
 mod refused;
 mod scheduler_labels;
 mod schema;
+mod service_contexts;
 mod usual_file;
 mod variables;
 
