@@ -36,6 +36,7 @@ use crate::session::Session;
 pub struct LocalEngine {
     pub engine: Engine,
     pub facts: EngineFacts,
+    endpoint: String,
 }
 
 impl LocalEngine {
@@ -46,7 +47,7 @@ impl LocalEngine {
             return Err(format!("ctl can reach Docker only through {ENDPOINT_KIND}, not at {endpoint}"));
         }
         let engine = Engine::at(&endpoint);
-        Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine })
+        Ok(LocalEngine { facts: engine.facts().await.map_err(|error| error.to_string())?, engine, endpoint })
     }
 
     pub async fn image(&self, name: &str) -> Result<Option<LocalImage>, Failure> {
@@ -254,7 +255,12 @@ async fn on_this_machine(
     let is_native = local.facts.arch == arch;
     let platform = build.spec.platform.clone().or_else(|| (!is_native).then(|| format!("linux/{arch}")));
     let place = if is_native { String::new() } else { format!(" by emulating {arch}") };
-    run(session, shipment, &local.engine, build, BuildSpec { platform, ..build.spec.clone() }, &place).await?;
+    // A node gets no proxies: it is on another network, and must not learn their passwords.
+    let mut args = docker_config(session).proxy_arguments(&local.endpoint);
+    // BuildKit reads these names in any case, and gives a step both spellings.
+    args.retain(|name, _| !build.spec.args.keys().any(|own| own.eq_ignore_ascii_case(name)));
+    args.extend(build.spec.args.clone());
+    run(session, shipment, &local.engine, build, BuildSpec { platform, args, ..build.spec.clone() }, &place).await?;
     Ok(local.built(build.spec.tag()).await?.id)
 }
 
@@ -325,13 +331,14 @@ async fn run(
     if !build.bases.is_empty() && take(&mut spec.pull) {
         terminal.notes([format!("the base images of {name} are not pulled again, because one of them was just built")]);
     }
-    let built = Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut |line| show(terminal, &line))).await;
+    let built =
+        Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut |line| show(terminal, &line, &spec))).await;
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
     }
     built.map_err(|error| {
         terminal.notes(logins.problem.get());
-        let words = error.to_string().replace(spec.tag(), name);
+        let words = without_proxy_logins(&error.to_string(), &spec).replace(spec.tag(), name);
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
         let hint = match proto::login::is_refusal(&first) {
@@ -342,8 +349,15 @@ async fn run(
     })
 }
 
+/// BuildKit expands arguments in the names of steps, and programs print the proxy that they cannot reach.
+fn without_proxy_logins(text: &str, spec: &BuildSpec) -> String {
+    let proxies = spec.args.iter().filter(|(name, _)| name.to_lowercase().ends_with("_proxy"));
+    let logins = proxies.filter_map(|(_, url)| url.rsplit_once('@')?.0.rsplit("://").next());
+    logins.fold(text.to_owned(), |text, login| text.replace(&format!("{login}@"), "***@"))
+}
+
 /// Shows build progress: one line updated in place on a terminal, otherwise one line per step.
-fn show(terminal: &mut Terminal, line: &BuildLine) {
+fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec) {
     let text = match line {
         BuildLine::Step { place, instruction, is_cached } => {
             format!("  {place} {}{}", one_line(instruction), if *is_cached { " (cached)" } else { "" })
@@ -354,6 +368,7 @@ fn show(terminal: &mut Terminal, line: &BuildLine) {
             return terminal.say(&format!("{clear}{} {text}", paint(BOLD, "note:")));
         }
     };
+    let text = without_proxy_logins(&text, spec);
     if terminal.live {
         let width = terminal.progress_width().saturating_sub(1);
         terminal.say_inline(&format!("\r\x1b[2K{}", paint(DIM, &cut(&text, width))));

@@ -1,4 +1,4 @@
-//! Reads the Docker client's own settings: which engine it uses, and its registry logins.
+//! Reads the Docker client's own settings: which engine it uses, its proxies, and its registry logins.
 //!
 //! A login comes from `credHelpers`, else `credsStore`, else `auths`, as `docker login` stores it. Nothing is cached, so
 //! short-lived tokens are always fresh.
@@ -45,6 +45,22 @@ impl DockerConfig {
             context["Endpoints"]["docker"]["Host"].as_str().map(str::to_owned)
         };
         self.env.get("DOCKER_HOST").cloned().or_else(of_context).unwrap_or_else(|| DEFAULT_ENDPOINT.to_owned())
+    }
+
+    /// The build arguments for the `proxies` of the engine at `endpoint`. They may hold passwords.
+    pub fn proxy_arguments(&self, endpoint: &str) -> BTreeMap<String, String> {
+        let config = self.read("config.json").unwrap_or_default();
+        let proxies = config["proxies"].get(endpoint).unwrap_or(&config["proxies"]["default"]);
+        let mut arguments = BTreeMap::new();
+        for (key, value) in proxies.as_object().into_iter().flatten() {
+            // Docker reads these keys in any case.
+            if let Some(kind @ ("http" | "https" | "ftp" | "all" | "no")) = key.to_lowercase().strip_suffix("proxy")
+                && let Some(value) = value.as_str().filter(|value| !value.is_empty())
+            {
+                arguments.insert(format!("{}_PROXY", kind.to_uppercase()), value.to_owned());
+            }
+        }
+        arguments
     }
 
     /// The login for a registry, written as `normal_registry` does. An error says which file or helper has failed.
@@ -155,5 +171,14 @@ mod tests {
         std::fs::write(meta.join("meta.json"), json!({"Endpoints": {"docker": {"Host": "unix:///d"}}}).to_string())
             .unwrap();
         assert_eq!(config(dir.path(), &json!({"currentContext": "desktop"})).endpoint(), "unix:///d");
+    }
+
+    #[test]
+    fn an_engines_own_proxies_replace_the_default_ones() {
+        let dir = tempfile::tempdir().unwrap();
+        let proxies = json!({"default": {"httpsProxy": "a", "ftpProxy": ""}, "unix:///d": {"noProxy": "b"}});
+        let config = config(dir.path(), &json!({"proxies": proxies}));
+        assert_eq!(json!(config.proxy_arguments("unix:///e")), json!({"HTTPS_PROXY": "a"}));
+        assert_eq!(json!(config.proxy_arguments("unix:///d")), json!({"NO_PROXY": "b"}));
     }
 }
