@@ -1,7 +1,7 @@
 //! Builds images, once for all services that share a build and once for each architecture of the nodes.
 //!
-//! This machine's engine builds for its own architecture. For others, or if there is no engine, a node does; failing
-//! that, this machine's engine tries by emulation.
+//! This machine's engine builds for its own architecture. For others, or if there is no Docker Engine, a node does;
+//! failing that, this machine's engine tries by emulation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -162,7 +162,10 @@ fn choose<'a>(
             "upgrade the cluster; or push the image to a registry, set `image` to its name, and add --no-build",
         ));
     }
-    let local = local.as_ref().map_err(String::as_str);
+    let local = match local {
+        Ok(local) if local.facts.is_podman => Err("this machine runs Podman, which has no BuildKit"),
+        other => other.as_ref().map_err(String::as_str),
+    };
     match (local, builder_for(shipment, arch)) {
         (Ok(local), Ok(_)) if local.facts.arch == arch => Ok(Builder::Here(local)),
         (Ok(local), Err(_)) => Ok(Builder::Here(local)),

@@ -79,7 +79,9 @@ pub async fn pin(
             {
                 to_build.insert(image.clone());
             }
-            Some(Local::Unsure(_)) if pinning.is_from_registry(name, image) => session.terminal.notes([format!(
+            Some(Local::Unsure(own))
+                if found.is_some_and(|found| own.digests.iter().any(|own| own.ends_with(&found.image_digest))) => {}
+            Some(Local::Unsure(_)) => session.terminal.notes([format!(
                 "{name} uses `{image}` from its registry, not the local image with the same name. If you want the \
                  local image, tag it with another name and use that name in `image:`"
             )]),
@@ -190,6 +192,10 @@ impl Pinning<'_> {
         };
         if !has_digest || cluster.artifact_with(&image.id).is_some() {
             return Local::Own(image);
+        }
+        if engine.facts.is_podman {
+            // Every image has a digest there. Whether a registry has the name, the cluster finds out.
+            return Local::Unsure(image);
         }
         if !engine.facts.has_containerd_store {
             return Local::Nothing;
@@ -322,6 +328,7 @@ impl Pinning<'_> {
         let local = self
             .local(name)
             .await?
+            .filter(|_| self.engine.as_ref().is_ok_and(|engine| !engine.facts.is_podman))
             .map(|image| cluster.artifact_with(&image.id).map_or(image.id, |known| known.id.clone()));
         let last = local.or_else(|| {
             cluster.artifacts.iter().find(|known| build.spec.tags.contains(&known.name)).map(|known| known.id.clone())

@@ -45,6 +45,8 @@ pub struct EngineFacts {
     /// As images name it, such as `amd64`.
     pub arch: String,
     pub has_containerd_store: bool,
+    /// Podman serves Docker's API, but has no BuildKit, and cannot be asked what a registry has.
+    pub is_podman: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,7 +54,7 @@ pub struct LocalImage {
     /// The digest of its configuration in the classic store, and of its manifest in the containerd store.
     pub id: String,
     pub names: Vec<String>,
-    /// `NAME@sha256:...`. The containerd store gives one to every image, even if no registry has it.
+    /// `NAME@sha256:...`. The containerd store and Podman give one to every image, even if no registry has it.
     pub digests: Vec<String>,
     /// Docker Compose has built it from a `build` section.
     pub is_built_by_compose: bool,
@@ -87,6 +89,7 @@ impl Engine {
             version: text(&info["ServerVersion"]),
             arch: architecture(&text(&info["Architecture"])).to_owned(),
             has_containerd_store: info["DriverStatus"].to_string().contains("io.containerd.snapshotter"),
+            is_podman: info["BuildahVersion"].is_string(),
         })
     }
 
