@@ -139,7 +139,7 @@ install_packages() {
     packages+=(docker-cli)
   fi
   # What these recommend would bring another kernel, or more daemons.
-  for alone in wireguard-tools keepalived prometheus-alertmanager; do
+  for alone in wireguard-tools keepalived prometheus-alertmanager podman; do
     [[ " $* " == *" $alone "* ]] || continue
     DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$alone" >&2 ||
       die "apt-get could not install $alone" "see its message above, then run this again"

@@ -31,7 +31,7 @@ rotation: ## certificates of a minute replaced for MINUTES (60) under calls of e
 	@tests/scripts/rotation
 
 # === The Docker tests of one topic at full length ===
-.PHONY: network gateway hosts jobs copies scaling stacks export discovery api console update-load
+.PHONY: network gateway hosts jobs copies scaling stacks export discovery api console update-load builds
 
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
@@ -73,6 +73,10 @@ api: ## 100 000 requests made from the OpenAPI description, schemathesis, and a 
 
 console: ## the web console's size, delay and memory, and its work under 1 000 log lines a second and 5 000 tasks; needs root
 	WHERRY_CONSOLE_FIGURES=1 tests/scripts/test --profile long -E 'binary(docker) & test(/^console::/)'
+
+builds: ## CONTEXTS (200) generated build contexts for each of two engines, compared with Docker Compose's images, and steps that are silent for 11 minutes; needs root
+	WHERRY_CONTEXTS=$(or $(CONTEXTS),200) WHERRY_SILENT_SECONDS=660 \
+	  tests/scripts/test --profile long -E 'binary(docker) & test(/^shipping::(as_compose|builds)::/)'
 
 update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of which may fail; prints the figures
 	@tests/scripts/update-load

@@ -1,7 +1,10 @@
 //! Promise: one `ctl apply` takes a project, with its own images and files, from a laptop to the cluster.
 
+mod as_compose;
+mod builds;
 mod images;
 mod paths;
+mod podman;
 mod registry;
 mod rights;
 mod swarm;
