@@ -97,6 +97,8 @@ pub trait ContainerAccess: Send + Sync {
         project: &str,
         depends_on: &std::collections::BTreeMap<String, Vec<String>>,
     ) -> Result<(), RuntimeError>;
+    /// The containers that `retire_compose` would disconnect from the project.
+    async fn compose_neighbours(&self, project: &str) -> Result<proto::v1::Neighbours, RuntimeError>;
     /// Undoes `retire_compose`, also if that was interrupted.
     async fn restore_compose(&self, project: &str) -> Result<(), RuntimeError>;
 

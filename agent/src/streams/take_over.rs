@@ -19,6 +19,9 @@ pub(super) async fn step(
     outputs.send(Output::Ready(v1::StreamReady::default())).await?;
     match action.step() {
         TakeOverStep::Pull => {
+            if action.list_neighbours {
+                outputs.send(Output::Neighbours(access.compose_neighbours(&action.project).await?)).await?;
+            }
             let mut access = action.access.into_iter();
             for container in action.containers {
                 let spec = container.try_into().map_err(|error| problem(format!("{error}")))?;

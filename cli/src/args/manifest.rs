@@ -23,6 +23,9 @@ pub struct ApplyArgs {
     /// Stop the containers that Docker Compose runs for this project on a node, and reuse their data
     #[arg(long, conflicts_with_all = ["no_wait", "expect_release"])]
     pub take_over: bool,
+    /// Take the project over even if that disconnects it from other containers on its Docker networks
+    #[arg(long, requires = "take_over")]
+    pub leave_neighbours: bool,
     /// Fail unless the current release is N, as shown by `ctl plan` (0 means a new project)
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
@@ -46,6 +49,7 @@ impl ApplyArgs {
             manifest: self.manifest.clone(),
             prune: self.prune,
             take_over: self.take_over,
+            leave_neighbours: self.leave_neighbours,
             exit_code: false,
             ship: self.ship.clone(),
             output: Output { format },
@@ -64,6 +68,9 @@ pub struct PlanArgs {
     /// Preview a take-over of the project's containers and data from Docker Compose
     #[arg(long)]
     pub take_over: bool,
+    /// Preview a take-over that disconnects the project from other containers on its Docker networks
+    #[arg(long, requires = "take_over")]
+    pub leave_neighbours: bool,
     /// Exit with code 1 if there are changes to apply, or if a task cannot be scheduled
     #[arg(long)]
     pub exit_code: bool,

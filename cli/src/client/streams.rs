@@ -46,6 +46,16 @@ impl Client {
         self.open_with(None, None, Action::TakeOver(action)).await?.output.next().await.map(drop)
     }
 
+    /// The neighbours of a Docker Compose project. `None` if the server or the agent is too old to list them.
+    pub async fn neighbours(&self, project: &str, node: &str) -> Result<Option<v1::Neighbours>, Failure> {
+        let (project, node, step) = (project.to_owned(), node.to_owned(), v1::TakeOverStep::Pull.into());
+        let action = v1::TakeOverAction { project, node, step, list_neighbours: true, ..Default::default() };
+        match self.open_action(Action::TakeOver(action)).await?.output.next().await? {
+            Output::Neighbours(neighbours) => Ok(Some(neighbours)),
+            _ => Ok(None),
+        }
+    }
+
     async fn open_with(
         &self,
         service: Option<v1::ServiceKey>,

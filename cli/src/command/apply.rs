@@ -38,7 +38,7 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
     if !args.take_over {
         return Box::pin(send(session, &client, loaded, &args.ship, asked)).await;
     }
-    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, &args.ship)).await?;
+    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, args)).await?;
     match Box::pin(await_release(session, &client, &spec, &answer, asked)).await {
         Ok(exit) => Ok(retired.explain(session, exit)),
         Err(failure) => Err(Box::pin(retired.undo(session, &client, answer.release, failure)).await),

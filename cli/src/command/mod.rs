@@ -25,6 +25,7 @@ pub mod gateway;
 pub mod get;
 pub mod lifecycle;
 pub mod logs;
+mod neighbours;
 pub mod node;
 pub mod operator;
 pub mod permission;

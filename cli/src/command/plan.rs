@@ -7,6 +7,7 @@ use proto::spec::{DirectoryMode, ProjectSpec};
 use proto::states::ServiceChange;
 use proto::{command, v1};
 
+use super::neighbours;
 use crate::args::{Format, PlanArgs};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -47,6 +48,11 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
              its services are ready. The containers are kept, so that `{}` can switch back to them",
             command!("{} hand-back {}", ctl, project)
         )]);
+        // This needs a leader and an admin, so a plan does without it.
+        session.terminal.notes(match client.neighbours(project.as_str(), &answer.compose_node).await {
+            Ok(found) => neighbours::check(found, host, args.leave_neighbours)?,
+            Err(why) => vec![neighbours::unchecked(host, &why.message)],
+        });
     }
     show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
@@ -113,5 +119,6 @@ fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     words.extend(args.ship.no_build.then(|| command!("--no-build")));
     words.extend(args.prune.then(|| command!("--prune")));
     words.push(if args.take_over { command!("--take-over") } else { command!("--expect-release {}", present_release) });
+    words.extend(args.leave_neighbours.then(|| command!("--leave-neighbours")));
     session.terminal.say(&format!("\n{} {}", paint(DIM, "next:"), CommandLine::from_iter(words)));
 }

@@ -14,7 +14,8 @@ use proto::spec::ProjectSpec;
 use proto::v1::{self, TakeOverStep};
 
 use super::delete::confirm;
-use crate::args::{HandBackArgs, ShipArgs};
+use super::neighbours;
+use crate::args::{ApplyArgs, HandBackArgs};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::name;
@@ -43,9 +44,9 @@ pub async fn begin(
     session: &mut Session,
     client: &Client,
     loaded: Loaded,
-    ship: &ShipArgs,
+    args: &ApplyArgs,
 ) -> Result<(ProjectSpec, v1::ApplyProjectResponse, Retired), Failure> {
-    let prepared = Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, false)).await?;
+    let prepared = Box::pin(submit::prepare(session, client, &loaded, &args.ship, Purpose::Apply, false)).await?;
     let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
     if plan.compose_node.is_empty() {
         return Err(Failure::refused("the servers are too old for --take-over")
@@ -60,6 +61,8 @@ pub async fn begin(
     }
     let snapshot = client.snapshot("", 0).await?;
     let retired = Retired::new(spec.name.as_str(), &plan.compose_node, &snapshot);
+    let found = client.neighbours(&retired.project, &retired.node).await?;
+    session.terminal.notes(neighbours::check(found, &retired.host, args.leave_neighbours)?);
     session.terminal.say("pulling images while Docker Compose still runs the project");
     pull(client, &spec, &plan, &snapshot).await?;
     prepared.grant(session, client).await?;

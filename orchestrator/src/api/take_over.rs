@@ -26,6 +26,7 @@ impl Api {
         let node = named(&state, &action.node)?;
         let detail = match action.step() {
             TakeOverStep::Unspecified => return Err(super::refusal::missing("step")),
+            TakeOverStep::Pull if action.list_neighbours && action.containers.is_empty() => "list neighbours",
             TakeOverStep::Pull => "pull images",
             TakeOverStep::Retire | TakeOverStep::Restore if state.project(&project).is_some() => {
                 return Err(Status::failed_precondition(format!(

@@ -154,6 +154,10 @@ impl ContainerAccess for DockerRuntime {
         self.retire(project, depends_on).await
     }
 
+    async fn compose_neighbours(&self, project: &str) -> Result<proto::v1::Neighbours, RuntimeError> {
+        self.neighbours(project).await
+    }
+
     async fn restore_compose(&self, project: &str) -> Result<(), RuntimeError> {
         self.restore(project).await
     }

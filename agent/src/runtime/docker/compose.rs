@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use super::super::translate::compose::{self, Original};
+use super::super::translate::neighbours;
 use super::super::translate::seen::Listed;
 use super::super::{ContainerRuntime, RuntimeError};
 use super::DockerRuntime;
@@ -22,6 +23,10 @@ const HEALTHY_WITHIN: Duration = Duration::from_secs(60);
 const HEALTH_POLL: Duration = Duration::from_millis(200);
 
 impl DockerRuntime {
+    pub(super) async fn neighbours(&self, project: &str) -> Result<proto::v1::Neighbours, RuntimeError> {
+        Ok(neighbours::of(project, &self.listed(HashMap::new()).await?))
+    }
+
     pub(super) async fn retire(
         &self,
         project: &str,

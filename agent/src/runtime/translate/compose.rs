@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::seen::{Listed, MountPoint};
 
 pub const PROJECT: &str = "com.docker.compose.project";
-const SERVICE: &str = "com.docker.compose.service";
+pub(super) const SERVICE: &str = "com.docker.compose.service";
 const NUMBER: &str = "com.docker.compose.container-number";
 const ONE_OFF: &str = "com.docker.compose.oneoff";
 /// Of Compose 2: `SERVICE:CONDITION:RESTART`, separated by commas.

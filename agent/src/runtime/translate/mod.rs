@@ -9,6 +9,7 @@ pub mod inventory;
 mod isolation;
 mod kernel;
 mod mounts;
+pub mod neighbours;
 pub mod seen;
 pub mod timestamp;
 

@@ -120,17 +120,30 @@ pub struct Listed {
     /// Unix time in seconds.
     pub created: i64,
     pub mounts: Option<Vec<MountPoint>>,
+    pub host_config: Option<ListedHostConfig>,
+    pub network_settings: Option<NetworkSettings>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ListedHostConfig {
+    pub network_mode: Option<String>,
+}
+
+impl NetworkSettings {
+    fn of(networks: Option<HashMap<String, bollard::models::EndpointSettings>>) -> NetworkSettings {
+        let endpoint = |(name, full): (String, bollard::models::EndpointSettings)| {
+            let ipam_config = full.ipam_config.map(|fixed| FixedAddress { ipv4_address: fixed.ipv4_address });
+            (name, Endpoint { ipam_config })
+        };
+        NetworkSettings { networks: networks.map(|all| all.into_iter().map(endpoint).collect()) }
+    }
 }
 
 impl From<ContainerInspectResponse> for Inspected {
     fn from(full: ContainerInspectResponse) -> Inspected {
         let state = full.state.unwrap_or_default();
         let config = full.config.unwrap_or_default();
-        let networks = full.network_settings.and_then(|settings| settings.networks);
-        let endpoint = |(name, full): (String, bollard::models::EndpointSettings)| {
-            let ipam_config = full.ipam_config.map(|fixed| FixedAddress { ipv4_address: fixed.ipv4_address });
-            (name, Endpoint { ipam_config })
-        };
         Inspected {
             id: full.id.unwrap_or_default(),
             name: full.name.unwrap_or_default(),
@@ -147,7 +160,7 @@ impl From<ContainerInspectResponse> for Inspected {
             image: full.image.unwrap_or_default(),
             mounts: full.mounts.unwrap_or_default().into_iter().map(MountPoint::from).collect(),
             host_config: full.host_config.map(HostConfig::from).unwrap_or_default(),
-            network_settings: NetworkSettings { networks: networks.map(|all| all.into_iter().map(endpoint).collect()) },
+            network_settings: NetworkSettings::of(full.network_settings.and_then(|settings| settings.networks)),
         }
     }
 }
@@ -181,6 +194,8 @@ impl From<ContainerSummary> for Listed {
             state: full.state.map(|state| state.to_string()).unwrap_or_default(),
             created: full.created.unwrap_or_default(),
             mounts: full.mounts.map(|mounts| mounts.into_iter().map(MountPoint::from).collect()),
+            host_config: full.host_config.map(|host| ListedHostConfig { network_mode: host.network_mode }),
+            network_settings: full.network_settings.map(|settings| NetworkSettings::of(settings.networks)),
         }
     }
 }

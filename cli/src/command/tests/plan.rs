@@ -84,6 +84,7 @@ async fn a_plan_shows_what_changes_and_how_it_is_done() {
     world.script(|s| s.planned = v1::PlanProjectResponse { changes: vec![], compose_node, ..planned() });
     assert_eq!(world.ctl("plan --take-over").await, 0, "{}", world.err.text());
     assert!(world.err.text().contains("stops the Docker Compose containers on alpha"), "{}", world.err.text());
+    assert!(world.err.text().contains("They could not be listed"), "{}", world.err.text());
     assert!(world.out.text().contains("later:\n   1  stop shop/web.1"), "{}", world.out.text());
 }
 
