@@ -115,15 +115,23 @@ async fn pull(
     try_join_all(by_node.into_iter().map(pull)).await.map(drop)
 }
 
-/// The cluster refuses the project until the node has reported that the containers are retired.
+/// Until the node has reported that the containers are retired, the cluster refuses a project with data, and says of
+/// any other that Compose runs it too. From then on, a plain plan says the same as that of a take-over.
 async fn apply_when_reported(client: &Client, spec: &ProjectSpec) -> Result<v1::ApplyProjectResponse, CallError> {
     let end = Instant::now() + REPORTED_WITHIN;
-    while matches!(client.plan(spec.into(), false, false, &Default::default()).await, Err(CallError::Refused { .. }))
-        && Instant::now() < end
-    {
+    while Instant::now() < end {
+        match (notices(client, spec, false).await, notices(client, spec, true).await) {
+            (Err(CallError::Refused { .. }), _) => {}
+            (Ok(now), Ok(when_retired)) if now != when_retired => {}
+            _ => break,
+        }
         tokio::time::sleep(ASK_EVERY).await;
     }
     client.apply(spec.into(), false, Some(0)).await
+}
+
+async fn notices(client: &Client, spec: &ProjectSpec, take_over: bool) -> Result<Vec<String>, CallError> {
+    Ok(client.plan(spec.into(), false, take_over, &Default::default()).await?.apply.unwrap_or_default().notices)
 }
 
 pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exit, Failure> {

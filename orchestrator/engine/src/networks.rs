@@ -168,7 +168,8 @@ pub(crate) fn notices(before: &State, after: &State, project: &ProjectName) -> V
     }
     notices.extend(lonely.iter().map(|network| {
         format!(
-            "no other project is on the external network `{network}` yet; if you expected one, check the network's name"
+            "no other project of the cluster is on the external network `{network}` yet; if you expected one, check \
+             the name. It is separate from any Docker network of that name, and from the containers there"
         )
     }));
     if !outdated.is_empty() {
