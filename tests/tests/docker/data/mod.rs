@@ -5,6 +5,7 @@ mod archives;
 mod compose_labels;
 mod edits;
 mod location;
+mod neighbours;
 mod outsiders;
 mod recovery;
 pub mod setup;
