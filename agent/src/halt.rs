@@ -27,26 +27,28 @@ const RELEASED_WITHIN: Duration = Duration::from_secs(20);
 const LOCK_POLL: Duration = Duration::from_millis(50);
 
 /// Removes the node's containers, network, task files and tmpfs. Keeps named volumes and the agent's persistent state.
-/// The agent must not be running.
-pub async fn teardown(config: &Config) -> Result<(), AgentError> {
+/// The agent must not be running. Returns a warning if Docker cannot remove the empty network.
+pub async fn teardown(config: &Config) -> Result<Option<String>, AgentError> {
     teardown_at(&config.data_dir, &config.docker).await
 }
 
 /// `teardown`, for callers that know only the directory and the engine.
-pub async fn teardown_at(data_dir: &Path, docker: &str) -> Result<(), AgentError> {
+pub async fn teardown_at(data_dir: &Path, docker: &str) -> Result<Option<String>, AgentError> {
     let ledger = open_when_released(data_dir).await?;
+    let mut warning = None;
     if let Some(set) = ledger.assignments()?.whole() {
-        let runtime: Arc<dyn ContainerRuntime> = Arc::new(DockerRuntime::new(docker));
-        stop_all(Arc::clone(&runtime), &set, true).await?;
+        let runtime = DockerRuntime::new(docker);
+        stop_all(Arc::new(runtime.clone()), &set, true).await?;
         runtime.hold_volumes(&Identity::of(&set), &Default::default()).await?;
         // Before the bridge goes: from then on another cluster may take the subnet, and with it the tables' names.
         let dir = DataplaneDir::open(data_dir).map_err(AgentError::Dataplane)?;
         agent_dataplane::program::remove(&dir).await.map_err(AgentError::Dataplane)?;
-        runtime.remove_network(&Identity::of(&set)).await?;
+        warning = runtime.remove_network_unless_stuck(&Identity::of(&set)).await?;
         crate::artifacts::collection::teardown(data_dir, &shipping::engine::Engine::at(docker)).await;
-        garbage_collection::clear_nameless(&OwnImages::of(data_dir), &*runtime).await;
+        garbage_collection::clear_nameless(&OwnImages::of(data_dir), &runtime).await;
     }
-    Ok(files::teardown(data_dir)?)
+    files::teardown(data_dir)?;
+    Ok(warning)
 }
 
 /// An agent that has just stopped still holds the lock until its last write has reached the disk.

@@ -369,7 +369,8 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
     let is_discarded = |v: &v1::Volume| v.service.is_some() && !is_generated_name(&v.docker_name);
     let (unnamed, kept): (Vec<v1::Volume>, Vec<v1::Volume>) = kept.into_iter().partition(is_discarded);
     let unnamed: Vec<String> = unnamed.into_iter().map(|v| v.docker_name).collect();
-    cluster::remove_traces(&config, &unnamed).await.map_err(|e| Failure::refused(format!("{e:#}")))?;
+    let warning = cluster::remove_traces(&config, &unnamed).await.map_err(|e| Failure::refused(format!("{e:#}")))?;
+    session.terminal.notes(warning);
     home.remove()?;
     session.terminal.line(&format!("dev cluster {} removed", config.name))?;
     let kept = Vec::from_iter(kept.into_iter().map(|v| v.docker_name).filter(|name| !is_path(name)));

@@ -176,8 +176,8 @@ impl Cluster {
     }
 }
 
-/// Removes the containers, network and mounts of a stopped agent, for `ctl cluster leave`.
-pub async fn remove_node(agent_dir: &std::path::Path, docker: &str) -> anyhow::Result<()> {
+/// Removes the containers, network and mounts of a stopped agent, for `ctl cluster leave`. May return a warning.
+pub async fn remove_node(agent_dir: &std::path::Path, docker: &str) -> anyhow::Result<Option<String>> {
     Ok(agent::teardown_at(agent_dir, docker).await?)
 }
 
@@ -187,11 +187,12 @@ pub async fn remove_dataplane(agent_dir: &std::path::Path) -> std::io::Result<()
 }
 
 /// Removes a stopped cluster's containers, Docker network and mounts, and the given volumes. Idempotent.
-pub async fn remove_traces(config: &DevConfig, volumes: &[String]) -> anyhow::Result<()> {
-    agent::teardown(&agent_config(config)).await?;
+/// May return a warning.
+pub async fn remove_traces(config: &DevConfig, volumes: &[String]) -> anyhow::Result<Option<String>> {
+    let warning = agent::teardown(&agent_config(config)).await?;
     let engine = DockerRuntime::new(&config.docker);
     for volume in volumes {
         engine.remove_volume(volume).await?;
     }
-    Ok(())
+    Ok(warning)
 }

@@ -260,15 +260,12 @@ impl Dev {
     #[track_caller]
     pub fn down(&mut self) {
         let pid = self.daemon();
-        let said = self.ctl(&["dev", "down", "--volumes", "--name", &self.name]);
-        if said.err.contains(ACTIVE_ENDPOINTS) && self.has_only_a_stuck_network() {
-            eprintln!("Docker cannot remove an empty network: {}", said.err);
-            self.down = true;
-            return self.scour();
-        }
-        said.expect(0);
+        let said = self.ctl(&["dev", "down", "--volumes", "--name", &self.name]).expect(0);
         self.down = true;
         until_true("the daemon has ended", || gone(pid));
+        if said.err.contains(ACTIVE_ENDPOINTS) && self.has_only_a_stuck_network() {
+            return eprintln!("Docker cannot remove an empty network: {}", said.err);
+        }
         assert_eq!(self.traces(), [] as [String; 0], "left after `ctl dev down --volumes`");
     }
 

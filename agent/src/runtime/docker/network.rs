@@ -128,6 +128,23 @@ impl DockerRuntime {
         )
     }
 
+    /// Removes the node's network. Returns a warning instead if Docker has miscounted its endpoints, and lets nobody
+    /// remove it although it is empty (moby/moby#42119).
+    pub async fn remove_network_unless_stuck(&self, identity: &Identity) -> Result<Option<String>, RuntimeError> {
+        let name = identity.network_name();
+        let Err(error) = self.network_gone(&name).await else { return Ok(None) };
+        let is_stuck = matches!(&error, RuntimeError::Conflict { cause, .. } if cause.contains("has active endpoints"))
+            && self.network(&name).await.is_ok_and(|found| found.containers.is_some_and(|all| all.is_empty()));
+        if !is_stuck {
+            return Err(error);
+        }
+        Ok(Some(format!(
+            "network `{name}` was not removed: Docker says that it has active endpoints, although no container is on \
+             it. To remove it, restart Docker and run `{}`",
+            command!("docker network rm {}", name)
+        )))
+    }
+
     /// Creates a named volume if it is missing; an external one must exist. Returns a warning if an existing volume's
     /// driver or options differ from the manifest.
     pub(super) async fn volume_ready(

@@ -60,7 +60,9 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         processes::end(&layout, role).await?;
     }
     let removed = dev::cluster::remove_node(&layout.agent, docker).await;
-    removed.map_err(|error| Failure::refused(format!("cannot remove this host's containers: {error:#}")))?;
+    let warning =
+        removed.map_err(|error| Failure::refused(format!("cannot remove this host's containers: {error:#}")))?;
+    session.terminal.notes(warning);
     // Only what is known to be Wherry's: --dir may name a directory that holds other things.
     let of_server = server.iter().flat_map(|_| [layout.key.clone(), layout.server.clone()]);
     let of_units = units::WRITTEN.iter().filter(|_| host.has_units).map(Into::into);

@@ -319,6 +319,7 @@ async fn what_is_taken_is_a_conflict() {
 
     let network = lab.runtime.remove_network(&lab.identity).await.unwrap_err();
     conflict(network, "network");
+    conflict(lab.runtime.remove_network_unless_stuck(&lab.identity).await.unwrap_err(), "network");
     lab.runtime.stop(&first, 0).await.unwrap();
     lab.runtime.start(&second).await.expect("the address is free now");
 }

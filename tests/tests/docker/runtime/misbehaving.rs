@@ -6,6 +6,7 @@ use agent::runtime::{ContainerRuntime, ContainerState, Identity, RuntimeError};
 use futures_util::StreamExt;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::revision::Epoch;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -200,4 +201,16 @@ async fn hints_end_with_the_engine() {
     let hints: Vec<_> = timeout(PATIENCE, hints.collect::<Vec<_>>()).await.expect("the stream ends");
     assert_eq!(hints.len(), 1, "{hints:?}");
     assert_eq!(hints[0].as_ref().unwrap().action, "die");
+}
+
+/// A real engine miscounts only in a rare race.
+#[tokio::test]
+async fn an_empty_network_that_is_stuck_is_left_with_a_warning() {
+    static REFUSED: AtomicBool = AtomicBool::new(false);
+    let engine = StrangeEngine::start(|_| match REFUSED.swap(true, Ordering::Relaxed) {
+        false => Answer::Whole(403, r#"{"message":"error while removing network: network n has active endpoints"}"#),
+        true => Answer::Whole(200, r#"{"Containers":{}}"#),
+    });
+    let warning = DockerRuntime::new(&engine.endpoint()).remove_network_unless_stuck(&identity()).await.unwrap();
+    assert!(warning.unwrap().contains(&format!("`docker network rm {}`", identity().network_name())));
 }
