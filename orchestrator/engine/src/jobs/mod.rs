@@ -13,6 +13,7 @@ pub mod timetable;
 
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use proto_model::revision::{Time, Wall};
+use std::collections::BTreeMap;
 
 use crate::model::job::JobStep;
 use crate::state::State;
@@ -34,7 +35,23 @@ pub fn steps(state: &State, now: Time, wall: Wall) -> Vec<(ServiceKey, JobStep)>
         let step = scheduled.or_else(|| advances().then_some(JobStep::Advance))?;
         Some((key.clone(), step))
     });
-    step.take(STEPS_MAX).collect()
+    let (mut steps, mut depths) = (Vec::from_iter(step.take(STEPS_MAX)), BTreeMap::new());
+    // A run requests one of each idle job that it depends on, and that job's own scheduled runs would then be skipped.
+    steps.sort_by_cached_key(|(key, _)| depth(state, key, &mut depths));
+    steps
+}
+
+/// The length of the longest chain of jobs that this one depends on.
+fn depth(state: &State, job: &ServiceKey, known: &mut BTreeMap<ServiceKey, usize>) -> usize {
+    if !known.contains_key(job) {
+        // A rollback of one service could close a cycle.
+        known.insert(job.clone(), 0);
+        let names = state.service(job).into_iter().flat_map(|job| job.spec.depends_on.keys());
+        let jobs = names.map(|name| runs::sibling(job, name)).filter(|key| state.job(key).is_some());
+        let own = jobs.map(|key| depth(state, &key, known) + 1).max().unwrap_or(0);
+        known.insert(job.clone(), own);
+    }
+    known[job]
 }
 
 /// The time until `steps` may have another answer for the same State. `None` if there is no job.

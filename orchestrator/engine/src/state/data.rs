@@ -1,6 +1,6 @@
 //! Looks data up by its identity: a volume's name in Docker, or a host path. Joins records with what nodes report.
 
-use proto_model::id::{NodeId, ProjectName};
+use proto_model::id::{NodeId, ProjectName, ServiceKey};
 use proto_model::inventory::{Found, Inventory, is_path};
 use proto_model::node::FEATURE_VOLUMES;
 use proto_model::spec::{ContainerSpec, ServiceSpec, VolumeSpec};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::State;
 use crate::model::{Need, Node, Service, Task, Tie, Volume, VolumeGrants, VolumeKey, data};
-use proto_model::compat::versions::INVENTORIES;
+use proto_model::compat::versions::{COMPANIONS, INVENTORIES};
 
 impl State {
     /// Whether the rules of `INVENTORIES` apply.
@@ -110,7 +110,20 @@ impl State {
                 need.tie = Tie::Portable;
             }
         }
+        // Such a job works on each node's own directory.
+        for need in needs.iter_mut().filter(|need| need.is_path() && need.tie == Tie::Node) {
+            if self.version >= COMPANIONS && self.runs_on_every_node(project, spec) {
+                need.tie = Tie::Portable;
+            }
+        }
         needs
+    }
+
+    /// Whether the spec is that of a job with `every_node`, or of one of its runs.
+    fn runs_on_every_node(&self, project: &ProjectName, spec: &ServiceSpec) -> bool {
+        let name = spec.container.labels.get(proto_model::label::JOB).and_then(|name| name.parse().ok());
+        let job = name.and_then(|service| self.service(&ServiceKey { project: project.clone(), service }));
+        job.map_or(spec, |job| &job.spec).job.as_ref().is_some_and(|job| job.every_node)
     }
 
     pub fn needs(&self, service: &Service) -> Vec<Need> {
