@@ -327,7 +327,9 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
         return describe_unmet_dependencies(state, service);
     }
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
-    if others.iter().any(|t| t.is_wanted()) {
+    if let Some(last) = others.last().filter(|_| others.iter().all(|t| lost::is_lost(state, t))) {
+        lost::reason(state, last)
+    } else if others.iter().any(|t| t.is_wanted()) {
         "the old task keeps serving until this replica is updated".to_owned()
     } else if others.is_empty() {
         brief_wait(state, service).unwrap_or_else(|| "the task was just requested".to_owned())

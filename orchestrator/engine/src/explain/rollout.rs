@@ -6,6 +6,7 @@ use proto_model::command;
 use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
+use proto_model::task_state::Phase;
 use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
@@ -89,8 +90,39 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     };
     let next = next(state, service, rollout);
     let results = rollout.canary.iter().flat_map(|canary| &canary.results).filter(|line| !cause.ends_with(*line));
-    let detail = results.cloned().chain(failures(service, rollout)).collect();
+    let obstacle = obstacle(state, service).filter(|line| !rollout.is_done() && !cause.contains(line.as_str()));
+    let detail = results.cloned().chain(failures(service, rollout)).chain(obstacle).collect();
     Some(Explanation { now, cause, next, detail })
+}
+
+/// What holds a rollout up from outside. The cause of a rollback or a failure is older, and does not say so.
+fn obstacle(state: &State, service: &Service) -> Option<String> {
+    let cause = service.rollout.as_ref()?.cause();
+    let cannot_start =
+        |task: &Arc<Task>| task.status.phase == Phase::Failed && !cause.contains(task.status.message.as_str());
+    // A rollback also waits for the node of a completed task, which is not shown as lost.
+    let on_lost_node = || {
+        let task = state
+            .tasks_of(&service.key)
+            .find(|task| task.is_wanted() && super::lost::stays_complete(state, task) && state.is_task_lost(task))?;
+        Some(format!("{}.{}: {}", service.key.service, task.slot, super::lost::reason(state, task)))
+    };
+    let is_held = service.unmet_dependencies().next().is_some()
+        || state.tasks_of(&service.key).any(|task| super::lost::is_lost(state, task) || cannot_start(task))
+        || super::unplaced(state, service) > 0
+        || service.rollout.as_ref().is_some_and(|rollout| rollout.is_running() && !rollout.unplaced.is_empty());
+    super::worst(state, service, &SlotSet::of(state, service))
+        .filter(|_| is_held)
+        .map(|(_, line)| line)
+        .or_else(on_lost_node)
+}
+
+/// A completed task is kept while its release can be rolled back. Returns a service of that release which is not done.
+fn awaited_by_completed<'a>(state: &'a State, service: &'a Service) -> Option<&'a Arc<Service>> {
+    let is_done = |one: &Service| slots(state, one).iter().all(|(_, far)| *far == SlotProgress::Done);
+    let release = |one: &Service| one.rollout.as_ref().filter(|r| !r.is_done()).map(|r| r.release);
+    state.tasks_of(&service.key).find(|task| task.is_complete()).filter(|_| is_done(service))?;
+    state.services_of(&service.key.project).find(|other| release(other) == release(service) && !is_done(other))
 }
 
 fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
@@ -141,6 +173,9 @@ fn running_next(state: &State, service: &Service) -> String {
             service.key.service,
             span(service.ready_within_ms())
         ),
+        None if let Some(other) = awaited_by_completed(state, service) => {
+            format!("the update ends once `{}`, which is part of the same release, has been updated", other.key.service)
+        }
         None if policy.delay_ms > 0 => {
             format!("the next replica is updated {} after the previous replica is done", span(policy.delay_ms))
         }
