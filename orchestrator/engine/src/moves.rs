@@ -14,7 +14,7 @@ use crate::placement::{FreeCapacity, Refusal, affinity, filter};
 use crate::reason::Reason;
 use crate::state::State;
 
-const RETRY_AFTER_MS: u64 = 60_000;
+pub(crate) const RETRY_AFTER_MS: u64 = 60_000;
 
 /// Why the task is to be replaced on another node; `None` if it need not be, or cannot.
 pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
@@ -67,11 +67,27 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
         let names: Vec<String> = volumes.iter().map(|volume| format!(" `{}`", volume.key.name)).collect();
         return Some(format!("the task's volume{} is on this node; see `ctl volume move`", names.join(",")));
     }
+    if let Some(borrower) = bound_borrower(state, task) {
+        let name = &borrower.key.service;
+        return Some(format!("`{name}` uses the task's network and has its data on this node; see `ctl volume move`"));
+    }
     let is_shared = matches!(service.spec.failover.on_lost, Some(OnLost::Replace | OnLost::Fence));
     let written = task.written().filter(|_| !is_shared && !state.has_inventories())?;
     Some(format!(
         "the task writes to {written}; if that is on shared storage, such as NFS, set `x-wherry: {{on_lost: replace}}`"
     ))
+}
+
+/// A service that would lose its network if the task left, because it cannot follow.
+fn bound_borrower<'a>(state: &'a State, owner: &'a Task) -> Option<&'a Service> {
+    let key = &owner.service;
+    let borrowers = state
+        .services_of(&key.project)
+        .filter(|s| s.spec.container.isolation.network_of.as_ref() == Some(&key.service));
+    borrowers.map(|service| &**service).find(|service| {
+        let mut here = state.tasks_of(&service.key).filter(|task| task.node == owner.node && task.is_wanted());
+        here.any(|task| is_active(service, task) && state.is_bound(service, task))
+    })
 }
 
 /// Whether two tasks of a slot may not run at once, even on different nodes.

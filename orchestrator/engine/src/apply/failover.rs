@@ -2,6 +2,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::command;
+use proto_model::compat::versions::COMPANIONS;
 use proto_model::id::{NodeId, ServerId, TaskId};
 use proto_model::limits::LEASE_MS;
 use proto_model::revision::Time;
@@ -128,7 +129,9 @@ pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<()
 }
 
 pub(super) fn refill(state: &mut State, id: NodeId, tasks: &[TaskId]) -> Result<(), Refused> {
-    state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?.refill_at = None;
+    let node = state.nodes.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
+    // The change also moves single tasks, which must not cancel a refill that is still to come.
+    node.refill_at.take_if(|at| *at <= state.clock || state.version < COMPANIONS);
     tasks.iter().for_each(|task| set_target(state, *task, Some(id)));
     Ok(())
 }

@@ -326,7 +326,7 @@ fn apart(state: &State, needs: &[(Need, Location)]) -> Option<DataRefusal> {
     Some(DataRefusal::Apart(format!("{one} is on {here}, but {other} is on {there}; {hint}")))
 }
 
-pub(super) fn can_run(state: &State, service: &Arc<Service>, node: &Node) -> bool {
+pub(super) fn can_run(state: &State, service: &Service, node: &Node) -> bool {
     let granted = state.granted(&service.key.project);
     let lacks = needs::lack(&service.spec.container, &service.volumes, &node.info.features, granted, &[]);
     service.spec.replicas == 0 && service.spec.job.is_none() || is_eligible(&service.spec, node) && lacks.is_none()

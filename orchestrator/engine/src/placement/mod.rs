@@ -10,6 +10,7 @@ pub mod data;
 pub mod filter;
 pub mod free_capacity;
 mod group;
+pub(crate) mod layout;
 pub mod location;
 mod placer;
 pub mod preemption;
@@ -67,6 +68,16 @@ pub fn place(
         }
     }
     best.map(|(.., node)| node).ok_or(why)
+}
+
+/// The nodes that can hold one more task, the best first.
+pub(crate) fn ranked(state: &State, free_capacity: &FreeCapacity, service: &Service) -> Vec<NodeId> {
+    let (wanted, spread) =
+        (filter::TaskRequirements::of(state, service), score::Spread::of(state, free_capacity, service));
+    let mut nodes =
+        Vec::from_iter(state.nodes().filter(|node| filter::check_node(state, free_capacity, &wanted, node).is_ok()));
+    nodes.sort_by_cached_key(|node| score::score(free_capacity, &spread, service, node));
+    nodes.into_iter().map(|node| node.info.id).collect()
 }
 
 /// Checks the one node that a slot is tied to, because the service is global or its volumes are there.

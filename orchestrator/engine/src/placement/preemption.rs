@@ -85,7 +85,7 @@ fn priority(state: &State, task: &Task) -> i32 {
     state.quota(&task.service.project).priority
 }
 
-fn can_yield(state: &State, task: &Task) -> bool {
+pub(super) fn can_yield(state: &State, task: &Task) -> bool {
     let keeps_running = |s: &Service| {
         s.is_active() && !s.is_global() && !s.is_one_off() && !state.must_complete(s) && s.spec.restart.starts_again(1)
     };

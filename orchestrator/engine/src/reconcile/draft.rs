@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::worklist::Worklist;
 use crate::model::Service;
+use crate::placement::layout::{Chosen, Layout};
 use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
 use crate::reason::Reason;
@@ -29,6 +30,7 @@ pub(super) struct Draft<'a> {
     pub(super) rolling_back: BTreeSet<ProjectName>,
     /// Services of which this plan stops a task for its lease, volume or priority. The next plan handles the others.
     pub(super) evicting: BTreeSet<ServiceKey>,
+    pub(super) chosen: Chosen,
     preempted: BTreeSet<TaskId>,
     /// The last service for which no node could be freed.
     without_victims: Option<ServiceKey>,
@@ -46,6 +48,7 @@ impl<'a> Draft<'a> {
             now,
             placer: Placer::new(state, now),
             evicting: BTreeSet::new(),
+            chosen: Chosen::new(),
             preempted: BTreeSet::new(),
             without_victims: None,
             dependencies_met: BTreeSet::new(),
@@ -56,6 +59,9 @@ impl<'a> Draft<'a> {
     }
 
     pub(super) fn change(&mut self, change: Change, requires: Vec<Requires>, reason: Reason) {
+        if let Change::CreateTask { service, slot, node } | Change::PrepareTask { service, slot, node, .. } = &change {
+            self.chosen.insert((service.clone(), *slot), *node);
+        }
         if !self.is_full() {
             self.plan.changes.push(Planned { change, requires, reason });
         }
@@ -91,12 +97,41 @@ impl<'a> Draft<'a> {
         slot: Slot,
         avoid: Option<NodeId>,
     ) -> Result<NodeId, Unplaceable> {
-        let old = self.state.tasks_in(&service.key, slot).find(|task| task.is_wanted() && avoid.is_none());
         match self.required_node(service, set, slot) {
             Some(node) => placement::place_on(self.state, self.placer.free_capacity(), service, node),
-            None if let Some(old) = old => self.placer.choose_successor(service, old.node),
-            None => self.placer.choose(service, avoid),
+            None => self.choose_freely(service, slot, avoid),
         }
+    }
+
+    /// The same for a slot that is tied to no node. The best node is passed over if it leaves another replica without one.
+    pub(super) fn choose_freely(
+        &mut self,
+        service: &Service,
+        slot: Slot,
+        avoid: Option<NodeId>,
+    ) -> Result<NodeId, Unplaceable> {
+        let best = match self.state.tasks_in(&service.key, slot).find(|task| task.is_wanted() && avoid.is_none()) {
+            Some(old) => self.placer.choose_successor(service, old.node)?,
+            None => self.placer.choose(service, avoid)?,
+        };
+        let (state, free) = (self.state, self.placer.free_capacity());
+        let good = Layout::of(state, free, &self.chosen, service).and_then(|layout| {
+            let others = placement::ranked(state, free, service).into_iter().filter(|node| Some(*node) != avoid);
+            layout.first_good(slot, &Vec::from_iter([best].into_iter().chain(others)))
+        });
+        Ok(good.unwrap_or(best))
+    }
+
+    /// Frees a better node than `fitting`, if that one leaves another replica without a node. Returns whether it does.
+    pub(super) fn preempt_instead(&mut self, service: &Service, slot: Slot, fitting: NodeId) -> bool {
+        let (state, free) = (self.state, self.placer.free_capacity());
+        if service.spec.reservations == Default::default() || state.volume_node(service, slot).is_some() {
+            return false;
+        }
+        let Some(layout) = Layout::of(state, free, &self.chosen, service) else { return false };
+        let is_good = |node: &NodeId| layout.first_good(slot, &[*node]).is_some();
+        !is_good(&fitting)
+            && state.nodes().map(|node| node.info.id).filter(is_good).any(|node| self.preempt_on(service, Some(node)))
     }
 
     /// Whether a node could take one more task of the slot.
@@ -108,14 +143,19 @@ impl<'a> Draft<'a> {
     /// Frees a node for a slot that fits nowhere, if tasks of a lower priority can yield. Until they have stopped, each
     /// plan reserves that node anew, so their own replacements cannot take it back.
     pub(super) fn preempt(&mut self, service: &Service, set: &SlotSet, slot: Slot) {
-        let (state, required_node) = (self.state, self.required_node(service, set, slot));
+        self.preempt_on(service, self.required_node(service, set, slot));
+    }
+
+    /// Returns whether a node is being freed.
+    pub(super) fn preempt_on(&mut self, service: &Service, required_node: Option<NodeId>) -> bool {
+        let state = self.state;
         if self.without_victims.as_ref() == Some(&service.key) {
-            return;
+            return false;
         }
         let Some(found) = preemption::find(state, self.placer.free_capacity(), service, required_node, &self.preempted)
         else {
             self.without_victims = required_node.is_none().then(|| service.key.clone());
-            return;
+            return false;
         };
         self.placer.take(found.node, service);
         for task in found.victims {
@@ -128,6 +168,7 @@ impl<'a> Draft<'a> {
             };
             self.change(change, self.requires_node(service, found.node), Reason::Preempted { by: service.key.clone() });
         }
+        true
     }
 
     pub(super) fn cannot_place(&mut self, service: &Service, slot: Slot, why: Unplaceable) {

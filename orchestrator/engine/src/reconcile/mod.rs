@@ -19,6 +19,7 @@
 //! - The passes share one `Placer`. `liveness` takes the nodes that it marks down out of it before any task is placed.
 //!   Each placement reserves capacity, so `rollout` gets scarce capacity before `replicas`. Both run once for each
 //!   priority of projects, the highest first, and may add services of a lower one to `evicting`.
+//!   `make_way` follows them, and looks at the slots for which they found no node.
 //! - A plan has a size limit, and the changes beyond it wait for the next plan. Lost nodes and expired leases come
 //!   first, and garbage collection comes last.
 //!
@@ -31,6 +32,7 @@ mod duplicates;
 mod fence;
 mod lifecycle;
 mod liveness;
+mod make_way;
 mod misplaced;
 mod moves;
 mod orphans;
@@ -75,6 +77,7 @@ pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
     for services in work.by_priority() {
         rollout::pass(&mut draft, &services, now);
         replicas::pass(&mut draft, &services);
+        make_way::pass(&mut draft, &services);
     }
     lifecycle::pass(&mut draft, now);
     moves::refill(&mut draft);
@@ -91,11 +94,12 @@ pub fn next_deadline(state: &State, leases: &Leases, now: Time) -> Option<Time> 
 pub fn next_deadline_listed(work: &Worklist, leases: &Leases, now: Time) -> Option<Time> {
     let state = &work.state;
     let one_off = lifecycle::next_deadline(work, now);
+    let retry = make_way::deadlines(work).filter(|at| *at > now).min();
     let others = fence::deadlines(work).chain(volumes::deadlines(state)).chain(moves::deadlines(work));
     let hosts = others.filter(|at| *at > now).min();
     let lease = liveness::deadlines(state, leases, now).filter(|at| *at > now).min();
     let rollout = rollout::next_deadline(work, now);
     let reap = reap::next_deadline(work, now);
     let address = state.nodes().filter_map(|n| address_free_at(state, n, now)).min();
-    [lease, hosts, rollout, reap, one_off, address].into_iter().flatten().min()
+    [lease, hosts, rollout, reap, one_off, retry, address].into_iter().flatten().min()
 }

@@ -36,7 +36,7 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
         }
         let placed = match target {
             Some(node) => placement::place_on(state, draft.placer.free_capacity(), service, node),
-            None => draft.placer.choose(service, Some(task.node)),
+            None => draft.choose_freely(service, task.slot, Some(task.node)),
         };
         match placed {
             Ok(node) => {
@@ -105,10 +105,7 @@ pub(super) fn refill(draft: &mut Draft<'_>) {
 /// Called by `rollout` when the update that started at `began` ends.
 pub(super) fn spread_again(draft: &mut Draft<'_>, service: &Service, began: Time) {
     for (task, node) in rebalance::after_update(draft.state, service, began) {
-        // The change would cancel a refill that is still to come.
-        if draft.state.node(node).is_some_and(|node| node.refill_at.is_none()) {
-            draft.change(Change::Refill { node, tasks: vec![task] }, Vec::new(), Reason::Rebalancing);
-        }
+        draft.change(Change::Refill { node, tasks: vec![task] }, Vec::new(), Reason::Rebalancing);
     }
 }
 

@@ -2,7 +2,8 @@
 //!
 //! Slots with an outdated task are left to `rollout`.
 
-use proto_model::id::{NodeId, Slot};
+use proto_model::compat::versions::SCALING;
+use proto_model::id::{NodeId, ServiceKey, ServiceName, Slot};
 use proto_model::limits::ESCALATE_AFTER_FAILURES;
 
 use super::dependencies::may_start;
@@ -11,9 +12,11 @@ use super::slots::{SlotTasks, Slots, serves, slots};
 use super::{duplicates, misplaced, moves};
 use crate::failover;
 use crate::model::{Service, Task};
+use crate::placement::Refusal;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::slot_set::SlotSet;
+use crate::state::State;
 
 pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
     let state = draft.state;
@@ -60,7 +63,12 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
     if !tasks.outdated.is_empty() {
         return;
     }
-    if let Some(current) = tasks.current.last() {
+    if let Some((task, owner)) = tasks.current.iter().find_map(|task| Some((task, departed_owner(draft.state, task)?)))
+    {
+        let because = Refusal::NetworkOwnerElsewhere(owner).to_string();
+        let requires = vec![Requires::Task(task.id, task.modified)];
+        draft.change(Change::StopTask { task: task.id, drain_ms: 0 }, requires, Reason::AffinityBroken { because });
+    } else if let Some(current) = tasks.current.last() {
         escalate(draft, service, set, slot, current, tasks);
     } else if !tasks.lost.is_empty() {
         replace_lost(draft, service, set, slot, tasks);
@@ -73,6 +81,16 @@ fn settle_slot(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Sl
             create(draft, service, set, slot, silent, Reason::SlotEmpty);
         }
     }
+}
+
+/// The service whose network the task uses, if that now runs only on other nodes. The task cannot work without it.
+fn departed_owner(state: &State, task: &Task) -> Option<ServiceName> {
+    let service =
+        task.container.isolation.network_of.clone().filter(|_| !task.is_complete() && state.version() >= SCALING)?;
+    let owner = ServiceKey { project: task.service.project.clone(), service };
+    let has_left =
+        state.tasks_of(&owner).any(|own| own.is_wanted()) && state.tasks_of(&owner).all(|own| own.node != task.node);
+    has_left.then_some(owner.service)
 }
 
 /// Reschedules a task from a lost node, unless its volumes are there: it must not restart with empty ones.
@@ -120,6 +138,7 @@ fn create(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, a
         return;
     }
     match draft.choose(service, set, slot, avoid) {
+        Ok(node) if draft.preempt_instead(service, slot, node) => {}
         Ok(node) => {
             draft.placer.take(node, service);
             let requires = draft.requires_node(service, node);

@@ -70,7 +70,7 @@ impl Worklist {
 }
 
 /// Whether each slot has one task, which stays where it is. A global service depends on every node, and a fenced task on
-/// the time, so neither settles. Nor does one with an affinity, which depends on other services.
+/// the time, so neither settles. Nor does one with an affinity or a borrowed network, which depend on others.
 fn is_settled(state: &State, service: &Service) -> bool {
     let stays = |task: &Task| {
         task.is_wanted()
@@ -84,6 +84,7 @@ fn is_settled(state: &State, service: &Service) -> bool {
     service.is_active()
         && !service.is_global()
         && service.spec.affinity.is_empty()
+        && service.spec.container.isolation.network_of.is_none()
         && service.rollout.as_ref().is_none_or(|rollout| rollout.is_done())
         && service.unmet_dependencies().next().is_none()
         && filled.eq((1..=service.replicas()).map(|slot| Some(Slot(slot))))

@@ -1,0 +1,70 @@
+//! Moves a task without local data if a service that is tied to it can have no node otherwise.
+
+use proto_model::revision::Time;
+use std::collections::BTreeSet;
+
+use super::draft::Draft;
+use super::worklist::Worklist;
+use crate::model::{Service, Task};
+use crate::moves::{self, RETRY_AFTER_MS};
+use crate::placement::{self, layout::Layout};
+use crate::plan::{Change, Requires};
+use crate::reason::Reason;
+use crate::state::State;
+
+/// One move for each project in a plan, since each changes what the next should be.
+pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
+    let waiting = BTreeSet::from_iter(draft.plan.unplaced.iter().map(|slot| slot.service.clone()));
+    let mut served = BTreeSet::new();
+    for service in services.iter().filter(|service| waiting.contains(&service.key)) {
+        if draft.liveness_changed.is_empty() && !served.contains(&service.key.project) && begin_move(draft, service) {
+            served.insert(&service.key.project);
+        }
+    }
+}
+
+fn begin_move(draft: &mut Draft<'_>, waiting: &Service) -> bool {
+    let (state, now) = (draft.state, draft.now);
+    let layout = Layout::of(state, draft.placer.free_capacity(), &draft.chosen, waiting);
+    for (service, task, nodes) in layout.iter().flat_map(Layout::in_the_way) {
+        if !may_move(state, service, task, now) {
+            continue;
+        }
+        let mut fitting = placement::ranked(state, draft.placer.free_capacity(), service).into_iter();
+        let Some(node) = fitting.find(|node| *node != task.node && nodes.contains(node)) else {
+            if nodes.iter().any(|node| draft.preempt_on(service, Some(*node))) {
+                return true;
+            }
+            continue;
+        };
+        draft.placer.take(node, service);
+        let requires = vec![Requires::Task(task.id, task.modified)];
+        draft.change(Change::Refill { node, tasks: vec![task.id] }, requires, Reason::Rebalancing);
+        return true;
+    }
+    false
+}
+
+fn may_move(state: &State, service: &Service, task: &Task, now: Time) -> bool {
+    let subject = format!("{}.{}", task.service, task.slot);
+    service.is_active()
+        && task.spec_hash == service.spec_hash
+        && task.move_to.is_none()
+        && state.tasks_in(&service.key, task.slot).filter(|other| other.is_wanted()).count() == 1
+        && moves::obstacle(state, service, task).is_none()
+        && retries(state).all(|(failed, at)| failed != subject || at <= now)
+}
+
+/// The slots whose move has failed lately, and when it may be tried again.
+fn retries(state: &State) -> impl Iterator<Item = (&str, Time)> {
+    let recent = state
+        .events()
+        .rev()
+        .map_while(|event| Some((event, RETRY_AFTER_MS.checked_sub(state.wall().0.saturating_sub(event.at.0))?)));
+    let failed = recent.filter(|(event, _)| event.kind == "move-cancelled");
+    failed.map(|(event, left_ms)| (event.subject.as_str(), state.clock().after_ms(left_ms)))
+}
+
+pub(super) fn deadlines(work: &Worklist) -> impl Iterator<Item = Time> {
+    retries(&work.state).map(|(_, at)| at)
+}
