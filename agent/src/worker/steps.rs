@@ -5,7 +5,7 @@
 use crate::engine::data;
 use crate::runtime::Scope;
 use proto::assignment::{Assignment, NodeNetwork};
-use proto::compat::causes::DATA_BLOCKED;
+use proto::compat::causes::{DATA_BLOCKED, NO_MOUNT_SOURCE};
 use proto::label::{AWAITS_ATTACH, volume_name};
 use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
@@ -404,7 +404,7 @@ async fn paths(context: &StepContext) -> Result<(), StepError> {
         {
             let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
             let why = format!(
-                "the bind mount source `{path}` (for {}) does not exist on {host}; copy the file or directory \
+                "{NO_MOUNT_SOURCE}{path}` (for {}) does not exist on {host}; copy the file or directory \
              to that host",
                 mount.target
             );

@@ -412,7 +412,10 @@ impl Judge {
             let kind = if pull { TroubleKind::Pull } else { TroubleKind::Prepare };
             return vec![(kind, trouble(words.to_owned()))];
         }
-        if status.failures_in_a_row >= CRASHES {
+        // The failures before a process first starts were no crashes, and their cause is gone.
+        let is_first_start =
+            status.restarts == Some(0) && matches!(status.phase(), v1::Phase::Starting | v1::Phase::Running);
+        if status.failures_in_a_row >= CRASHES && !is_first_start {
             let told = trouble(crash_words(&status, words));
             let both = [(TroubleKind::CrashAlone, told.clone()), (TroubleKind::Crash, told)];
             return both.into_iter().skip(usize::from(!alone)).collect();

@@ -157,6 +157,15 @@ fn a_single_service_that_crashes_three_times_has_failed() {
 }
 
 #[test]
+fn failures_before_the_first_start_are_no_crashes() {
+    let starting = with(task(1, "shop/web.1", "starting"), |_, status| {
+        (status.phase, status.failures_in_a_row, status.restarts) = (v1::Phase::Starting.into(), 8, Some(0));
+    });
+    let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![starting]);
+    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
+}
+
+#[test]
 fn running_out_of_memory_is_named() {
     let oom = with(crashing(1, "shop/web.1", 4), |_, status| status.oom_killed = true);
     let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![oom]);

@@ -1,5 +1,7 @@
 //! `ctl stop`, `start` and `restart`. Only a restart makes a release.
 
+use proto_model::compat::causes::lacks_host_path;
+use proto_model::compat::versions::HOST_PATH_RETRIES;
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -69,7 +71,7 @@ pub(super) fn start_with_dependencies(
 }
 
 /// Replaces the tasks of these services whose containers somebody has stopped, and those that wait for another try at
-/// their image, unless `outcome` is a refusal.
+/// their image or a host path, unless `outcome` is a refusal.
 pub(super) fn start_containers(
     state: &mut State,
     project: &ProjectName,
@@ -79,8 +81,13 @@ pub(super) fn start_containers(
     if state.has_inventories() && matches!(outcome, Outcome::Project { .. }) {
         let services = state.services_of(project).filter(|service| names.contains(&service.key.service));
         let tasks = services.flat_map(|service| state.tasks_of(&service.key));
+        let (unmounted, tasks): (Vec<_>, Vec<_>) = tasks.cloned().partition(|task| {
+            state.version() >= HOST_PATH_RETRIES && !task.has_container() && lacks_host_path(&task.status.message)
+        });
+        super::volume::replace_tasks(state, unmounted, "a host path was missing, and an operator asked to try again");
         let is_stuck = |task: &&Arc<Task>| task.is_wanted() && (task.is_stopped_from_outside() || task.lacks_image());
-        let (waiting, stopped): (Vec<_>, Vec<_>) = tasks.filter(is_stuck).cloned().partition(|task| task.lacks_image());
+        let (waiting, stopped): (Vec<_>, Vec<_>) =
+            tasks.iter().filter(is_stuck).cloned().partition(|task| task.lacks_image());
         super::volume::replace_tasks(state, waiting, "its image was missing, and an operator asked to try again");
         stopped.iter().for_each(|task| note_update(&mut outcome, &task.service.service));
         super::volume::replace_tasks(state, stopped, "an operator started the service");

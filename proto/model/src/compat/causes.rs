@@ -14,6 +14,8 @@ pub const VOLUME_UNCHANGED: &str = "; the volume is unchanged";
 pub const CHECK_FAILED: &str = "health check failed: ";
 pub const NOT_PULLED: &str = "cannot be pulled";
 pub const NOT_SHIPPED: &str = "cannot be fetched from the cluster";
+/// Precedes a host path that does not exist.
+pub const NO_MOUNT_SOURCE: &str = "the bind mount source `";
 pub const EXITED_WITH: &str = "exited with code ";
 pub const WAITS_FOR_NODE: &str = "waits for node";
 pub const STILL_REGISTERED: &str = "drains once it is out of the load balancing on ";
@@ -48,6 +50,11 @@ pub fn child_kills(warning: &str) -> Option<u32> {
 /// For the problem of a published port.
 pub fn lacks_address(problem: &str) -> bool {
     problem.contains(NO_SUCH_ADDRESS)
+}
+
+/// For the message of a task that has no container.
+pub fn lacks_host_path(message: &str) -> bool {
+    message.contains(NO_MOUNT_SOURCE)
 }
 
 /// For an agent's error.
@@ -156,6 +163,7 @@ mod tests {
         let warnings = [killed, &format!("{killed}, 12 times so far"), "swap limit of 3 is ignored"];
         assert_eq!(warnings.map(child_kills), [Some(1), Some(12), None]);
         assert!(lacks_address("port 80: this host has no address 10.0.0.1"));
+        assert!(lacks_host_path("the bind mount source `/a.conf` (for /a.conf) does not exist on n1"));
         assert!(is_partly_installed("no space; only some volumes may have been replaced"));
         assert!(is_failed_promotion("the promotion has failed: no space") && !is_failed_promotion("no space"));
         assert!(is_key_refused("the caller did not prove that it holds a private key"));
