@@ -16,7 +16,8 @@ const GIVE_UP_AFTER: Duration = Duration::from_secs(1);
 /// The unit of `st_blocks`.
 const BLOCK_BYTES: u64 = 512;
 
-pub(super) async fn sizes(runtime: &dyn ContainerRuntime, names: Vec<String>) -> v1::MeasureDataResponse {
+pub(super) async fn sizes(runtime: &dyn ContainerRuntime, request: v1::MeasureDataRequest) -> v1::MeasureDataResponse {
+    let v1::MeasureDataRequest { names, skip_sizes } = request;
     let (end, count) = (Instant::now() + MEASURE_WITHIN, names.len());
     let mut response = v1::MeasureDataResponse::default();
     let measure_all = async {
@@ -31,6 +32,7 @@ pub(super) async fn sizes(runtime: &dyn ContainerRuntime, names: Vec<String>) ->
                 }
             }
             let directory = match runtime.access() {
+                _ if skip_sizes => continue,
                 _ if is_path(&name) => Some(PathBuf::from(&name)),
                 Some(access) => access.plain_volume_dir(&name).await.ok().flatten(),
                 None => None,

@@ -169,7 +169,7 @@ impl Streams {
                 if request.names.iter().any(|name| proto::inventory::is_path(name)) {
                     self.rescan.notify_one();
                 }
-                outputs.send(Output::DataSizes(measure::sizes(&*self.runtime, request.names).await)).await?;
+                outputs.send(Output::DataSizes(measure::sizes(&*self.runtime, request).await)).await?;
             }
             Some(Action::PortForward(to)) => {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;

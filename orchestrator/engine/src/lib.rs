@@ -15,7 +15,7 @@
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `admission`, `isolation`, `artifacts`, `pools` and `adoption`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
-//! 7. Views for operators: `explain` and `preview`.
+//! 7. Views for operators: `explain`, `preview` and `host_paths`.
 
 pub mod admission;
 pub mod adoption;
@@ -27,6 +27,7 @@ pub mod copies;
 mod dependency;
 pub mod explain;
 pub mod failover;
+pub mod host_paths;
 pub mod images;
 pub mod isolation;
 pub mod jobs;

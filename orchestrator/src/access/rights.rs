@@ -154,6 +154,7 @@ calls! {
     "wherry.v1.Projects" {
         GetSettings          No  No  Yes Own No  No  Leader       GetSettingsRequest      |r| Filter(&mut r.project);
         GetDeployment        No  No  Yes Own No  No  Leader       GetDeploymentRequest    |r| One(&r.project);
+        CheckHostPaths       No  No  Yes Own No  No  Leader       CheckHostPathsRequest   |r| project(r.project.as_ref());
         SetPermissions       No  No  Yes No  No  No  Leader       SetPermissionsRequest   |r| One(&r.project);
         SetQuota             No  No  Yes No  No  No  Leader       SetQuotaRequest         |r| One(&r.project);
         SetPoolLimit         No  No  Yes No  No  No  Leader       SetPoolLimitRequest     |r| One(&r.project);

@@ -18,6 +18,7 @@ mod failover;
 mod field_paths;
 mod gateway;
 mod history;
+mod host_paths;
 mod identities;
 mod images;
 mod logs;

@@ -45,7 +45,10 @@ impl Api {
             return Ok(());
         }
         let host = &node.info.hostname;
-        let answer = self.ask_node(node, Action::MeasureData(v1::MeasureDataRequest { names: vec![path.to_owned()] }));
+        let answer = self.ask_node(
+            node,
+            Action::MeasureData(v1::MeasureDataRequest { names: vec![path.to_owned()], skip_sizes: false }),
+        );
         // The client repeats the call, also one that a previous leader has already committed.
         let seen = match answer.await.map_err(|why| Status::unavailable(format!("node {host} {why}")))? {
             Output::DataSizes(answer) => answered(&answer),

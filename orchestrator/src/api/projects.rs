@@ -48,6 +48,14 @@ impl Projects for Api {
         Ok(Response::new(deployment(&state, &project(&request.project)?, call.caller().is_admin())))
     }
 
+    async fn check_host_paths(
+        &self,
+        request: Request<v1::CheckHostPathsRequest>,
+    ) -> Answer<v1::CheckHostPathsResponse> {
+        let (call, request) = admit_change(request)?;
+        self.missing_host_paths(&call, request.project, grants("grant", &request.grant)?).await.map(Response::new)
+    }
+
     async fn set_permissions(&self, request: Request<v1::SetPermissionsRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
         let change = SettingsChange::Permissions {

@@ -28,7 +28,8 @@ impl Api {
         let asked =
             Vec::from_iter(state.nodes().filter_map(|n| Some((n.clone(), names.remove(&n.info.id.to_string())?))));
         let ask = |(node, names): (std::sync::Arc<_>, _)| async move {
-            let answer = self.ask_node(&node, Action::MeasureData(v1::MeasureDataRequest { names })).await;
+            let answer =
+                self.ask_node(&node, Action::MeasureData(v1::MeasureDataRequest { names, skip_sizes: false })).await;
             (node, answer)
         };
         let mut answers = stream::iter(asked).map(ask).buffer_unordered(NODES_AT_ONCE).boxed();

@@ -61,7 +61,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             let spec = v1::ProjectSpec { name: project.into(), ..Default::default() };
             v1::ApplyProjectRequest { project: Some(spec), ..Default::default() }.encode_to_vec()
         }
-        "ResolveImages" => {
+        "ResolveImages" | "CheckHostPaths" => {
             let spec = v1::ProjectSpec { name: project.into(), ..Default::default() };
             v1::ResolveImagesRequest { project: Some(spec) }.encode_to_vec()
         }

@@ -26,6 +26,8 @@ mod failover;
 mod gateway;
 #[cfg(test)]
 mod gateway_port_tests;
+#[cfg(test)]
+mod host_path_tests;
 mod identity;
 #[cfg(test)]
 mod identity_tests;
