@@ -20,7 +20,8 @@ use crate::engine::isolation::unknown_blobs;
 use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
-use crate::engine::plan::Planned;
+use crate::engine::placement::data::DataRules;
+use crate::engine::plan::{Change, Planned};
 use crate::engine::preview::{Preview, Step, concerns, in_words, preview, project_of};
 use crate::engine::{Command, Outcome, State};
 use crate::errors;
@@ -128,7 +129,14 @@ fn changes(step: &Step, number: u32, project: &ProjectName, is_restricted: bool)
         elsewhere: !concerns(&step.from, planned, project),
     };
     let is_foreign = |planned: &Planned| project_of(&step.from, &planned.change).is_some_and(|p| p != *project);
-    step.plan.changes.iter().filter(|planned| !(is_restricted && is_foreign(planned))).map(change).collect()
+    let visible = step.plan.changes.iter().filter(|planned| !(is_restricted && is_foreign(planned)));
+    visible.filter(|planned| !is_brief_hold(&step.from, planned)).map(change).collect()
+}
+
+/// An update that adds a volume is held until the nodes have looked for it. That is no lack of nodes.
+fn is_brief_hold(state: &State, planned: &Planned) -> bool {
+    let Change::HoldSlot { service, .. } = &planned.change else { return false };
+    state.service(service).is_some_and(|service| DataRules::of(state, service).brief_wait(state).is_some())
 }
 
 fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
