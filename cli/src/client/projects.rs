@@ -86,6 +86,18 @@ impl Client {
         self.read("reading the project's current deployment", request, call).await
     }
 
+    pub async fn check_host_paths(
+        &self,
+        project: v1::ProjectSpec,
+        grant: &Grants,
+    ) -> Result<v1::CheckHostPathsResponse, CallError> {
+        let request = v1::CheckHostPathsRequest {
+            project: Some(project),
+            grant: grant.iter().map(ToString::to_string).collect(),
+        };
+        call!(self, read, "checking the host paths", check_host_paths, request)
+    }
+
     pub async fn project_settings(&self, project: &str) -> Result<v1::GetSettingsResponse, CallError> {
         let request = v1::GetSettingsRequest { project: project.to_owned(), pools: false };
         call!(self, read, "reading the settings", get_settings, request)

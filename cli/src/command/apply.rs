@@ -77,7 +77,7 @@ pub async fn send(
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
     let prepared =
-        Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, asked.waiting.no_wait)).await?;
+        Box::pin(submit::prepare(session, client, &loaded, ship, Purpose::Apply, asked.waiting.no_wait, false)).await?;
     if !prepared.grants.is_empty() {
         // A release that would be refused gets no grants.
         prepared.plan(client, &loaded, asked.prune, false).await?;

@@ -29,13 +29,17 @@ struct Document<'a> {
     paths: &'a [PathReport],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     schedules: &'a [timetable::Entry],
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    obstacles: Vec<serde_json::Value>,
 }
 
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;
     let client = session.client().await?;
-    let prepared = Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true)).await?;
-    let mut answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await?;
+    let prepared =
+        Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true, args.take_over)).await?;
+    let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await;
+    let mut answer = answer.inspect_err(|_| session.terminal.notes(submit::open_paths(&prepared.paths)))?;
     omit_replicas_of_jobs(&mut answer, &prepared.spec);
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
     if !answer.compose_node.is_empty() {
@@ -56,7 +60,7 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     }
     show(session, &prepared, &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
-    let would_be_refused = prepared.lacks_grants || prepared.paths.iter().any(|path| path.action == "missing");
+    let would_be_refused = !prepared.noted.is_empty() || prepared.paths.iter().any(|path| path.action == "missing");
     if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !would_be_refused {
         suggest(session, args, answer.present_release);
     }
@@ -88,9 +92,13 @@ fn show(
     let before = if lines.is_empty() { lines } else { lines + "\n" };
     let schedules = &timetable::of(&prepared.spec, crate::time::now_ms());
     let after = timetable::text(schedules);
+    let obstacles = Vec::from_iter(prepared.noted.iter().map(|one| {
+        let detail = [&one.places[..], &one.detail[..]].concat();
+        serde_json::json!({"reason": one.message, "detail": detail, "hints": one.hints})
+    }));
     let text = match form {
-        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules }),
-        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules }),
+        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules, obstacles }),
+        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules, obstacles }),
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
             let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));

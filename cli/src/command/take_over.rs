@@ -46,7 +46,7 @@ pub async fn begin(
     loaded: Loaded,
     args: &ApplyArgs,
 ) -> Result<(ProjectSpec, v1::ApplyProjectResponse, Retired), Failure> {
-    let prepared = Box::pin(submit::prepare(session, client, &loaded, &args.ship, Purpose::Apply, false)).await?;
+    let prepared = Box::pin(submit::prepare(session, client, &loaded, &args.ship, Purpose::Apply, false, true)).await?;
     let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
     if plan.compose_node.is_empty() {
         return Err(Failure::refused("the servers are too old for --take-over")

@@ -3,16 +3,19 @@
 //! `cluster` is what the cluster has said about the project. `paths/` decides and uploads files and directories; `images`
 //! chooses where each image comes from, `build_order` what is built when, `builds` builds, `node_engine` on a node, and
 //! `upload` sends layers.
-//! `permissions` and `logins` ask for what the project lacks. `submit` puts them in order.
+//! `permissions` and `logins` ask for what the project lacks, and `host_paths` finds what its nodes lack.
+//! `submit` puts them in order, and `obstacles` collects their refusals.
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
 pub mod build_order;
 pub mod builds;
 pub mod cluster;
 pub mod conditions;
+mod host_paths;
 pub mod images;
 mod logins;
 mod node_engine;
+mod obstacles;
 pub mod paths;
 pub mod permissions;
 pub(crate) mod submit;

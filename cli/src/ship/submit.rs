@@ -1,10 +1,11 @@
 //! Sends a manifest for `ctl apply`, `dev` and `plan`: prints notices, ships what it needs, then applies or plans.
 //!
-//! All questions come first, then builds and uploads, and grants last. Does not wait for containers or print the result.
+//! All checks and questions come first, then builds and uploads, and grants last.
+//! Does not wait for containers or print the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use compose::{Loaded, Problem};
+use compose::Loaded;
 use proto::compat::versions::CONTENTS;
 use proto::id::BlobDigest;
 use proto::needs::Grants;
@@ -18,8 +19,9 @@ use crate::output::size;
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
+use crate::ship::obstacles::{Obstacles, note, problem_at, without_relative_paths, without_uploads};
 use crate::ship::paths::{PathReport, Paths};
-use crate::ship::{Purpose, Shipment, images, permissions};
+use crate::ship::{Purpose, Shipment, host_paths, images, permissions};
 
 /// A spec whose images are pinned, and whose configs, secrets and uploads are referenced by digest.
 #[derive(Debug)]
@@ -29,8 +31,8 @@ pub struct Prepared {
     pub paths: Vec<PathReport>,
     /// What is yet to be granted.
     pub grants: Grants,
-    /// Only a plan continues without permissions that it needs.
-    pub lacks_grants: bool,
+    /// The missing permissions and host paths that only got a note, as they do in a plan.
+    pub noted: Vec<Failure>,
 }
 
 impl Prepared {
@@ -58,7 +60,7 @@ impl Prepared {
     }
 }
 
-/// `may_wait`: a task may be left waiting for an image that its registry refuses.
+/// `may_wait`: a task may be left waiting for an image that its registry refuses, or for a host path.
 pub async fn prepare(
     session: &mut Session,
     client: &Client,
@@ -66,22 +68,22 @@ pub async fn prepare(
     args: &ShipArgs,
     purpose: Purpose,
     may_wait: bool,
+    take_over: bool,
 ) -> Result<Prepared, Failure> {
     session.terminal.notes(&loaded.notices);
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose };
     check_fields_are_known(client, cluster, &loaded.spec).await?;
-    check_files_fit(cluster, loaded)?;
-    let stored = stored_secrets(session, cluster, loaded)?;
+    let mut obstacles = Obstacles::default();
+    obstacles.check(check_files_fit(cluster, loaded));
+    let stored = obstacles.check(stored_secrets(session, cluster, loaded)).unwrap_or_default();
     if cfg!(windows) && !cluster.can_ship && !loaded.relative_paths.is_empty() {
         return Err(Failure::refused(
             "this cluster is too old to receive uploaded files, and its nodes cannot mount Windows paths",
         )
         .hint("upgrade the cluster, or replace the relative paths in `volumes` with absolute paths on the nodes"));
     }
-    if cluster.is_dev && purpose == Purpose::Apply {
-        check_host_paths(loaded)?;
-    } else if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
+    if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
         session
             .terminal
             .notes(["this cluster is too old to receive uploaded files. Until you upgrade it, files that \
@@ -91,10 +93,25 @@ pub async fn prepare(
         session.terminal.notes(["--directory has no effect on a dev cluster, or on one that is too old for \
          uploads. Directories are mounted directly from the host"]);
     }
-    let mut paths = cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose()?;
-    let rewritten = paths.as_ref().map(|paths| paths.rewritten(&loaded.spec));
-    let (grants, lacks_grants) = permissions::to_grant(session, shipment, rewritten.as_ref().unwrap_or(&loaded.spec))?;
+    let decided = obstacles.check(cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose());
+    let outline = without_uploads(match &decided {
+        Some(Some(paths)) => paths.rewritten(&loaded.spec),
+        Some(None) => loaded.spec.clone(),
+        None => without_relative_paths(loaded),
+    });
+    let mut paths = decided.flatten();
     let reports = paths.as_ref().map(|paths| paths.reports.clone()).unwrap_or_default();
+    let (grants, noted) = Box::pin(check_nodes(session, shipment, loaded, &outline, may_wait, &mut obstacles)).await;
+    if !obstacles.is_empty() {
+        obstacles.add(open_paths(&reports).map(Failure::refused));
+        // The rules of a take-over compare all mounts with Compose's, and the outline lacks some.
+        if !take_over
+            && let Err(error @ CallError::Refused { .. }) = client.plan((&outline).into(), true, false, &grants).await
+        {
+            obstacles.add([locate(error, loaded)]);
+        }
+    }
+    obstacles.refuse()?;
     for report in reports.iter().filter(|_| purpose == Purpose::Apply) {
         session.terminal.say(&paint(DIM, &format!("{} {}", report.path, report.detail)));
     }
@@ -103,7 +120,45 @@ pub async fn prepare(
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
-    Ok(Prepared { spec, paths: reports, grants, lacks_grants })
+    Ok(Prepared { spec, paths: reports, grants, noted })
+}
+
+/// Checks permissions and host paths. Returns what to grant, and the obstacles that only got a note.
+async fn check_nodes(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    loaded: &Loaded,
+    outline: &ProjectSpec,
+    may_wait: bool,
+    obstacles: &mut Obstacles,
+) -> (Grants, Vec<Failure>) {
+    let (cluster, mut needed) = (shipment.cluster, permissions::Needed::of(session, shipment, outline));
+    let mut absent = match cluster.is_dev {
+        true => host_paths::missing_here(loaded),
+        false => host_paths::missing_on_nodes(&mut session.terminal, shipment, outline, &needed.all()).await,
+    };
+    let mut noted = Vec::new();
+    if shipment.purpose == Purpose::Plan && obstacles.is_empty() {
+        noted.extend(absent.into_iter().chain(needed.obstacle(cluster)));
+    } else {
+        let moves = "with --no-wait, the service may be assigned to another node first; `ctl ps` then shows the node to copy to";
+        noted
+            .extend(absent.take_if(|_| may_wait && !cluster.is_dev && obstacles.is_empty()).map(|one| one.hint(moves)));
+        obstacles.add(absent);
+        // An answer would be lost if the apply were refused afterwards.
+        if obstacles.is_empty() {
+            needed.ask(session, cluster);
+        }
+        obstacles.add(needed.obstacle(cluster));
+    }
+    noted.iter().for_each(|obstacle| note(&mut session.terminal, obstacle));
+    (needed.to_grant, noted)
+}
+
+/// What a plan has found wrong with the relative paths, for one that fails before it shows them.
+pub fn open_paths(reports: &[PathReport]) -> impl Iterator<Item = String> {
+    let open = reports.iter().filter(|report| matches!(report.action, "missing" | "undecided"));
+    open.map(|report| format!("{} {}", report.path, report.detail))
 }
 
 /// An older server would ignore these fields: no job would run, no copy be made, and no discovery API answer.
@@ -159,27 +214,6 @@ fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> R
     Ok(loaded.external.iter().map(|(key, name)| (key.clone(), BlobDigest(cluster.secrets[name].clone()))).collect())
 }
 
-/// For a dev cluster, checks that bind mount sources exist on this host. In other clusters the agents check.
-fn check_host_paths(loaded: &Loaded) -> Result<(), Failure> {
-    let mut problems = Vec::new();
-    for (name, service) in &loaded.spec.services {
-        for (index, mount) in service.container.mounts.iter().enumerate() {
-            let Some(path) = mount.needed_on_host().filter(|path| is_absent(path)) else { continue };
-            let message = format!("`{path}` cannot be mounted at {}, because it is not on this host", mount.target);
-            let field = format!("services.{name}.volumes[{index}]");
-            problems.push(problem_at(loaded, &field, message, "create the file or directory, or correct the path"));
-        }
-    }
-    if problems.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::refused("a host path to mount is missing; nothing was sent").with_problems(problems))
-}
-
-fn is_absent(path: &str) -> bool {
-    std::fs::metadata(path).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
-}
-
 /// Uploads configs and secrets; for a plan the server only says which digests they would have.
 async fn with_digests(shipment: Shipment<'_>, loaded: &Loaded, mut digests: Digests) -> Result<ProjectSpec, Failure> {
     let Shipment { client, purpose, .. } = shipment;
@@ -202,11 +236,4 @@ pub fn locate(error: CallError, loaded: &Loaded) -> Failure {
         problem_at(loaded, &problem.field, format!("{field}{}", problem.message), &problem.hint)
     });
     Failure::refused(message).with_problems(problems.collect())
-}
-
-/// A problem at a field's position in the manifest, if that is known.
-fn problem_at(loaded: &Loaded, field: &str, message: String, hint: &str) -> Problem {
-    let (path, line, col) =
-        loaded.spans.locate(field).map(|at| (at.file.to_string(), at.line, at.col)).unwrap_or_default();
-    Problem { path, line, col, message, hint: (!hint.is_empty()).then(|| hint.to_owned()) }
 }
