@@ -19,7 +19,7 @@ use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::{jobs, views};
 use crate::session::Session;
 use crate::ship::{Purpose, submit};
-use crate::wait::readiness::WaitGoal;
+use crate::wait::readiness::{ONCE_MS, WaitGoal};
 use crate::wait::{self, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
@@ -97,6 +97,9 @@ async fn await_release(
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
     let waiting = asked.waiting;
+    if !waiting.no_wait {
+        say_awaited_exits(session, spec, answer);
+    }
     if let After::Report(format) = asked.after {
         return Box::pin(report::after_waiting(session, client, goal(spec, answer), answer, waiting, format)).await;
     }
@@ -123,7 +126,7 @@ async fn await_release(
         say_anonymous_volumes(session, spec, snapshot, &changed);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
-            suggest(session, spec);
+            suggest(session, spec, answer);
         }
     }
     wait::conclude(session, ended, waiting.timeout, &format!("project {}", spec.name))
@@ -161,6 +164,20 @@ fn ends(spec: &ProjectSpec, name: &ServiceName) -> bool {
     spec.services.get(name).is_some_and(|s| {
         s.restart == RestartPolicy::No && s.ports.is_empty() && !matches!(s.health, HealthSpec::Check(_))
     }) && !spec.services.values().any(serves)
+}
+
+/// A worker can look like a one-off job. One that other services wait for is certainly meant to exit.
+fn say_awaited_exits(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) {
+    for (name, service) in spec.services.iter().filter(|(name, _)| ends(spec, name) && is_changed(answer, name)) {
+        let is_dependency = spec.services.values().any(|other| other.depends_on.contains_key(name));
+        if service.job.is_none() && service.replicas > 0 && !is_dependency {
+            session.terminal.notes([format!(
+                "the apply waits up to {} s for {name} to exit, because it has `restart: \"no\"` and no ports or health \
+                 check. If it is meant to keep running, give it a `healthcheck` or another restart policy",
+                ONCE_MS / 1000
+            )]);
+        }
+    }
 }
 
 /// One line per service, or "no change".
@@ -230,8 +247,8 @@ fn say_anonymous_volumes(
 }
 
 /// Suggests a `ctl logs` command for the project's main service.
-fn suggest(session: &mut Session, spec: &ProjectSpec) {
-    if let Some(service) = entrance(spec) {
+fn suggest(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) {
+    if let Some(service) = entrance(spec, answer) {
         let ctl = session.ctl();
         session.terminal.say(&format!(
             "\n{} {}",
@@ -241,8 +258,13 @@ fn suggest(session: &mut Session, spec: &ProjectSpec) {
     }
 }
 
-/// The project's main service: the first with published ports, or else the first.
-fn entrance(spec: &ProjectSpec) -> Option<&ServiceName> {
-    let published = spec.services.iter().find(|(_, service)| !service.ports.is_empty());
-    published.or_else(|| spec.services.iter().find(|(_, service)| service.job.is_none())).map(|(name, _)| name)
+/// The main service among those that the release has changed: the first with published ports, or else the first.
+fn entrance<'a>(spec: &'a ProjectSpec, answer: &v1::ApplyProjectResponse) -> Option<&'a ServiceName> {
+    let changed =
+        spec.services.iter().filter(|(name, s)| s.job.is_none() && (!answer.changed || is_changed(answer, name)));
+    changed.min_by_key(|(_, service)| service.ports.is_empty()).map(|(name, _)| name)
+}
+
+fn is_changed(answer: &v1::ApplyProjectResponse, name: &ServiceName) -> bool {
+    answer.services.iter().any(|s| s.service == name.as_str() && s.change() != Some(ServiceChange::Unchanged))
 }

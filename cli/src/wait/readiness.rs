@@ -184,7 +184,12 @@ impl Judge {
         let complete = service.state() == Some(ServiceState::Complete);
         let ready = service.ready.min(service.replicas);
         let count = if complete { String::new() } else { format!("{ready}/{}", service.replicas) };
-        let reason = if settled { "" } else { service.reason.as_str() };
+        let awaits_exit = self.goal.once.contains(name) && service.state() == Some(ServiceState::Running);
+        let reason = match service.reason.as_str() {
+            _ if settled => "",
+            "" if awaits_exit => "waiting for it to exit",
+            reason => reason,
+        };
         Line { settled, ..line(name, &service.state, count, reason) }
     }
 

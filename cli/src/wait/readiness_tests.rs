@@ -355,6 +355,7 @@ fn what_runs_once_is_waited_for_to_its_end() {
         shop(vec![service("shop/migrate", "running", 1, 1)], vec![task])
     };
     assert_eq!(assess.assess(&running_for(30_000), 0), Verdict::Wait);
+    assert_eq!(assess.lines(&running_for(30_000), 0)[0].reason, "waiting for it to exit");
     let ended = with(task(1, "shop/migrate.1", "failed"), |task, status| {
         status.phase = v1::Phase::Exited.into();
         status.exit_code = Some(3);

@@ -83,6 +83,30 @@ async fn apply_of_the_same_changes_nothing_and_still_looks_whether_it_runs() {
 }
 
 #[tokio::test]
+async fn apply_suggests_the_logs_of_a_service_that_it_has_changed() {
+    let mut snapshot = running();
+    snapshot.services.push(service("shop/api", "running", 1, 1));
+    snapshot.tasks.push(task(13, "shop/api.1", "ready"));
+    let mut world = World::new(snapshot);
+    world.compose(&format!("{COMPOSE}  api: {{image: img, ports: ['81:80']}}\n"));
+    world.script(|s| s.applied = applied(&[("api", "unchanged"), ("web", "replaced")]));
+    assert_eq!(world.ctl("apply").await, 0, "{}", world.err.text());
+    assert!(world.err.text().ends_with("\nnext: ctl logs -f shop/web\n"), "{}", world.err.text());
+}
+
+#[tokio::test]
+async fn apply_says_when_it_waits_for_an_exit() {
+    for (keys, is_said) in
+        [("restart: 'no'", true), ("restart: always", false), ("restart: 'no'\n    healthcheck: {test: 'true'}", false)]
+    {
+        let mut world = empty_world();
+        world.compose(&format!("{COMPOSE}    {keys}\n"));
+        assert_eq!(world.ctl("apply").await, 0, "{}", world.err.text());
+        assert_eq!(world.err.text().contains("waits up to 60 s for web to exit"), is_said, "{keys}");
+    }
+}
+
+#[tokio::test]
 async fn a_manifest_with_problems_is_not_sent() {
     let mut world = empty_world();
     world.compose("name: shop\nservices:\n  web:\n    imagee: img:1\n");
