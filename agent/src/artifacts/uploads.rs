@@ -11,7 +11,7 @@ use proto::spec::{MountSource, Upload};
 use rustix::fs::{CWD, RenameFlags, renameat_with, syncfs};
 use shipping::chunks::blocking;
 use shipping::load::Layers;
-use shipping::{layer, tree};
+use shipping::{layer, times, tree};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
@@ -56,7 +56,7 @@ impl Artifacts {
             Some(digest) => (self.source.fetch(&digest).await?, None),
             None => (Vec::new(), Some(self.fetched(project, &upload.digest).await?.0)),
         };
-        let (parent, digest) = (parent.to_owned(), upload.digest.clone());
+        let (parent, Upload { digest, times, .. }) = (parent.to_owned(), upload.clone());
         let unpack = move || {
             let scratch = tempfile::tempdir_in(parent)?;
             let content = match &store {
@@ -65,6 +65,7 @@ impl Artifacts {
                 }
                 None => tree::unpack(&mut layer::decompressed(&sealed[..])?, scratch.path()),
             }?;
+            times::set(&content, &times)?;
             sync(&content, scratch.path()).map(|()| (scratch, content))
         };
         Ok(blocking(unpack).await?)

@@ -142,6 +142,8 @@ pub const BUILD_CONTEXT_MAX_BYTES: u64 = 10 << 30;
 pub const UPLOAD_MAX_BYTES: u64 = 2 << 30;
 /// Files and directories in one uploaded directory.
 pub const UPLOAD_ENTRIES_MAX: usize = 200_000;
+/// Bytes of the file times of one upload, which every task carries: 12 for each of 1 024 files.
+pub const UPLOAD_TIMES_MAX_BYTES: usize = 12 * 1024;
 /// Stored secrets of one project; and as many registry logins, and pulled images that wait for an apply.
 pub const PROJECT_SETTINGS_MAX: usize = 500;
 /// Bytes of a registry's password. Cloud registries use tokens of a few thousand.

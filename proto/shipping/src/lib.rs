@@ -10,4 +10,5 @@ pub mod layer;
 pub mod load;
 pub mod platform;
 pub mod saved;
+pub mod times;
 pub mod tree;

@@ -121,6 +121,11 @@ impl Tree {
         Ok(layer::short(&hash.finish().1).to_owned())
     }
 
+    /// The relative paths of its regular files, in the archive's order.
+    pub(crate) fn regular_files(&self) -> impl Iterator<Item = (&Path, &Metadata)> {
+        self.entries.iter().filter_map(|(path, m)| Some((path.as_path(), m.as_ref().filter(|m| m.is_file())?)))
+    }
+
     /// Writes the compressed archive, and returns the digest of the uncompressed one.
     pub fn pack(&self, keep: Keep, out: &mut dyn Write) -> io::Result<String> {
         let mut archive = tar::Builder::new(Hashing::new(layer::compressor(out)?));
@@ -142,7 +147,7 @@ impl Tree {
         compressor.finish().map(|_| digest)
     }
 
-    fn on_disk(&self, path: &Path) -> PathBuf {
+    pub(crate) fn on_disk(&self, path: &Path) -> PathBuf {
         self.root.iter().chain(path).collect()
     }
 }
@@ -172,7 +177,7 @@ fn header(metadata: Option<&Metadata>, keep: Keep) -> tar::Header {
 }
 
 /// Half of an old file and half of a new one would be a corrupt database.
-fn unchanged(before: &Metadata, after: &Metadata) -> io::Result<()> {
+pub(crate) fn unchanged(before: &Metadata, after: &Metadata) -> io::Result<()> {
     match (before.len(), before.modified()?) == (after.len(), after.modified()?) {
         true => Ok(()),
         false => Err(io::Error::other("the file changed while it was being read; stop the program that writes to it")),
@@ -189,7 +194,7 @@ fn leads_out(link: &Path, target: &Path) -> bool {
     target.components().try_fold(link.components().count() - 1, step).is_none()
 }
 
-fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+pub(crate) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 

@@ -14,7 +14,7 @@ enumeration!(DirectoryMode { Send, Fill, Empty, Host });
 
 mirror!(Manifest { id: same, name: same, origin: word, images: list });
 mirror!(ImageManifest { platform: same, config: same, layers: same, engine_id: same, created_ms: same });
-mirror!(Upload { name: same, digest: same });
+mirror!(Upload { name: same, digest: same, times: same });
 mirror!(Directory { mode: word, fingerprint: same, seed: message_if, path: same, node: same });
 
 impl From<&Login> for v1::Login {

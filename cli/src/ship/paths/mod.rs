@@ -10,6 +10,7 @@ pub mod found;
 mod left_data;
 pub mod mapping;
 mod mounts;
+mod times;
 
 use std::collections::BTreeMap;
 use std::io::{self, Read, Seek};
@@ -298,20 +299,28 @@ impl Paths {
         spec: &ProjectSpec,
     ) -> Result<ProjectSpec, Failure> {
         let mut uploads = BTreeMap::new();
+        let rewritten = self.rewritten(spec);
+        let mounted = rewritten.services.values().flat_map(|service| service.container.uploads());
+        let has_several_files = |upload: &&Upload| self.trees.get(&upload.name).is_some_and(|tree| tree.files > 1);
+        let share = times::share(mounted.filter(has_several_files).count());
         for mapping in &self.mappings {
             let key = &mapping.path.key;
-            let Some(tree) = self.trees.remove(key) else { continue };
+            let Some(tree) = self.trees.remove(key).map(Arc::new) else { continue };
             let keep = match mapping.mode() {
                 Some(DirectoryMode::Send) if mapping.path.is_written => Keep::Owners,
                 Some(DirectoryMode::Fill) => Keep::All,
                 _ => Keep::Little,
             };
-            let digest = Box::pin(store(session, shipment, key, tree, keep)).await?;
+            let digest = Box::pin(store(session, shipment, key, Arc::clone(&tree), keep)).await?;
             let is_missing = mapping.path.kind == Kind::Missing && mapping.mode().is_none_or(|mode| !mode.is_volume());
-            let upload = Upload { name: if is_missing { format!("{key} (missing)") } else { key.clone() }, digest };
+            let upload = Upload::new(if is_missing { format!("{key} (missing)") } else { key.clone() }, digest);
             match self.directories.get_mut(key).filter(|directory| directory.mode.is_volume()) {
                 Some(directory) => directory.seed = Some(upload),
-                None => _ = uploads.insert(key.clone(), upload),
+                None => {
+                    let times = Box::pin(times::of(shipment, spec, &upload, tree, share)).await?;
+                    let times = times.map_err(|error| unreadable(key, &error))?;
+                    uploads.insert(key.clone(), Upload { times, ..upload });
+                }
             }
         }
         Ok(mounts::rewrite(spec, &self.mappings, &self.directories, &uploads))
@@ -349,7 +358,7 @@ async fn store(
     session: &mut Session,
     shipment: Shipment<'_>,
     key: &str,
-    tree: Tree,
+    tree: Arc<Tree>,
     keep: Keep,
 ) -> Result<String, Failure> {
     let scratch = upload::scratch_dir(session);

@@ -89,7 +89,7 @@ fn redirect<'a>(
 ) -> Option<(&'a String, &'a Directory)> {
     let within = mapping.inside.as_ref().map(|(_, within)| with_slashes(within));
     let Some((key, directory)) = holder(mapping, directories) else {
-        let unsent = || Upload { name: mapping.path.key.clone(), digest: String::new() };
+        let unsent = || Upload::new(mapping.path.key.clone(), String::new());
         mount.source = MountSource::Upload(uploads.get(&mapping.path.key).cloned().unwrap_or_else(unsent));
         (mount.read_only, mount.selinux) = (mount.read_only || mapping.decision == Decision::ReadOnly, None);
         return None;

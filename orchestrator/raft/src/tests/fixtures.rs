@@ -260,6 +260,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(super::sample_hosts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(super::sample_data::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(super::sample_shipping::commands().into_iter().map(|(name, c)| command(name, c)));
+    all.push(command("put-project-file-times-12", super::sample_shipping::project_with_file_times()));
     all.extend(super::sample_alerts::commands().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::images().into_iter().map(|(name, c)| command(name, c)));
     all.extend(sample::lifecycle().into_iter().map(|(name, c)| command(name, c)));

@@ -30,7 +30,7 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
     let secret = SettingsChange::PutSecret { name: "key".to_owned(), digest: digest(9), replace: true };
     let permissions =
         SettingsChange::Permissions { grant: [Permission::Build].into(), revoke: [Permission::Runtime].into() };
-    let put = Command::PutProject { spec: Box::new(spec(&project)), expected_release: None, prune: false };
+    let put = Command::PutProject { spec: Box::new(spec(&project, "")), expected_release: None, prune: false };
     vec![
         ("add-holder-11", artifact(ArtifactChange::AddHolder { manifest, node, sizes: Vec::new() })),
         ("remove-holder-11", artifact(ArtifactChange::RemoveHolder { id: sha256('a'), node: NodeId(2) })),
@@ -44,8 +44,14 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-fn spec(project: &ProjectName) -> ProjectSpec {
-    let upload = Upload { name: "./html".to_owned(), digest: sha256('c') };
+/// Known since version 12.
+pub(super) fn project_with_file_times() -> Command {
+    let spec = Box::new(spec(&"site".parse().expect("a name"), "aVVlAGhhc2gh"));
+    Command::PutProject { spec, expected_release: None, prune: false }
+}
+
+fn spec(project: &ProjectName, times: &str) -> ProjectSpec {
+    let upload = Upload { name: "./html".to_owned(), digest: sha256('c'), times: times.to_owned() };
     let mount =
         Mount { source: MountSource::Upload(upload), target: "/html".to_owned(), read_only: true, selinux: None };
     let container = ContainerSpec {

@@ -33,6 +33,7 @@ const WORD: Form = ("one word", |text| !text.contains(|c: char| c.is_whitespace(
 const VARIABLE: Form = ("the name of a variable", is_variable);
 const IMAGE: Form = ("the name of an image", is_reference);
 const UPLOAD: Form = ("a digest", |text| is_sha256(text) || is_sha256(&format!("sha256:{text}")));
+const TIMES: Form = ("file times of at most 12 KiB", |text| text.len() <= proto::limits::UPLOAD_TIMES_MAX_BYTES);
 const SIGNAL: Form = ("a signal such as SIGTERM", |text| is_signal(&text.to_ascii_uppercase()));
 const CAPABILITY: Form = ("a capability such as NET_ADMIN", |text| {
     CAPABILITIES.contains(&text.to_ascii_uppercase().trim_start_matches("CAP_"))
@@ -71,6 +72,7 @@ pub(super) fn check(project: &v1::ProjectSpec) -> Vec<v1::FieldProblem> {
             checker.require("key", is_volume_key(key), "may contain only letters, digits, `.`, `_` and `-`");
             checker.texts("docker_name", &volume.docker_name, VOLUME);
             checker.texts("seed.digest", volume.seed.iter().map(|seed| &seed.digest), UPLOAD);
+            checker.texts("seed.times", volume.seed.iter().map(|seed| &seed.times), TIMES);
             let is_plain = !volume.external && volume.driver.is_none() && volume.driver_opts.is_empty();
             checker.require(
                 "seed",
@@ -269,7 +271,10 @@ impl Checker {
             match &mount.source {
                 Some(v1::mount::Source::Bind(bind)) => checker.texts("bind.path", [&bind.path], PATH),
                 Some(v1::mount::Source::Image(image)) => checker.texts("image", [image], IMAGE),
-                Some(v1::mount::Source::Upload(upload)) => checker.texts("upload.digest", [&upload.digest], UPLOAD),
+                Some(v1::mount::Source::Upload(upload)) => {
+                    checker.texts("upload.digest", [&upload.digest], UPLOAD);
+                    checker.texts("upload.times", [&upload.times], TIMES);
+                }
                 _ => {}
             }
         });
@@ -296,5 +301,22 @@ impl Checker {
                 "`soft` must be a number from 0 to `hard`, or -1 for unlimited",
             );
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_times_of_an_upload_are_limited() {
+        let is_refused = |bytes: usize| {
+            let upload = v1::Upload { times: "A".repeat(bytes), ..Default::default() };
+            let mount = v1::Mount { source: Some(v1::mount::Source::Upload(upload)), ..Default::default() };
+            let container = Some(v1::ContainerSpec { mounts: vec![mount], ..Default::default() });
+            let services = [("web".to_owned(), v1::ServiceSpec { container, ..Default::default() })].into();
+            check(&v1::ProjectSpec { services, ..Default::default() }).iter().any(|one| one.field.ends_with(".times"))
+        };
+        assert_eq!([0, 1].map(|more| is_refused(proto::limits::UPLOAD_TIMES_MAX_BYTES + more)), [false, true]);
     }
 }

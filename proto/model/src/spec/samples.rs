@@ -317,7 +317,7 @@ pub fn project() -> ProjectSpec {
 }
 
 fn upload() -> Upload {
-    Upload { name: "./data".to_owned(), digest: "d".repeat(64) }
+    Upload { name: "./data".to_owned(), digest: "d".repeat(64), times: "aVVlAGhhc2gh".to_owned() }
 }
 
 fn directory() -> Directory {

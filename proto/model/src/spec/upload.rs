@@ -14,9 +14,17 @@ pub struct Upload {
     pub name: String,
     /// The digest of a secret in State; or, beginning with `sha256:`, the id of an artifact if it is too large for that.
     pub digest: String,
+    /// The modification times of its files, as `shipping::times` writes them. If it is empty, a file has the time that
+    /// is in the archive, or else the time at which it is unpacked.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub times: String,
 }
 
 impl Upload {
+    pub fn new(name: String, digest: String) -> Upload {
+        Upload { name, digest, times: String::new() }
+    }
+
     pub fn blob(&self) -> Option<BlobDigest> {
         self.artifact().is_none().then(|| BlobDigest(self.digest.clone()))
     }

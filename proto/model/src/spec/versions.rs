@@ -6,6 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
+use crate::compat::versions::FILE_TIMES;
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -65,10 +66,13 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
     let mut names = spec.services.iter().flat_map(|(name, service)| service.depends_on.keys().chain([name]));
     let mut routes = spec.services.values().flat_map(|service| &service.routes);
     let of_routes = routes.any(|route| route.needs_state_11()).then_some(NEWER_ROUTES);
+    let mounted = spec.services.values().flat_map(|service| service.container.uploads());
+    let has_times = mounted.chain(spec.initial_contents()).any(|upload| !upload.times.is_empty());
     fields
         .map(|(_, version)| *version)
         .chain(names.any(|name| !name.is_plain()).then_some(NAMES))
         .chain(of_routes)
+        .chain(has_times.then_some(FILE_TIMES))
         .max()
 }
 
@@ -200,6 +204,14 @@ mod tests {
         let all = samples();
         assert_eq!((needed(&all[0]), needed(&all[1])), (Some(12), None));
         assert_eq!(needed(&all[2]), Some(10), "a variant of the restart policy");
+    }
+
+    #[test]
+    fn the_times_of_an_upload_need_a_newer_version() {
+        let mut spec = ProjectSpec { directories: project().directories, ..samples().swap_remove(1) };
+        assert_eq!(needed(&spec), Some(FILE_TIMES));
+        spec.directories.values_mut().flat_map(|known| &mut known.seed).for_each(|seed| seed.times.clear());
+        assert_eq!(needed(&spec), Some(11));
     }
 
     #[test]

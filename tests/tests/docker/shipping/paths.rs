@@ -1,5 +1,6 @@
 //! Relative paths mean the laptop's files: uploads follow the release, and a volume is never overwritten.
 
+use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::laptop::IDLE;
@@ -55,6 +56,33 @@ fn files_follow_the_release_and_data_stays() {
 
     team.ok("mv html ../elsewhere; ln -s ../elsewhere html");
     team.refuses("ctl apply", "points outside the project");
+}
+
+#[test]
+fn a_file_has_one_time_on_all_nodes_until_its_content_changes() {
+    let team = Team::with_nodes(2, EngineKind::Installed);
+    let on = |name: &str, node: usize| {
+        let place = format!("{{placement: {{constraints: [node.hostname == {}]}}}}", Cluster::node_name(node));
+        service(name, IDLE, &format!("    volumes: ['./site:/site:ro', './motd:/motd']\n    deploy: {place}\n"))
+    };
+    let times = |service: &str| {
+        let said = team.ok(&format!("ctl exec app/{service} -- busybox stat -c %Y /site/icon /site/page /motd"));
+        Vec::from_iter(said.lines().map(|line| line.parse::<u64>().expect("seconds")))
+    };
+    team.write("compose.yaml", &project("app", &[on("early", 0)]));
+    team.ok("mkdir site; echo A | tee site/icon site/page motd; ctl apply");
+    let first = times("early");
+
+    team.write("compose.yaml", &project("app", &[on("early", 0), on("late", 1)]));
+    team.ok("echo B >site/page; ctl apply");
+    let second = times("late");
+    assert_eq!(times("early"), second);
+    assert!(second[0] == first[0] && second[1] > first[1] && second[2] == first[2], "{first:?} {second:?}");
+
+    team.ok("cp -r . ../clone; cd ../clone; touch -d 2001-01-01 site/* motd; ctl plan --exit-code; ctl apply");
+    team.ok("echo A >site/page; echo B >motd; ctl apply --expect-release 2");
+    let third = times("late");
+    assert!(third[0] == first[0] && third[1] > second[1] && third[2] > second[2], "{second:?} {third:?}");
 }
 
 #[test]
