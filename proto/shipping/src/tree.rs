@@ -24,11 +24,21 @@ pub struct Tree {
     root: PathBuf,
     /// By relative path. One without metadata is an empty directory that anyone may write to.
     entries: Vec<(PathBuf, Option<Metadata>)>,
+    /// Replaces the owner and mode of the top entry.
+    top: Option<Ownership>,
     /// Of all files together.
     pub bytes: u64,
     pub files: usize,
     /// The links that lead out of it.
     pub outward_links: Vec<PathBuf>,
+}
+
+/// The owner and mode of a directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Ownership {
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
 }
 
 /// Which attributes of the files an archive keeps.
@@ -82,6 +92,12 @@ impl Tree {
         Tree { entries: vec![(PathBuf::new(), None)], ..Tree::default() }
     }
 
+    /// Gives the top entry this owner and mode, if any.
+    #[must_use]
+    pub fn owned(self, top: Option<Ownership>) -> Tree {
+        Tree { top, ..self }
+    }
+
     /// A directory that has only this file, since a volume cannot be a file.
     #[must_use]
     pub fn within_directory(mut self) -> Tree {
@@ -132,6 +148,11 @@ impl Tree {
         for (path, metadata) in &self.entries {
             let (name, whole) = (Path::new(ROOT).iter().chain(path).collect::<PathBuf>(), self.on_disk(path));
             let mut header = header(metadata.as_ref(), keep);
+            if let Some(top) = self.top.filter(|_| path.as_os_str().is_empty()) {
+                header.set_uid(top.uid.into());
+                header.set_gid(top.gid.into());
+                header.set_mode(top.mode);
+            }
             let appended = match metadata {
                 Some(link) if link.is_symlink() => archive.append_link(&mut header, name, fs::read_link(&whole)?),
                 Some(file) if file.is_file() => File::open(&whole)

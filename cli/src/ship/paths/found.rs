@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use compose::Loaded;
 use proto::spec::{MountSource, is_file};
+use shipping::platform::attributes;
+use shipping::tree::Ownership;
 
 /// Files that only keep an empty directory in Git, or that macOS leaves behind.
 const PLACEHOLDERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".placeholder", ".DS_Store"];
@@ -74,6 +76,12 @@ fn kind(path: &Path, must_exist: bool) -> Kind {
         Ok(_) if DATA_ENDINGS.iter().any(|ending| path.to_string_lossy().ends_with(ending)) => Kind::DataFile,
         Ok(_) => Kind::File,
     }
+}
+
+/// Only on Linux do a path's owner and mode mean something to a container; Docker Desktop lets every user in.
+pub fn ownership(path: &Path) -> Option<Ownership> {
+    let found = attributes(&std::fs::metadata(path).ok().filter(|_| cfg!(target_os = "linux"))?);
+    Some(Ownership { uid: found.uid, gid: found.gid, mode: found.mode & 0o1777 })
 }
 
 /// An absolute path as seen from the project's directory.

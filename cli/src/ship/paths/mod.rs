@@ -10,6 +10,7 @@ pub mod found;
 mod left_data;
 pub mod mapping;
 mod mounts;
+mod owner;
 mod times;
 
 use std::collections::BTreeMap;
@@ -65,7 +66,7 @@ impl Paths {
         for mapping in paths.mappings.clone() {
             let key = &mapping.path.key;
             let was_volume = paths.directories.get(key).is_some_and(|known| known.mode.is_volume());
-            let (action, detail) = paths.prepare(session, shipment, &mapping)?;
+            let (action, detail) = paths.prepare(session, shipment, loaded, &mapping)?;
             let volume =
                 paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
             if let Some(volume) = volume.filter(|volume| loaded.spec.volumes.contains_key(volume)) {
@@ -106,6 +107,7 @@ impl Paths {
         &mut self,
         session: &mut Session,
         shipment: Shipment<'_>,
+        loaded: &compose::Loaded,
         mapping: &Mapping,
     ) -> Result<(&'static str, String), Failure> {
         let (key, is_file) = (&mapping.path.key, matches!(mapping.path.kind, Kind::File | Kind::DataFile));
@@ -160,20 +162,28 @@ impl Paths {
                 (Directory { fingerprint, path, ..Directory::of(DirectoryMode::Fill) }, ("fill", detail))
             }
             Decision::Becomes(DirectoryMode::Empty) | Decision::StartsEmpty | Decision::Ask => {
-                self.prepare_empty(mapping)?
+                self.prepare_empty(loaded, mapping)?
             }
         };
         self.directories.insert(key.clone(), directory);
         Ok(report)
     }
 
-    fn prepare_empty(&mut self, mapping: &Mapping) -> Result<(Directory, (&'static str, String)), Failure> {
+    fn prepare_empty(
+        &mut self,
+        loaded: &compose::Loaded,
+        mapping: &Mapping,
+    ) -> Result<(Directory, (&'static str, String)), Failure> {
         let key = &mapping.path.key;
         if matches!(mapping.path.kind, Kind::File | Kind::DataFile) && mapping.decision != Decision::Ask {
             return Err(Failure::usage(format!("{key} is a file, so it cannot become an empty volume"))
                 .hint(format!("use {}", command!("--directory {}=fill", key))));
         }
-        self.trees.insert(key.clone(), Tree::empty().with_directories(&self.below(mapping, |_| true)));
+        let ownership = owner::of_volume(loaded, &mapping.path);
+        let owned = ownership
+            .map(|top| format!(", with the owner {}:{} and the mode {:o}", top.uid, top.gid, top.mode))
+            .unwrap_or_default();
+        self.trees.insert(key.clone(), Tree::empty().owned(ownership).with_directories(&self.below(mapping, |_| true)));
         // Whoever has said `empty` knows that this machine's copy is another.
         let fingerprint = if mapping.decision == Decision::StartsEmpty { NO_CONTENT.to_owned() } else { String::new() };
         let report = match mapping.decision {
@@ -185,7 +195,10 @@ impl Paths {
                     command!("--directory {}=send", key)
                 ),
             ),
-            _ => ("empty", format!("becomes the volume {}, which starts empty", Directory::volume_key(key, false))),
+            _ => (
+                "empty",
+                format!("becomes the volume {}, which starts empty{owned}", Directory::volume_key(key, false)),
+            ),
         };
         Ok((Directory { fingerprint, ..Directory::of(DirectoryMode::Empty) }, report))
     }

@@ -128,6 +128,20 @@ fn a_directory_on_the_node_itself_stays_where_it_is() {
 }
 
 #[test]
+fn an_empty_volume_gets_the_owner_of_its_directory_and_locks_nobody_out() {
+    let team = Team::with_nodes(1, EngineKind::Installed);
+    let db = service("db", IDLE, "    user: '70:71'\n    volumes: ['./tables:/tables', './cloned:/cloned']\n");
+    team.write("compose.yaml", &project("app", &[db]));
+    team.ok("mkdir -m 750 tables cloned; chown 70:72 tables; ctl apply");
+    let owner = || team.ok("ctl exec app/db -- busybox stat -c '%u:%g %a' /tables");
+    assert_eq!(owner(), "70:72 750");
+    team.ok("ctl exec app/db -- sh -c 'busybox chmod 700 /tables && echo >/cloned/file'");
+
+    team.ok("chown 5:5 tables; ctl plan --exit-code; ctl delete project app; ctl apply");
+    assert_eq!(owner(), "70:72 700", "an existing volume stays as it is, even an empty one");
+}
+
+#[test]
 fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
     let team = Team::with_nodes(1, EngineKind::Installed);
     let write = |services: &[(&str, &str)]| {
