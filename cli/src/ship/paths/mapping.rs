@@ -34,7 +34,7 @@ impl Mapping {
     }
 }
 
-/// Only a plan leaves a `Decision::Ask`.
+/// A `Decision::Ask` is left where nobody has answered.
 pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Result<Vec<Mapping>, Failure> {
     let (cluster, paths) = (shipment.cluster, found::all(loaded));
     let answers = answers(shipment, loaded, &paths)?;
@@ -42,7 +42,7 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
     // A directory that is no longer mounted itself may still hold the data of one below it.
     let mut holders: BTreeMap<PathBuf, (String, DirectoryMode)> =
         remembered.iter().map(|(key, known)| (found::absolute(&loaded.dir, key), (key.clone(), known.mode))).collect();
-    let (mut mappings, mut open) = (Vec::new(), Vec::new());
+    let (mut mappings, mut may_ask) = (Vec::new(), shipment.purpose == Purpose::Apply);
     for path in paths {
         let above = path.absolute.ancestors().skip(1).find_map(|parent| {
             let (key, mode) = holders.get(parent).filter(|(_, mode)| *mode != DirectoryMode::Send)?;
@@ -75,17 +75,16 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
         if decision == Decision::Ask {
             let for_all =
                 shipment.args.directories.iter().rev().find_map(|(path, mode)| path.is_none().then_some(*mode));
-            let asked =
-                || (shipment.purpose == Purpose::Apply && open.is_empty()).then(|| ask(session, &path)).flatten();
+            let asked = || may_ask.then(|| ask(session, &path)).flatten();
             decision = for_all.or_else(asked).map_or(Decision::Ask, Decision::Becomes);
-            open.extend((decision == Decision::Ask).then(|| path.key.clone()));
+            may_ask &= decision != Decision::Ask;
         }
         let inside = above.filter(|_| decision == Decision::Inside).map(|(key, _, within)| (key, within));
         let mapping = Mapping { path, decision, inside };
         holders.extend(mapping.mode().map(|mode| (mapping.path.absolute.clone(), (mapping.path.key.clone(), mode))));
         mappings.push(mapping);
     }
-    if open.is_empty() || shipment.purpose == Purpose::Plan { Ok(mappings) } else { Err(unanswered(&open)) }
+    Ok(mappings)
 }
 
 fn answers(
@@ -110,38 +109,57 @@ fn answers(
     checked.collect()
 }
 
-const CHOICES: [&str; 3] = [
-    "send   for configuration: upload it with every release; changes made by containers are lost",
-    "fill   for initial data: copy it into a new volume, once",
-    "empty  for local-only data: start with an empty volume",
-];
+/// The modes that work for a path with content, from a machine that is no node.
+pub fn modes(path: &RelativePath) -> &'static [&'static str] {
+    match path.kind {
+        Kind::File | Kind::DataFile => &["send", "fill"],
+        _ if path.leads_to.is_some() || std::fs::read_dir(&path.absolute).is_err() => &["empty"],
+        _ => &["send", "fill", "empty"],
+    }
+}
+
+/// A line for each mode that works for one of the paths.
+fn choices(paths: &[&RelativePath]) -> Vec<String> {
+    let all = [
+        ("send", "for configuration: upload it with every release; changes made by containers are lost"),
+        ("fill", "for initial data: copy it into a new volume, once"),
+        ("empty", "for local-only data: start with an empty volume"),
+    ];
+    let line = |(mode, purpose): (&str, &str)| {
+        let unfit = Vec::from_iter(paths.iter().filter(|path| !modes(path).contains(&mode)).map(|path| &*path.key));
+        let except = if unfit.is_empty() { String::new() } else { format!(" (not for {})", unfit.join(", ")) };
+        (unfit.len() < paths.len()).then(|| format!("{mode:6} {purpose}{except}"))
+    };
+    all.into_iter().filter_map(line).collect()
+}
 
 fn ask(session: &mut Session, path: &RelativePath) -> Option<DirectoryMode> {
-    let choices = &CHOICES[..if path.kind == Kind::DataFile { 2 } else { 3 }];
     session.terminal.can_ask.then(|| {
         session
             .terminal
             .say(&format!("{} has content, and containers can write to it. How should it be deployed?", path.key))
     })?;
-    choices.iter().for_each(|choice| session.terminal.say(&format!("  {choice}")));
+    choices(&[path]).iter().for_each(|choice| session.terminal.say(&format!("  {choice}")));
     loop {
         let answer = session.ask("The cluster remembers your answer:")?;
-        let chosen = choices
-            .iter()
-            .filter_map(|choice| choice.split(' ').next())
-            .find(|word| !answer.is_empty() && word.starts_with(&answer));
-        if let Some(word) = chosen {
+        if let Some(word) = modes(path).iter().find(|word| !answer.is_empty() && word.starts_with(&answer)) {
             return word.parse().ok();
         }
     }
 }
 
-fn unanswered(keys: &[String]) -> Failure {
+/// The refusal of the paths that have no mode yet, if there are any.
+pub fn unanswered(mappings: &[Mapping]) -> Option<Failure> {
+    let open = Vec::from_iter(mappings.iter().filter(|one| one.decision == Decision::Ask).map(|one| &one.path));
+    if open.is_empty() {
+        return None;
+    }
+    let keys = Vec::from_iter(open.iter().map(|path| path.key.as_str()));
     let flags = CommandLine::from_iter(keys.iter().map(|key| command!("--directory {}=MODE", key)));
     let message =
         format!("you must choose how to deploy the content of {}, which containers can write to", keys.join(", "));
-    Failure::refused(message).lines(CHOICES.map(str::to_owned)).hint(format!(
+    Some(Failure::refused(message).lines(choices(&open)).hint(format!(
         "add {flags}, where MODE is one of the listed modes; the cluster remembers your choice. \
              Nothing was applied"
-    ))
+    )))
 }

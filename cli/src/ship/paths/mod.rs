@@ -60,13 +60,21 @@ impl Paths {
     /// Decides and checks everything, and sends nothing.
     pub fn decide(session: &mut Session, shipment: Shipment<'_>, loaded: &compose::Loaded) -> Result<Paths, Failure> {
         let mappings = mapping::all(session, shipment, loaded)?;
+        let mut failures =
+            Vec::from_iter(mapping::unanswered(&mappings).filter(|_| shipment.purpose == Purpose::Apply));
         let directories =
             shipment.cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
         let mut paths = Paths { mappings, directories, trees: BTreeMap::new(), reports: Vec::new() };
         for mapping in paths.mappings.clone() {
             let key = &mapping.path.key;
             let was_volume = paths.directories.get(key).is_some_and(|known| known.mode.is_volume());
-            let (action, detail) = paths.prepare(session, shipment, loaded, &mapping)?;
+            let (action, detail) = match paths.prepare(session, shipment, loaded, &mapping) {
+                Ok(report) => report,
+                Err(failure) => {
+                    failures.push(failure);
+                    continue;
+                }
+            };
             let volume =
                 paths.directories.get(key).filter(|known| known.mode.is_volume()).map(|known| known.volume(key));
             if let Some(volume) = volume.filter(|volume| loaded.spec.volumes.contains_key(volume)) {
@@ -81,10 +89,11 @@ impl Paths {
                          `{volume}` in the services' `volumes`; its data is kept"
                     ));
                 }
-                return Err(failure.hint("if the volume is meant for other data, rename it in the Compose file"));
+                failures.push(failure.hint("if the volume is meant for other data, rename it in the Compose file"));
             }
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
+        refuse_all(failures)?;
         let rewritten = paths.rewritten(&loaded.spec);
         left_data::refuse(shipment, &paths.mappings, loaded, &rewritten)?;
         // The nodes need not keep the first content of a volume that is no longer mounted.
@@ -191,8 +200,9 @@ impl Paths {
                 "undecided",
                 format!(
                     "has content and is writable; choose a mode when `ctl apply` prompts you, or pass \
-                     {}, fill or empty",
-                    command!("--directory {}=send", key)
+                     {} with one of: {}",
+                    command!("--directory {}=MODE", key),
+                    mapping::modes(&mapping.path).join(", ")
                 ),
             ),
             _ => (
@@ -342,6 +352,19 @@ impl Paths {
 
 /// The fingerprint of a directory that was empty or missing.
 const NO_CONTENT: &str = "empty";
+
+/// One error with all of the failures, and the exit code of the first.
+fn refuse_all(mut failures: Vec<Failure>) -> Result<(), Failure> {
+    let [first, _, ..] = &failures[..] else { return failures.pop().map_or(Ok(()), Err) };
+    let mut all = Failure::new(first.exit, "several relative paths cannot be deployed; nothing was applied");
+    for mut failure in failures {
+        all.detail.push(failure.message.replace("; nothing was applied", ""));
+        all.detail.extend(failure.detail.iter().map(|line| format!("  {line}")));
+        failure.hints.retain(|hint| !all.hints.contains(hint));
+        all.hints.append(&mut failure.hints);
+    }
+    Err(all)
+}
 
 fn stays_on_host(directory: &Directory) -> (&'static str, String) {
     let place = if directory.node.is_empty() {

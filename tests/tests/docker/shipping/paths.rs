@@ -142,6 +142,21 @@ fn an_empty_volume_gets_the_owner_of_its_directory_and_locks_nobody_out() {
 }
 
 #[test]
+fn one_refusal_names_every_path_and_the_offered_modes_work() {
+    let team = Team::with_nodes(1, EngineKind::Installed);
+    let mounts = "    volumes: ['./notes.sqlite:/notes', './one.ini:/one.ini', './two.ini:/two.ini']\n";
+    team.write("compose.yaml", &project("app", &[service("wiki", IDLE, mounts)]));
+    team.write("notes.sqlite", "rows");
+    for verb in ["plan", "apply"] {
+        let said = team.sh(&format!("ctl {verb} 2>&1")).out;
+        let words = ["./notes.sqlite=MODE", "fill", "./one.ini does not exist", "./two.ini does not exist"];
+        assert!(words.iter().all(|word| said.contains(word)) && !said.contains("empty"), "{said}");
+    }
+    team.ok("touch one.ini two.ini; ctl apply --directory ./notes.sqlite=fill");
+    assert_eq!(team.ok("ctl exec app/wiki -- busybox cat /notes"), "rows");
+}
+
+#[test]
 fn no_edit_of_the_mounts_takes_a_service_away_from_its_data() {
     let team = Team::with_nodes(1, EngineKind::Installed);
     let write = |services: &[(&str, &str)]| {
