@@ -20,7 +20,7 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
     }
     let client = &session.client().await?;
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
-    let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply };
+    let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply, take_over: false };
     let engine = LocalEngine::find(session, shipment).await;
     let is_pulled = |name: &ServiceName| {
         cluster.present(name, loaded.builds[name].tag()).is_some_and(|present| !present.image_digest.is_empty())

@@ -113,6 +113,11 @@ impl Deployment {
     pub fn here(&self) -> Option<&DeploymentNode> {
         self.nodes.iter().find(|node| node.is_here)
     }
+
+    /// Whether some node can mount a single file of a volume, or there are no nodes yet.
+    pub fn can_mount_subpaths(&self) -> bool {
+        self.nodes.is_empty() || self.nodes.iter().any(|node| node.features.contains(Ability::VolumeSubpath.feature()))
+    }
 }
 
 impl DeploymentNode {

@@ -39,4 +39,6 @@ pub struct Shipment<'a> {
     pub cluster: &'a Deployment,
     pub args: &'a ShipArgs,
     pub purpose: Purpose,
+    /// The project is taken over from Docker Compose.
+    pub take_over: bool,
 }

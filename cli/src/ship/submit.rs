@@ -72,7 +72,7 @@ pub async fn prepare(
 ) -> Result<Prepared, Failure> {
     session.terminal.notes(&loaded.notices);
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
-    let shipment = Shipment { client, cluster, args, purpose };
+    let shipment = Shipment { client, cluster, args, purpose, take_over };
     check_fields_are_known(client, cluster, &loaded.spec).await?;
     let mut obstacles = Obstacles::default();
     obstacles.check(check_files_fit(cluster, loaded));

@@ -25,6 +25,8 @@ pub struct Situation<'a> {
     /// ctl runs on a node.
     pub is_on_node: bool,
     pub is_written: bool,
+    /// Compose has run the project here, and it may go on mounting host paths.
+    pub keeps_files: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,8 +46,18 @@ pub enum Decision {
 }
 
 pub fn decide(kind: Kind, situation: &Situation<'_>) -> Decision {
-    let Situation { answer, remembered, deployed, volume, inside, is_inside_new, has_moved, is_on_node, is_written } =
-        *situation;
+    let Situation {
+        answer,
+        remembered,
+        deployed,
+        volume,
+        inside,
+        is_inside_new,
+        has_moved,
+        is_on_node,
+        is_written,
+        keeps_files,
+    } = *situation;
     let is_file = matches!(kind, Kind::File | Kind::DataFile);
     let has_content = is_file || kind == Kind::Directory;
     let as_it_is = |volume| Decision::Keep(remembered.filter(|known| known.mode.is_volume()).unwrap_or(volume).clone());
@@ -74,6 +86,7 @@ pub fn decide(kind: Kind, situation: &Situation<'_>) -> Decision {
         _ if inside.is_some_and(|mode| mode != DirectoryMode::Empty || !is_file) => Decision::Inside,
         _ => match kind {
             Kind::Special if is_on_node => Decision::Becomes(DirectoryMode::Host),
+            Kind::File if keeps_files && is_written => Decision::Becomes(DirectoryMode::Host),
             Kind::File | Kind::MissingFile | Kind::Special => Decision::ReadOnly,
             _ if !is_written => Decision::ReadOnly,
             Kind::EmptyDirectory | Kind::Directory | Kind::DataFile if is_on_node => {
@@ -101,6 +114,7 @@ mod tests {
         inside: None,
         is_on_node: false,
         is_written: true,
+        keeps_files: false,
     };
 
     #[test]
@@ -108,6 +122,9 @@ mod tests {
         let (read, on_node) = (Situation::default(), Situation { is_on_node: true, ..WRITTEN });
         for (kind, situation, expected) in [
             (Kind::File, &WRITTEN, ReadOnly),
+            (Kind::File, &on_node, ReadOnly),
+            (Kind::File, &Situation { keeps_files: true, ..on_node }, Becomes(Host)),
+            (Kind::File, &Situation { keeps_files: true, is_written: false, ..on_node }, ReadOnly),
             (Kind::Directory, &read, ReadOnly),
             (Kind::Missing, &WRITTEN, StartsEmpty),
             (Kind::EmptyDirectory, &WRITTEN, StartsEmpty),

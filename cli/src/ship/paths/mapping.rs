@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use compose::Loaded;
 use proto::command;
 use proto::hint::CommandLine;
+use proto::needs::Permission;
 use proto::spec::DirectoryMode;
 
 use super::decide::{Decision, Situation, decide};
@@ -70,6 +71,7 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
             }),
             is_on_node: cluster.here().is_some(),
             is_written: path.is_written,
+            keeps_files: shipment.take_over && may_mount_here(shipment),
         };
         let mut decision = decide(path.kind, &situation);
         if decision == Decision::Ask {
@@ -85,6 +87,14 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
         mappings.push(mapping);
     }
     Ok(mappings)
+}
+
+/// Whether the project can mount paths of this node, or its admin grants that with `--allow`.
+fn may_mount_here(shipment: Shipment<'_>) -> bool {
+    let (cluster, needed) = (shipment.cluster, Permission::HostPaths);
+    let is_given = cluster.is_admin && shipment.args.allow.contains(&needed);
+    let policy = cluster.here().map(|node| node.policy());
+    policy.is_some_and(|policy| policy.allows(needed, &cluster.granted) || is_given && policy.delegates(needed))
 }
 
 fn answers(

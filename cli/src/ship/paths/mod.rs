@@ -132,7 +132,14 @@ impl Paths {
                 }
                 (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, mapping)?)
             }
-            Decision::Keep(known) if known.mode == DirectoryMode::Host => (known.clone(), stays_on_host(known)),
+            Decision::Keep(known) if known.mode == DirectoryMode::Host => {
+                let (action, mut detail) = stays_on_host(known);
+                if mapping.path.kind == Kind::File {
+                    detail
+                        .push_str("; `ctl apply` does not deploy edits, so edit the file there and run `ctl restart`");
+                }
+                (known.clone(), (action, detail))
+            }
             Decision::Keep(known) => {
                 let (name, cluster) = (known.volume(key), shipment.cluster);
                 if cluster.volumes.contains(&name) && !cluster.is_mounted(&name) {
@@ -157,9 +164,19 @@ impl Paths {
                     .cluster
                     .here()
                     .ok_or_else(|| away().hint("in the Compose file, use the absolute path on the node"))?;
+                if shipment.take_over && mapping.path.kind == Kind::File && mapping.path.is_written {
+                    session.terminal.notes([format!(
+                        "{key} stays a writable file on {}, so `ctl apply` will not upload changes to it",
+                        node.name
+                    )]);
+                }
                 let path = mapping.path.absolute.to_string_lossy().into_owned();
                 let directory = Directory { path, node: node.name.clone(), ..Directory::of(DirectoryMode::Host) };
                 (directory.clone(), stays_on_host(&directory))
+            }
+            Decision::Becomes(DirectoryMode::Fill) if is_file && !shipment.cluster.can_mount_subpaths() => {
+                let why = format!("{key} is a file, so `fill` needs Docker 26 or later, which no node has");
+                return Err(Failure::refused(why).hint("upgrade Docker, or mount the file's directory instead"));
             }
             Decision::Becomes(DirectoryMode::Fill) => {
                 let tree = self.list(session, mapping)?;
@@ -238,10 +255,25 @@ impl Paths {
         }
         let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
-            (_, true) => format!(
-                "is uploaded ({}) and mounted read-only; {} makes it writable",
+            (_, true) if shipment.take_over => {
+                session.terminal.notes([format!(
+                    "{key} is writable under Docker Compose, but becomes read-only. If a container writes to it, \
+                     add {} to this or a later `ctl apply`, in the project's directory on Compose's host",
+                    command!("--directory {}=host --allow host-paths", key)
+                )]);
+                format!("is uploaded ({}) and mounted read-only", contents(&tree))
+            }
+            (_, true) if !shipment.cluster.can_mount_subpaths() => format!(
+                "is uploaded ({}) and mounted read-only; {} gives each task a temporary copy to write to. With \
+                 Docker 26 or later, `fill` keeps what is written",
                 contents(&tree),
                 command!("--directory {}=send", key)
+            ),
+            (_, true) => format!(
+                "is uploaded ({}) and mounted read-only; {} makes it writable and keeps what is written, and `send` \
+                 gives each task a temporary copy to write to",
+                contents(&tree),
+                command!("--directory {}=fill", key)
             ),
             (_, false) => format!("is uploaded with the release: {}", contents(&tree)),
         };

@@ -4,6 +4,7 @@ use tests::docker::cluster::Cluster;
 use tests::docker::dev::{project, service};
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::laptop::IDLE;
+use tests::docker::quorum::eventually;
 use tests::docker::team::Team;
 
 #[test]
@@ -152,8 +153,28 @@ fn one_refusal_names_every_path_and_the_offered_modes_work() {
         let words = ["./notes.sqlite=MODE", "fill", "./one.ini does not exist", "./two.ini does not exist"];
         assert!(words.iter().all(|word| said.contains(word)) && !said.contains("empty"), "{said}");
     }
-    team.ok("touch one.ini two.ini; ctl apply --directory ./notes.sqlite=fill");
+    let said = team.says("touch one.ini two.ini; ctl apply --directory ./notes.sqlite=fill");
+    assert!(said.contains("--directory ./one.ini=fill makes it writable"), "{said}");
+    team.ok("ctl apply --directory ./one.ini=fill; ctl exec app/wiki -- sh -c 'echo saved >/one.ini'");
+    team.ok("ctl restart app/wiki");
+    assert_eq!(team.ok("ctl exec app/wiki -- busybox cat /one.ini"), "saved");
     assert_eq!(team.ok("ctl exec app/wiki -- busybox cat /notes"), "rows");
+}
+
+#[test]
+fn a_take_over_keeps_a_file_writable() {
+    let team = Team::with_nodes(1, EngineKind::Installed);
+    let node = team.server();
+    let wiki = service("wiki", IDLE, "    volumes: ['./prefs.ini:/prefs.ini', './count:/count']\n");
+    node.write("compose.yaml", &project("app", &[wiki]));
+    node.ok("echo old | tee prefs.ini count; docker-compose up -d");
+    eventually("the node reports Compose's container", || node.sh("ctl plan --take-over").exit == 0);
+    let unpermitted = node.ok("ctl plan --take-over 2>&1");
+    assert!(unpermitted.contains("--directory ./prefs.ini=host --allow host-paths"), "{unpermitted}");
+
+    node.ok("ctl apply --take-over --allow host-paths");
+    node.ok("ctl exec app/wiki -- sh -c 'echo new >>/prefs.ini && echo 1 >/count'; ctl plan --exit-code");
+    assert_eq!(node.ok("cat prefs.ini count"), "old\nnew\n1");
 }
 
 #[test]
