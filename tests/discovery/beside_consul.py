@@ -61,6 +61,8 @@ def call(host: str, method: str, path: str, body: object = None) -> object:
     connection = http.client.HTTPConnection(host, 8500, timeout=30)
     connection.request(method, f"/v1/{path}", json.dumps(body) if body else None)
     response = connection.getresponse()
+    if response.status == 404:
+        return response.status, bool(response.read()), "Content-Type" in response.headers
     if response.status != 200 or method == "PUT":
         return response.status
     value = json.load(response)

@@ -121,10 +121,13 @@ impl Connection {
     async fn respond(&self, request: http::Request<Incoming>) -> Response<Full<Bytes>> {
         let outcome = async { self.answer_when_due(&read(request, self.shared.started.elapsed()).await?).await }.await;
         let (answer, index) = outcome.unwrap_or_else(|refusal| (refused(self.api, refusal), 1));
+        let has_type = self.api != DiscoveryApi::Consul || !answer.body.is_empty();
         let mut response = Response::new(Full::from(answer.body));
         *response.status_mut() = answer.status;
         let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
+        if has_type {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(answer.content_type));
+        }
         if self.api == DiscoveryApi::Consul {
             headers.insert("x-consul-index", index.into());
             headers.insert("x-consul-knownleader", HeaderValue::from_static("true"));

@@ -45,8 +45,8 @@ fn read(caller: &Caller, request: &Request, path: &[&str]) -> Result<Answer, Ref
         ["agent", "services"] => agent::services(caller),
         ["agent", "service", id] => agent::service(caller, id),
         ["agent", "checks"] => Ok(agent::checks(caller)),
-        // Spring looks for its configuration at each start, and goes on if there is none.
-        ["kv", ..] => Ok(Refusal::not_found(not_offered(path).message).into()),
+        // Spring looks for its configuration at each start, and goes on if there is none. It would decode a body.
+        ["kv", ..] => Ok(Refusal::not_found("").into()),
         _ => Err(not_offered(path)),
     }
 }

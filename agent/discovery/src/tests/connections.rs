@@ -108,3 +108,16 @@ async fn a_client_that_has_closed_its_side_is_answered_at_once() {
     waiting.shutdown().await.unwrap();
     assert!(answer(waiting).await.contains("10.0.0.2"));
 }
+
+#[tokio::test]
+async fn as_in_consul_a_missing_key_has_no_body_and_a_missing_service_has_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), 1).await;
+    for (path, has_body) in [("kv/a", false), ("kv/a/?recurse", false), ("kv/a?keys", false), ("agent/service/a", true)]
+    {
+        let text = answer(send(&server, 3, &format!("GET /v1/{path}"), "").await).await;
+        let (head, body) = text.split_once("\r\n\r\n").unwrap();
+        assert!(head.starts_with("HTTP/1.1 404") && head.contains("X-Consul-Index"), "{text}");
+        assert_eq!([!body.is_empty(), head.contains("Content-Type")], [has_body; 2], "{text}");
+    }
+}
