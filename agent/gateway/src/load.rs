@@ -89,10 +89,12 @@ impl Drop for InFlight {
 }
 
 impl Attempt<'_> {
-    pub fn answered<B>(self, response: &Response<B>) {
+    pub fn answered<B>(mut self, response: &Response<B>) {
         let grpc = response.headers().get("grpc-status");
         if response.status().is_server_error() || grpc.is_some_and(|code| GRPC_FAILURES.iter().any(|bad| code == bad)) {
             self.failed();
+        } else {
+            self.count(response.status().is_client_error());
         }
     }
 
@@ -108,20 +110,21 @@ impl Attempt<'_> {
 
     pub fn still_waits(&mut self) {
         if self.began.is_some_and(|began| began.elapsed() >= OVERDUE) {
-            self.count_time();
+            self.count(false);
         }
     }
 
-    fn count_time(&mut self) {
+    fn count(&mut self, is_client_error: bool) {
         if let Some(began) = self.began.take() {
             let answers = &mut self.counters.0.own().load.answers[usize::from(self.is_new)];
             answers.count_success(began.elapsed().as_millis() as u64);
+            answers.client_errors += u64::from(is_client_error);
         }
     }
 }
 
 impl Drop for Attempt<'_> {
     fn drop(&mut self) {
-        self.count_time();
+        self.count(false);
     }
 }

@@ -24,9 +24,9 @@ use super::model::{
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES, INVENTORIES,
-    ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS,
-    SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    ALERTS, CLIENT_ERRORS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
+    INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING,
+    SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -284,6 +284,7 @@ impl Command {
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { .. } => CONSOLE,
+            Command::StepLoad { steps } if steps.iter().any(|(_, step)| step.has_client_errors()) => CLIENT_ERRORS,
             Command::StepLoad { .. } | Command::SteerRollout { how: Steer::Promote { .. } | Steer::Abort, .. } => {
                 SCALING
             }

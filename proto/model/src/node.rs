@@ -35,6 +35,8 @@ pub const FEATURE_ENCRYPT: &str = "encrypt";
 pub const FEATURE_GATEWAY_BUDGET: &str = "gateway-budget";
 /// The node reports the load of services, wakes sleeping ones, and splits requests between versions.
 pub const FEATURE_LOAD: &str = "load";
+/// Its gateway counts the 4xx responses of a canary update.
+pub const FEATURE_CLIENT_ERRORS: &str = "client-errors";
 /// The node sends logs, metrics and traces to exports.
 pub const FEATURE_EXPORT: &str = "export";
 /// The node answers clients of Consul, Eureka and Cloud Map.

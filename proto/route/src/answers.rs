@@ -11,6 +11,9 @@ pub struct Answers {
     /// Each attempt counts, also if a retry hid its failure from the client.
     pub total: u64,
     pub failed: u64,
+    /// Those with a 4xx status. They are among those that did not fail. Since State version 12.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub client_errors: u64,
     /// Those that did not fail, by the time until the response began: entry `i` has the times below 2^i ms.
     pub by_latency: Vec<u64>,
 }
@@ -30,6 +33,7 @@ impl Answers {
     pub fn add(&mut self, other: &Answers) {
         self.total = self.total.saturating_add(other.total);
         self.failed = self.failed.saturating_add(other.failed.min(other.total));
+        self.client_errors = self.client_errors.saturating_add(other.client_errors.min(other.total));
         if !other.by_latency.is_empty() {
             self.by_latency.resize(BUCKETS, 0);
         }
@@ -46,4 +50,8 @@ impl Answers {
     pub fn p95_ms(&self) -> u64 {
         (0..BUCKETS).map(|bucket| 1 << bucket).find(|ms| self.at_least(*ms) <= self.at_least(0) / 20).unwrap_or(1)
     }
+}
+
+fn is_zero(count: &u64) -> bool {
+    *count == 0
 }

@@ -19,7 +19,7 @@ mirror!(ScaleSpec {
     shrink_after_ms: same
 });
 mirror!(ScaleMetric { port: port, path: same, name: same, target: same });
-mirror!(CanarySpec { steps: same, each_ms: same, manual: same });
+mirror!(CanarySpec { steps: same, each_ms: same, manual: same, reject_4xx: same });
 mirror!(LoadPolicy { measures_cpu: same, metric: message_if, can_sleep: same, is_asleep: same, split: message_if });
 mirror!(TrafficSplit { round: same, percent: same, new_tasks: via(tasks_to, tasks_from) });
 mirror!(LoadReport { services: list, wake: list });
@@ -34,7 +34,7 @@ mirror!(ServiceLoad {
     new: part
 });
 mirror!(TaskLoad { task: same, cpu_millis: same, metric_millis: same, metric_problem: same });
-mirror!(Answers { total: same, failed: same, by_latency: same });
+mirror!(Answers { total: same, failed: same, client_errors: same, by_latency: same });
 
 fn tasks_to(tasks: &BTreeSet<TaskId>) -> Vec<u64> {
     tasks.iter().map(|task| task.0).collect()

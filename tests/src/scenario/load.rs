@@ -23,6 +23,8 @@ struct Traffic {
     /// Of the old and the new version: failures in percent, and the mean latency in milliseconds.
     failures: [u64; 2],
     latency: [u64; 2],
+    /// The 4xx responses, in percent.
+    client_errors: Option<[u64; 2]>,
     /// A node that is up, and sends no reports.
     mute: Option<NodeId>,
     seed: u64,
@@ -68,6 +70,7 @@ impl World {
                 "metric" => traffic.metric = Some(parse(value)?),
                 "rate" => traffic.rate = parse(value)?,
                 "failures" => traffic.failures = both(value)?,
+                "4xx" => traffic.client_errors = Some(both(value)?),
                 "latency" => traffic.latency = both(value)?,
                 "mute" => traffic.mute = Some(self.id(value)?),
                 "seed" => traffic.seed = parse(value)?,
@@ -109,6 +112,8 @@ impl World {
         for _ in 0..traffic.rate {
             let version = usize::from(rng.chance(u64::from(canary.percent) * 10));
             let answers = if version == 0 { &mut load.old } else { &mut load.new };
+            answers.client_errors +=
+                u64::from(traffic.client_errors.is_some_and(|share| rng.chance(share[version] * 10)));
             // One answer in twenty takes ten times as long.
             let latency = traffic.latency[version] * if rng.chance(50) { 10 } else { 1 };
             match rng.chance(traffic.failures[version] * 10) {

@@ -183,6 +183,7 @@ fn scale(text: &str) -> Result<ScaleSpec, String> {
 
 /// `PERCENT,...[,manual]`, of one minute each.
 fn canary(text: &str) -> Result<CanarySpec, String> {
+    let (reject_4xx, text) = (text.ends_with(",reject-4xx"), text.trim_end_matches(",reject-4xx"));
     let steps = text.trim_end_matches(",manual").split(',').map(parse).collect::<Result<_, _>>()?;
-    Ok(CanarySpec { steps, each_ms: 60_000, manual: text.ends_with(",manual") })
+    Ok(CanarySpec { steps, each_ms: 60_000, manual: text.ends_with(",manual"), reject_4xx })
 }

@@ -87,8 +87,9 @@ pub fn canary(cx: &mut Context<'_>, update: &mut Fields<'_>) -> Option<CanarySpe
     };
     let each_ms = keys.take("each").and_then(|f| cx.duration_ms(&f)).unwrap_or(CANARY_EACH_DEFAULT_MS);
     let manual = keys.take("promote").and_then(|f| is_manual(cx, &f)).unwrap_or_default();
+    let reject_4xx = keys.take("reject_4xx").and_then(|f| cx.boolean(&f)).unwrap_or_default();
     keys.finish(cx, &[]);
-    Some(CanarySpec { steps: steps?, each_ms, manual })
+    Some(CanarySpec { steps: steps?, each_ms, manual, reject_4xx })
 }
 
 fn steps(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Vec<u32>> {

@@ -6,7 +6,7 @@ use proto_model::load::{Answers, ServiceLoad};
 use proto_model::revision::{Revision, Time};
 use proto_model::task_state::Health;
 
-use super::comparison::{ANSWERS_MIN, Verdict, by_errors, by_latency, describe_errors};
+use super::comparison::{ANSWERS_MIN, Verdict, by_client_errors, by_errors, by_latency, describe_answers};
 use crate::model::{Canary, CanaryPhase, CanaryStep, Rollout, Service, Task};
 use crate::state::State;
 
@@ -60,11 +60,13 @@ impl CanaryWatch {
         // One pause for garbage collection makes many answers slow at once, so latency needs time as well as numbers.
         let has_latency = now.since_ms(self.warm_at) >= self.warm_at.since_ms(self.since);
         let latency = if has_latency { by_latency(&self.old, &self.new) } else { Verdict::NotWorse };
-        let lasts_ms = match (by_errors(&self.old, &self.new), latency) {
-            (Verdict::Worse(figures), _) | (_, Verdict::Worse(figures)) => {
+        let client_errors =
+            if canary.spec.reject_4xx { by_client_errors(&self.old, &self.new) } else { Verdict::NotWorse };
+        let lasts_ms = match (by_errors(&self.old, &self.new), latency, client_errors) {
+            (Verdict::Worse(figures), ..) | (_, Verdict::Worse(figures), _) | (.., Verdict::Worse(figures)) => {
                 return Some(CanaryStep::Reject { cause: format!("was rejected: {figures}") });
             }
-            (Verdict::NotWorse, Verdict::NotWorse) => each_ms,
+            (Verdict::NotWorse, Verdict::NotWorse, Verdict::NotWorse) => each_ms,
             _ => each_ms * PROLONGED_MAX,
         };
         (may_pass && now.since_ms(self.since) >= lasts_ms)
@@ -72,18 +74,22 @@ impl CanaryWatch {
     }
 
     fn result(&self, canary: &Canary) -> String {
-        let figures = describe_errors(&self.old, &self.new);
+        let figures = describe_answers(&self.old, &self.new);
         match self.old.total.min(self.new.total) {
             _ if canary.percent == 0 => {
                 "passed: the new tasks stayed healthy (this step gives them no share of the requests)".to_owned()
             }
+            _ if matches!(by_client_errors(&self.old, &self.new), Verdict::Worse(_)) => format!(
+                "passed, but the new version returned far more 4xx responses: {figures}. To roll such a release back, \
+                 set `reject_4xx: true` under `canary` or `blue_green`"
+            ),
             ..ANSWERS_MIN => format!("passed on health checks alone, with too few requests to compare: {figures}"),
             _ => format!("passed: {figures}"),
         }
     }
 
     pub(super) fn describe(&self, canary: &Canary, now: Time) -> Option<String> {
-        let (lasted, figures) = (age(now.since_ms(self.since)), describe_errors(&self.old, &self.new));
+        let (lasted, figures) = (age(now.since_ms(self.since)), describe_answers(&self.old, &self.new));
         (self.round == canary.round && canary.percent > 0).then(|| format!("in the last {lasted}, {figures}"))
     }
 }

@@ -30,13 +30,27 @@ pub enum Verdict {
     Worse(String),
 }
 
-/// A version that fails most requests does not pass merely because the old one has had too few to compare.
 pub fn by_errors(old: &Answers, new: &Answers) -> Verdict {
-    if old.total < ANSWERS_MIN && old.failed == 0 && new.failed >= (ANSWERS_MIN / 2).max(new.total / 2) {
-        return Verdict::Worse(describe_errors(old, new));
+    by_bad_answers([old.failed, old.total], [new.failed, new.total], || describe_errors(old, new))
+}
+
+/// Clients cause some 4xx responses on any version, so less than twice the old version's rate is not judged.
+pub(super) fn by_client_errors(old: &Answers, new: &Answers) -> Verdict {
+    let rate = |answers: &Answers| answers.client_errors as f64 / answers.total.max(1) as f64;
+    if rate(new) < 2.0 * rate(old) {
+        return Verdict::NotWorse;
     }
-    match verdict([old.failed, old.total], [new.failed, new.total], || describe_errors(old, new)) {
-        Verdict::NotWorse if old.failed == 0 && new.failed > new.total / 2 => Verdict::Doubtful,
+    by_bad_answers([old.client_errors, old.total], [new.client_errors, new.total], || describe_client_errors(old, new))
+}
+
+/// A version with mostly bad answers does not pass merely because the old one has had too few to compare.
+fn by_bad_answers(old: [u64; 2], new: [u64; 2], figures: impl Fn() -> String) -> Verdict {
+    let [[old_bad, old_all], [new_bad, new_all]] = [old, new];
+    if old_all < ANSWERS_MIN && old_bad == 0 && new_bad >= (ANSWERS_MIN / 2).max(new_all / 2) {
+        return Verdict::Worse(figures());
+    }
+    match verdict(old, new, figures) {
+        Verdict::NotWorse if old_bad == 0 && new_bad > new_all / 2 => Verdict::Doubtful,
         verdict => verdict,
     }
 }
@@ -51,7 +65,19 @@ pub fn by_latency(old: &Answers, new: &Answers) -> Verdict {
     verdict(old, new, || figures(&format!("took {} or longer", span(slow_ms)), old, new))
 }
 
-pub(super) fn describe_errors(old: &Answers, new: &Answers) -> String {
+/// The failures, and the 4xx responses if there were any.
+pub(super) fn describe_answers(old: &Answers, new: &Answers) -> String {
+    match old.client_errors.max(new.client_errors) {
+        0 => describe_errors(old, new),
+        _ => format!("{}; {}", describe_errors(old, new), describe_client_errors(old, new)),
+    }
+}
+
+fn describe_client_errors(old: &Answers, new: &Answers) -> String {
+    figures("got a 4xx status", [old.client_errors, old.total], [new.client_errors, new.total])
+}
+
+fn describe_errors(old: &Answers, new: &Answers) -> String {
     figures("failed", [old.failed, old.total], [new.failed, new.total])
 }
 

@@ -14,6 +14,7 @@ mod canary;
 pub mod comparison;
 mod readings;
 
+use proto_model::compat::versions::CLIENT_ERRORS;
 use proto_model::id::{NodeId, ServiceKey};
 use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
 use proto_model::revision::Time;
@@ -45,7 +46,11 @@ impl Observer {
         let used = report.services.iter().filter(|load| load.is_used).map(|load| &load.service);
         let is_asleep = |key: &&ServiceKey| state.service(key).is_some_and(|service| service.is_asleep());
         self.to_wake.extend(used.chain(&report.wake).filter(is_asleep).cloned());
-        for load in report.services {
+        for mut load in report.services {
+            // The answers enter the log as a baseline, which older servers must be able to read.
+            if state.version() < CLIENT_ERRORS {
+                (load.old.client_errors, load.new.client_errors) = (0, 0);
+            }
             if let Some(watch) = self.canaries.get_mut(&load.service) {
                 watch.report(&load, now);
             }

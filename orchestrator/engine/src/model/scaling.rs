@@ -89,6 +89,13 @@ pub enum CanaryStep {
     },
 }
 
+impl LoadStep {
+    pub(crate) fn has_client_errors(&self) -> bool {
+        let LoadStep::Canary { step, .. } = self else { return false };
+        matches!(step, CanaryStep::Begin { baseline } | CanaryStep::Pass { baseline, .. } if baseline.client_errors > 0)
+    }
+}
+
 impl Canary {
     /// The share that the present step has, or will have.
     pub fn step_percent(&self) -> u32 {

@@ -38,7 +38,7 @@ fn release(image: &str) -> Command {
     let service = ServiceSpec {
         container: ContainerSpec { image: image.to_owned(), ..ContainerSpec::default() }.into(),
         scale: Some(ScaleSpec { min: 1, max: 2, cpu_millis: Some(700), ..ScaleSpec::default() }),
-        canary: Some(CanarySpec { steps: vec![0, 100], each_ms: 60_000, manual: true }),
+        canary: Some(CanarySpec { steps: vec![0, 100], each_ms: 60_000, manual: true, reject_4xx: false }),
         ..ServiceSpec::default()
     };
     let (services, (volumes, networks, directories, copies)) = ([(web().service, service)].into(), Default::default());
@@ -47,7 +47,7 @@ fn release(image: &str) -> Command {
 }
 
 fn commands() -> Vec<(&'static str, Command)> {
-    let baseline = Answers { total: 3, failed: 1, by_latency: vec![0, 2] };
+    let baseline = Answers { total: 3, failed: 1, client_errors: 0, by_latency: vec![0, 2] };
     let canary = |step| LoadStep::Canary { round: Revision(1), step };
     let steps = [
         LoadStep::Scale { from: 1, to: 2, cause: "load".to_owned() },

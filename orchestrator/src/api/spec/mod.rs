@@ -56,6 +56,7 @@ pub(super) fn admit(
         notices.extend(copies::notices::of(state, &spec));
         notices.extend(schedules::without_node(&spec, state));
         notices.extend(scaling::notice(&spec, state));
+        notices.extend(scaling::ignored_keys(&spec, state));
         notices.extend(discovery::notice(&spec, state));
     }
     if !wait_for_capacity {

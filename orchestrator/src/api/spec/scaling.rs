@@ -1,7 +1,7 @@
 //! Checks canary updates and autoscaling for problems that a Compose file does not show.
 
 use proto::id::{ServiceKey, ServiceName};
-use proto::node::FEATURE_LOAD;
+use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD};
 use proto::spec::{ProjectSpec, ServiceSpec};
 
 use crate::engine::State;
@@ -20,6 +20,17 @@ pub(super) fn check(spec: &ProjectSpec, state: &State) -> Vec<FieldProblem> {
 pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
     let (why, _) = spec.services.values().find(|service| service.scale.is_some()).and_then(|_| old_agent(state))?;
     Some(format!("{why}, so no service scales down automatically until you upgrade the agent"))
+}
+
+/// Names a node whose gateway does not know a key that the project uses.
+pub(super) fn ignored_keys(spec: &ProjectSpec, state: &State) -> Vec<String> {
+    let rejects = spec.services.values().flat_map(|service| &service.canary).any(|canary| canary.reject_4xx);
+    let keys = [("reject_4xx", FEATURE_CLIENT_ERRORS, rejects)];
+    let notices = keys.into_iter().filter_map(|(key, feature, is_used)| {
+        let node = state.nodes().find(|node| is_used && node.is_up() && !node.info.features.contains(feature))?;
+        Some(format!("node {} ignores `{key}`; upgrade the agent there", node.info.hostname))
+    });
+    notices.collect()
 }
 
 fn old_agent(state: &State) -> Option<(String, String)> {

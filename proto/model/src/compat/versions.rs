@@ -79,6 +79,8 @@ pub const SLEEP_WITH_JOBS_AND_DATA: u32 = 12;
 pub const HOST_PATH_RETRIES: u32 = 12;
 /// An upload has the modification times of its files.
 pub const FILE_TIMES: u32 = 12;
+/// A canary update counts 4xx responses.
+pub const CLIENT_ERRORS: u32 = 12;
 /// A job's run with another command does not count as a run of the job.
 pub const OTHER_COMMANDS: u32 = 12;
 /// A volume's content has an identity, which its copies record. Nodes report their standby copies, and rollbacks bring

@@ -274,7 +274,7 @@ pub fn service() -> ServiceSpec {
         drain_fixed: true,
         job: Some(job()),
         scale: Some(scale()),
-        canary: Some(CanarySpec { steps: vec![10, 50], each_ms: 7, manual: true }),
+        canary: Some(CanarySpec { steps: vec![10, 50], each_ms: 7, manual: true, reject_4xx: true }),
         discovery: DiscoveryApi::ALL.into(),
         affinity: Affinity {
             beside: vec!["cache".parse().expect("a name")],

@@ -75,4 +75,7 @@ pub struct CanarySpec {
     pub each_ms: u64,
     /// Each step below 100 percent waits for `ctl rollout promote`.
     pub manual: bool,
+    /// Far more 4xx responses than the old version has reject the new one. Otherwise they are only pointed out.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reject_4xx: bool,
 }

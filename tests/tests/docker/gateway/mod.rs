@@ -9,6 +9,7 @@ mod clients;
 mod from_traefik;
 mod http2;
 mod labels;
+mod load;
 mod malformed;
 mod memory;
 mod named;

@@ -124,7 +124,7 @@ fn the_load_that_a_node_reports() {
 #[test]
 fn a_doubtful_canary_step_is_not_prolonged_for_ever() {
     let (mut cluster, mut observer, each_ms) = (Cluster::with_nodes(1), Observer::default(), 10_000);
-    let canary = Some(CanarySpec { steps: vec![50], each_ms, manual: false });
+    let canary = Some(CanarySpec { steps: vec![50], each_ms, manual: false, reject_4xx: false });
     for image in ["app:1", "app:2"] {
         cluster.accept(put_web(with_image(
             image,
@@ -136,7 +136,7 @@ fn a_doubtful_canary_step_is_not_prolonged_for_ever() {
     cluster.accept(Command::StepLoad { steps: begin });
     assert_eq!(observer.steps(&cluster.state, cluster.now), []);
     let round = cluster.state.service(&key("web")).unwrap().open_canary().unwrap().round.0;
-    let new = Answers { total: 3, failed: 2, by_latency: Vec::new() };
+    let new = Answers { total: 3, failed: 2, ..Answers::default() };
     report_load(&mut observer, &cluster, ServiceLoad { round, new, ..ServiceLoad::idle(key("web")) });
     cluster.pass(each_ms * PROLONGED_MAX - 1);
     assert_eq!(observer.steps(&cluster.state, cluster.now), []);

@@ -94,7 +94,7 @@ fn inventory(state: &State, node: NodeId, asked: BTreeSet<String>) -> Inventory 
 
 pub(super) fn answers(draw: &Draw<'_>) -> Answers {
     let by_latency = (0..draw.range(0, 20)).map(|_| draw.number(5)).collect();
-    Answers { total: draw.number(100), failed: draw.number(2), by_latency }
+    Answers { total: draw.number(100), failed: draw.number(2), client_errors: draw.number(2), by_latency }
 }
 
 pub(super) fn load(draw: &Draw<'_>, node: NodeId) -> LoadReport {

@@ -68,7 +68,12 @@ fn add(draw: &Draw<'_>, project: &mut ProjectSpec, kind: &str) {
             (spec.replicas, spec.routes) = (draw.range(1, 3) as u32, vec![route(draw, &project.name, kind)]);
             if is_new {
                 let steps = draw.one(&[vec![10, 50], vec![0, 100], vec![50]]);
-                spec.canary = Some(CanarySpec { steps, each_ms: draw.range(3_000, 60_000), manual: draw.flip() });
+                spec.canary = Some(CanarySpec {
+                    steps,
+                    each_ms: draw.range(3_000, 60_000),
+                    manual: draw.flip(),
+                    reject_4xx: draw.flip(),
+                });
                 spec.update.order = None;
             }
         }
