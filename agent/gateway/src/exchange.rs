@@ -20,6 +20,7 @@ use crate::content::Content;
 use crate::error_page::ErrorPage;
 use crate::forward::{self, Forwarding};
 use crate::middleware::RoutedRequest;
+use crate::monitor::{self, MonitorRequest};
 use crate::own_response;
 use crate::record::Record;
 use crate::request::{self, Origin};
@@ -92,10 +93,11 @@ async fn respond(
     if route.config.route.refused.is_some() {
         return Err(ErrorPage::REFUSED);
     }
-    let mut passed = 0;
+    let of_monitor = route.monitor.as_ref().and_then(|monitor| monitor.recognise(request.head, host, origin));
+    let (is_monitor, mut passed) = (of_monitor.is_some(), 0);
     let mut response = loop {
         let Some(step) = route.steps.get(passed) else {
-            break to_service(route, &mut request, body, record).await.unwrap_or_else(Response::from);
+            break to_service(route, &mut request, body, record, of_monitor).await.unwrap_or_else(Response::from);
         };
         match step.before(&mut request).await {
             Some(response) => break response,
@@ -104,6 +106,9 @@ async fn respond(
     };
     request.pass_cookies(response.headers_mut());
     route.steps[..passed].iter().rev().for_each(|step| step.after(&request, &mut response));
+    if is_monitor {
+        monitor::forbid_caching(&mut response);
+    }
     Ok(response)
 }
 
@@ -145,12 +150,17 @@ async fn to_service(
     request: &mut RoutedRequest<'_>,
     body: ClientBody,
     record: &mut Record,
+    mut of_monitor: Option<MonitorRequest<'_>>,
 ) -> Result<Response<Content>, ErrorPage> {
     let (head, config) = (&mut *request.head, &route.config.route);
     if config.port == 0 {
         return Err(if config.port_from_image { ErrorPage::NOT_READY } else { ErrorPage::NO_ROUTE });
     } else if body.size_hint().lower() > request.body_max {
         return Err(ErrorPage::LARGE_BODY);
+    }
+    let is_use = of_monitor.as_ref().is_none_or(MonitorRequest::follows_failure);
+    if !is_use && route.upstream.sleeps_undisturbed() {
+        return Ok(monitor::sleeping());
     }
     let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| head.headers.contains_key(UPGRADE));
     let is_grpc = head.version == Version::HTTP_2 && head.headers.get(CONTENT_TYPE).is_some_and(is_grpc);
@@ -172,8 +182,11 @@ async fn to_service(
         },
         idle_timeout: route.idle_timeout,
         sticky: config.sticky_cookie.as_deref().map(|cookie| (cookie, request.origin.is_https)),
+        is_use,
     };
+    of_monitor.iter_mut().for_each(MonitorRequest::begin);
     let mut response = forward::send(&forwarding, head, body).await?;
+    of_monitor.into_iter().for_each(|asked| asked.answered(response.status()));
     if let Content::Task(_, lease) = response.body() {
         record.set_task(lease.backend.address);
     }

@@ -36,6 +36,8 @@ pub struct Forwarding<'a> {
     pub idle_timeout: Duration,
     /// The cookie's name, and whether it is for HTTPS only.
     pub sticky: Option<(&'a str, bool)>,
+    /// Otherwise the request is not counted, and has a connection of its own: one in the pool keeps a service awake.
+    pub is_use: bool,
 }
 
 enum Failure {
@@ -48,12 +50,14 @@ enum Failure {
 pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> Result<Response<Content>, ErrorPage> {
     let (upload, sticky) = (body.upload(), how.sticky.and_then(|(name, _)| cookie(head, name)));
     let can_repeat = upload.is_none() && head.method.is_idempotent();
-    let (mut search, mut sends, _in_flight) = (Search::default(), 0, how.upstream.begin_request());
+    let _in_flight = if how.is_use { how.upstream.begin_request() } else { None };
+    let (mut search, mut sends) = (Search::default(), 0);
     loop {
         let backend = search.next(how.upstream, sticky).await?;
         let mut attempt = how.upstream.begin_attempt(&backend);
         // Where one idle connection was dead, others may be.
-        let mut sender = if sends == 0 { backend.idle_connection(how.protocol, can_repeat) } else { None };
+        let mut sender =
+            if sends == 0 && how.is_use { backend.idle_connection(how.protocol, can_repeat) } else { None };
         let is_new = sender.is_none();
         if is_new {
             sender = Box::pin(backend.new_connection(how.protocol)).await;
@@ -74,7 +78,10 @@ pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> 
         }
         attempt.into_iter().for_each(|attempt| count(attempt, &answer, is_new));
         body = match answer {
-            Ok(response) => return finish(how, response, sticky, Lease { backend, sender: Some(sender), _in_flight }),
+            Ok(response) => {
+                let lease = Lease { backend, sender: Some(sender), is_pooled: how.is_use, _in_flight };
+                return finish(how, response, sticky, lease);
+            }
             Err(Failure::Final(page)) => return Err(page),
             Err(Failure::NotSent(body)) if sends < SENDS_MAX => body,
             Err(Failure::Unanswered) if sends < SENDS_MAX && can_repeat => RequestBody::default(),

@@ -9,7 +9,7 @@
 //! From the top down. A module imports only those that are named after it.
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
-//!    `own_response`.
+//!    `monitor`, `own_response`.
 //! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
 //! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
@@ -46,6 +46,7 @@ mod lock;
 mod memory;
 mod metrics;
 mod middleware;
+mod monitor;
 mod own_response;
 mod proxy_protocol;
 mod rate_limit;

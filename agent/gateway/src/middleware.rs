@@ -254,6 +254,7 @@ impl AuthService {
             protocol: Protocol { is_simple: true, ..Protocol::default() },
             idle_timeout: AUTH_WITHIN,
             sticky: None,
+            is_use: true,
         };
         let answer = forward::send(&how, &question, RequestBody::default()).await;
         let answer =

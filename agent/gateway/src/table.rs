@@ -21,6 +21,7 @@ use crate::certificate::certified_key;
 use crate::config::{GatewayConfig, RouteConfig};
 use crate::limits::{IDLE_TIMEOUT, ROUTING_STEPS_MAX};
 use crate::middleware::Step;
+use crate::monitor::Monitor;
 use crate::trace::Tracer;
 use crate::upstream::Upstream;
 
@@ -65,10 +66,11 @@ pub struct ServedRoute {
     pub steps: Vec<Step>,
     pub upstream: Arc<Upstream>,
     pub idle_timeout: Duration,
+    pub monitor: Option<Monitor>,
     rule: Rule,
     claims: Vec<String>,
     footprint: Footprint,
-    /// The states of the rule's patterns: of those for the path, and of those for headers.
+    /// The states of both rules' patterns: of those for the path, and of those for headers.
     states: [usize; 2],
     /// Its service, and those of forward auth.
     upstreams: Vec<(String, u16)>,
@@ -144,9 +146,11 @@ impl RouteTable {
 
     fn compile(&mut self, config: &RouteConfig, before: &RouteTable) -> Result<ServedRoute, String> {
         let (route, rule, mut upstreams) = (&config.route, config.route.check()?, Vec::new());
-        let footprint = Footprint::of(&rule, &route.middlewares)?;
+        let monitor = route.monitor_rule()?;
+        let footprint = Footprint::of(&rule, monitor.as_ref(), &route.middlewares)?;
         let mut states = [0; 2];
-        for matcher in rule.patterns().into_iter().filter(|matcher| !matches!(matcher, Rule::HostRegexp(_))) {
+        let matchers = monitor.iter().chain([&rule]).flat_map(Rule::patterns);
+        for matcher in matchers.filter(|matcher| !matches!(matcher, Rule::HostRegexp(_))) {
             states[usize::from(matches!(matcher, Rule::HeaderRegexp(..)))] += matcher.pattern().map_or(0, states_of);
         }
         let mut upstream = |service: &str, port| {
@@ -160,6 +164,7 @@ impl RouteTable {
             steps: steps.collect::<Result<_, _>>()?,
             upstream: upstream(&config.service, route.port),
             idle_timeout: route.idle_timeout_ms.map_or(IDLE_TIMEOUT, Duration::from_millis),
+            monitor: monitor.map(Monitor::new),
             claims: rule.claims(),
             rule,
             footprint,

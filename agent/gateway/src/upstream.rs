@@ -56,6 +56,8 @@ pub struct Upstream {
     pub held: Semaphore,
     is_metered: AtomicBool,
     is_split: AtomicBool,
+    /// A request has tried to wake the service, and it still sleeps.
+    is_called: AtomicBool,
 }
 
 /// One worker's copy of the backends.
@@ -117,11 +119,12 @@ pub enum HttpSender {
 }
 
 /// A connection that one request has to itself, also with HTTP/2: a stalled stream cannot hold up another client's.
-/// Only those to servers are shared. Returns to the pool when it is dropped.
+/// Only those to servers are shared. Returns to the pool when it is dropped, if `is_pooled`.
 #[derive(Debug)]
 pub struct Lease {
     pub backend: Arc<Backend>,
     pub sender: Option<Sender>,
+    pub is_pooled: bool,
     pub _in_flight: Option<InFlight>,
 }
 
@@ -138,6 +141,7 @@ impl Upstream {
             held: Semaphore::new(HELD_MAX),
             is_metered,
             is_split,
+            is_called: AtomicBool::new(false),
         }
     }
 
@@ -162,6 +166,7 @@ impl Upstream {
             backend.is_removed.store(true, Relaxed);
             backend.pool.all().for_each(|mut pool| pool.idle.clear());
         }
+        self.is_called.fetch_and(endpoints.wake.is_some(), Relaxed);
         *current = (endpoints, backends);
     }
 
@@ -217,8 +222,13 @@ impl Upstream {
 
     /// Has the service woken, if it sleeps.
     pub fn wake(&self) {
-        let signal = locked(&self.endpoints).0.wake.clone();
+        let signal = locked(&self.endpoints).0.wake.clone().inspect(|_| self.is_called.store(true, Relaxed));
         signal.iter().for_each(|signal| signal.0());
+    }
+
+    /// Whether it sleeps because nobody has asked for it, and not because it cannot be woken.
+    pub fn sleeps_undisturbed(&self) -> bool {
+        locked(&self.endpoints).0.wake.is_some() && !self.is_called.load(Relaxed)
     }
 
     /// The number of ready tasks, and how long to wait for one that accepts.
@@ -367,7 +377,8 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.direct_mut().into_iter().for_each(DirectConnection::skip_received);
         let idle = &mut self.backend.pool.own().idle;
-        if let Some(sender) = self.sender.take().filter(|s| !s.is_closed() && !self.backend.is_removed.load(Relaxed)) {
+        let is_wanted = self.is_pooled && !self.backend.is_removed.load(Relaxed);
+        if let Some(sender) = self.sender.take().filter(|sender| is_wanted && !sender.is_closed()) {
             idle.drain(..usize::from(idle.len() >= IDLE_MAX));
             idle.push((sender, Instant::now()));
         }

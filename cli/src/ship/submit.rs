@@ -165,10 +165,14 @@ pub fn open_paths(reports: &[PathReport]) -> impl Iterator<Item = String> {
 async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &ProjectSpec) -> Result<(), Failure> {
     let has_some = !spec.copies.is_empty() || spec.services.values().any(|service| service.job.is_some());
     let has_discovery = spec.services.values().any(|service| !service.discovery.is_empty());
+    let has_gateway_keys = spec.services.values().any(|service| {
+        service.canary.iter().any(|canary| canary.reject_4xx) || service.routes.iter().any(|r| r.monitor.is_some())
+    });
     // Early builds of 0.3.0 lack them too, which only an admin's call can tell.
     let lacks_11 = (has_some || has_discovery)
         && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none());
     let what = match spec.version() {
+        Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",
         _ if lacks_11 && has_some => "jobs, standby copies and backups",
         _ if lacks_11 => "`x-wherry.discovery`",
         Some(CONTENTS..) if cluster.state_version < CONTENTS => "`backup.exclude` and `backup.test`",

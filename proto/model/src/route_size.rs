@@ -28,6 +28,7 @@ pub(crate) fn encoded_bytes(route: &Route) -> usize {
         + usize::from(route.backend_tls)
         + number(route.from_labels)
         + number(route.port_from_image)
+        + route.monitor.as_ref().map_or(0, |rule| 1 + delimited(rule.len()))
         + route.idle_timeout_ms.map_or(0, varint)
 }
 

@@ -29,7 +29,7 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    pub fn of(rule: &Rule, middlewares: &[Middleware]) -> Result<Footprint, String> {
+    pub fn of(rule: &Rule, monitor: Option<&Rule>, middlewares: &[Middleware]) -> Result<Footprint, String> {
         check_headers(middlewares)?;
         let patterns = middlewares.iter().filter_map(|middleware| match middleware {
             Middleware::Redirect(Redirect { pattern, .. }) | Middleware::RewritePath(RewritePath { pattern, .. }) => {
@@ -38,10 +38,10 @@ impl Footprint {
             _ => None,
         });
         let pattern_bytes: usize = patterns.map(|pattern| bytes_of(&pattern)).sum();
+        let matchers = monitor.into_iter().chain([rule]).flat_map(Rule::patterns);
         let claims = rule.claims();
         Ok(Footprint {
-            pattern_bytes: pattern_bytes
-                + rule.patterns().into_iter().filter_map(Rule::pattern).map(bytes_of).sum::<usize>(),
+            pattern_bytes: pattern_bytes + matchers.filter_map(Rule::pattern).map(bytes_of).sum::<usize>(),
             hosts: claims.len(),
             wide_routes: usize::from(!claims.iter().all(|claim| is_one_host(claim))),
         })

@@ -61,6 +61,10 @@ pub struct Route {
     pub sticky_cookie: Option<String>,
     /// How long a request may make no progress; `None` is the gateway's default.
     pub idle_timeout_ms: Option<u64>,
+    /// A [`Rule`] for the requests of uptime monitors, which neither wake the service nor keep it awake. Since State
+    /// version 12.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub monitor: Option<String>,
     /// The version of the PROXY header sent on passed-through connections; 0 sends none.
     pub proxy_protocol: u32,
     /// Secrets that together hold a certificate chain and its key as PEM. Empty: the cluster gets a certificate.
@@ -120,6 +124,7 @@ impl Route {
     /// Checks everything that does not depend on other routes.
     pub fn check(&self) -> Result<Rule, String> {
         let rule: Rule = self.rule.parse()?;
+        self.monitor_rule()?;
         self.middlewares.iter().try_for_each(Middleware::check)?;
         self.domains.iter().try_for_each(|name| rule::host_name(name).map(drop))?;
         check_entrypoints(&self.entrypoints)?;
@@ -148,6 +153,7 @@ impl Route {
                     && (reads_http
                         || self.h2c
                         || self.backend_tls
+                        || self.monitor.is_some()
                         || self.sticky_cookie.is_some()
                         || self.idle_timeout_ms.is_some()),
                 "TLS passthrough sees only the host and the client's address, so remove the route's HTTP \
@@ -159,6 +165,10 @@ impl Route {
             ),
         ];
         faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
+    }
+
+    pub fn monitor_rule(&self) -> Result<Option<Rule>, String> {
+        self.monitor.as_deref().map(str::parse).transpose().map_err(|why| format!("`monitor`: {why}"))
     }
 
     /// Whether it has a setting that the agents of version 0.2.0 ignore, to its harm.
@@ -240,7 +250,7 @@ impl Route {
 pub fn memory_of(routes: impl Iterator<Item: Deref<Target = Route>>) -> Result<usize, String> {
     let mut sum = Footprint::default();
     for (rule, route) in routes.filter_map(|route| Some((route.rule.parse::<Rule>().ok()?, route))) {
-        sum.add(Footprint::of(&rule, &route.middlewares)?)?;
+        sum.add(Footprint::of(&rule, route.monitor_rule().unwrap_or_default().as_ref(), &route.middlewares)?)?;
     }
     Ok(sum.bytes())
 }

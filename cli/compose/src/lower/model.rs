@@ -50,6 +50,8 @@ pub struct Service {
     pub ports: Vec<(PortSpec, Mark)>,
     /// Where each dependency is written.
     pub dependencies: BTreeMap<ServiceName, Mark>,
+    /// The rule of `scale.monitor`. It becomes a part of each route, once those from labels are known.
+    pub monitor: Option<(String, Mark)>,
     pub restart_at: Option<Mark>,
     pub container_name_at: Option<Mark>,
     /// Resolved once all services are converted.
@@ -74,6 +76,7 @@ impl Service {
             spec,
             build,
             ports: Vec::new(),
+            monitor: None,
             restart_at: Some(at),
             container_name_at: None,
             volumes_from: Vec::new(),

@@ -4,20 +4,26 @@
 
 use proto_model::id::ServiceName;
 use proto_model::limits::REPLICAS_MAX;
+use proto_model::route::RouteScheme;
+use proto_model::route::rule::Rule;
 use proto_model::spec::{
     Affinity, BLUE_GREEN_STEPS, CANARY_EACH_DEFAULT_MS, CanarySpec, ProjectSpec, ScaleMetric, ScaleSpec,
     scaling_problems,
 };
 
 use super::Declared;
+use super::model::Service;
 use crate::context::{Context, Field, Fields};
-use crate::tree::Value;
+use crate::tree::{Mark, Value};
 use crate::words;
 
 const STEPS_DEFAULT: [u32; 2] = [10, 50];
 const CPU_LIKE_PERCENT_MILLIS: u64 = 20_000;
 
-pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<ScaleSpec> {
+/// The rule of `scale.monitor`, and where it is written.
+type Monitor = (String, Mark);
+
+pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(ScaleSpec, Option<Monitor>)> {
     let known_problems = cx.problem_count();
     let mut keys = cx.map(field)?;
     let max = keys.take("max").and_then(|f| cx.count(&f, REPLICAS_MAX));
@@ -30,6 +36,7 @@ pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<ScaleSpec> {
         idle_ms: keys.take("idle").and_then(|f| cx.duration_ms(&f)),
         shrink_after_ms: keys.take("shrink_after").and_then(|f| cx.duration_ms(&f)),
     };
+    let monitor = keys.take("monitor").and_then(|f| monitor(cx, &f, &scale));
     keys.finish(
         cx,
         &[("memory", "scale by `cpu`, `requests` or `metric` instead: adding replicas rarely reduces memory usage")],
@@ -43,7 +50,30 @@ pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<ScaleSpec> {
             format!("`{}.cpu` is a number of cores, not a percentage; for 70% of one core, write 0.7", field.path),
         );
     }
-    (cx.problem_count() == known_problems).then_some(scale)
+    (cx.problem_count() == known_problems).then_some((scale, monitor))
+}
+
+fn monitor(cx: &mut Context<'_>, field: &Field<'_>, scale: &ScaleSpec) -> Option<Monitor> {
+    if scale.min > 0 {
+        let message = format!("`{}` applies only to a service that can scale to zero (`min: 0`)", field.path);
+        cx.problem(field.at, message, "write `min: 0`, or remove `monitor`");
+    }
+    cx.word(field, "a rule such as HeaderRegexp(`User-Agent`, `Uptime-Kuma`) or Path(`/healthz`)", |scalar| {
+        scalar.text.parse::<Rule>().map(|_| (scalar.text.to_string(), field.at))
+    })
+}
+
+pub fn add_monitor(cx: &mut Context<'_>, service: &mut Service) {
+    let Some((rule, at)) = service.monitor.take() else { return };
+    let mut routes = service.spec.routes.iter_mut().filter(|route| route.scheme != RouteScheme::Passthrough).peekable();
+    if routes.peek().is_none() {
+        let message = format!(
+            "`services.{}.x-wherry.scale.monitor` needs a route whose requests the gateway can read",
+            service.name
+        );
+        cx.problem(at, message, "add a route without TLS passthrough under `x-wherry.http`, or remove `monitor`");
+    }
+    routes.for_each(|route| route.monitor = Some(rule.clone()));
 }
 
 fn metric(cx: &mut Context<'_>, field: &Field<'_>) -> Option<ScaleMetric> {

@@ -47,7 +47,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
     if let Some(field) = &own.update {
         update::own(cx, field, &mut deploy.updates);
     }
-    let scale = own.scale.and_then(|field| scaling::scale(cx, &field));
+    let (scale, monitor) = own.scale.and_then(|field| scaling::scale(cx, &field)).unzip();
     if let Some(scale) = scale.as_ref().filter(|_| deploy.replicas == 1) {
         deploy.replicas = scale.min.max(1);
     }
@@ -108,6 +108,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         build,
         ports,
         dependencies,
+        monitor: monitor.flatten(),
         restart_at,
         container_name_at,
         volumes_from,

@@ -5,6 +5,7 @@ use orchestrator_engine::{Command, Leases, Stamped, State, Steer, apply, reconci
 use proto::id::ServiceKey;
 use proto::load::Answers;
 use proto::revision::{Revision, Time, Wall};
+use proto::route::Route;
 use proto::spec::{CanarySpec, ContainerSpec, ProjectSpec, ScaleSpec, ServiceSpec};
 use proto::task_state::{Phase, TaskStatus};
 
@@ -65,4 +66,17 @@ fn commands() -> Vec<(&'static str, Command)> {
         ("promote-canary", Command::SteerRollout { service: web(), how: Steer::Promote { full: true } }),
         ("abort-canary", Command::SteerRollout { service: web(), how: Steer::Abort }),
     ]
+}
+
+/// With 4xx responses and a monitor, which version 12 brought.
+pub(super) fn commands_of_12() -> [(&'static str, Command); 2] {
+    let mut put = release("app:3");
+    let Command::PutProject { spec, .. } = &mut put else { unreachable!() };
+    let service = spec.services.get_mut(&web().service).unwrap();
+    service.canary.as_mut().unwrap().reject_4xx = true;
+    service.routes.push(Route { monitor: Some("Path(`/up`)".to_owned()), ..Route::default() });
+    let step = CanaryStep::Begin { baseline: Answers { total: 2, failed: 0, client_errors: 1, by_latency: vec![2] } };
+    let step = Command::StepLoad { steps: vec![(web(), LoadStep::Canary { round: Revision(1), step })] };
+    assert_eq!([put.version(), step.version()], [12; 2]);
+    [("put-monitored-project-12", put), ("step-load-12", step)]
 }

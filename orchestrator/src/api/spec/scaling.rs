@@ -1,7 +1,7 @@
 //! Checks canary updates and autoscaling for problems that a Compose file does not show.
 
 use proto::id::{ServiceKey, ServiceName};
-use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD};
+use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD, FEATURE_MONITORS};
 use proto::spec::{ProjectSpec, ServiceSpec};
 
 use crate::engine::State;
@@ -25,7 +25,8 @@ pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
 /// Names a node whose gateway does not know a key that the project uses.
 pub(super) fn ignored_keys(spec: &ProjectSpec, state: &State) -> Vec<String> {
     let rejects = spec.services.values().flat_map(|service| &service.canary).any(|canary| canary.reject_4xx);
-    let keys = [("reject_4xx", FEATURE_CLIENT_ERRORS, rejects)];
+    let monitors = spec.services.values().flat_map(|service| &service.routes).any(|route| route.monitor.is_some());
+    let keys = [("reject_4xx", FEATURE_CLIENT_ERRORS, rejects), ("scale.monitor", FEATURE_MONITORS, monitors)];
     let notices = keys.into_iter().filter_map(|(key, feature, is_used)| {
         let node = state.nodes().find(|node| is_used && node.is_up() && !node.info.features.contains(feature))?;
         Some(format!("node {} ignores `{key}`; upgrade the agent there", node.info.hostname))

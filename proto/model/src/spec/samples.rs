@@ -293,6 +293,7 @@ pub fn service() -> ServiceSpec {
             port_from_image: true,
             h2c: true,
             sticky_cookie: text("id"),
+            monitor: text("Path(`/up`)"),
             idle_timeout_ms: Some(9_000),
             proxy_protocol: 2,
             certificate: vec![crate::route::RouteSecret { name: "pem".into(), digest: "ab".repeat(32) }],

@@ -12,6 +12,8 @@ use crate::compat::versions::FILE_TIMES;
 const NAMES: u32 = 10;
 /// The version that brought the fields within routes that `ADDED` does not list.
 pub(super) const NEWER_ROUTES: u32 = 11;
+/// The version that brought the `monitor` of a route.
+const MONITORS: u32 = 12;
 pub(super) const UNLESS_STOPPED: u32 = 11;
 
 /// Fields by their path as written, with the version that brought them. `*` is any key of a map; lists add no segment.
@@ -69,6 +71,7 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
     let fields = ADDED.iter().filter(|(path, _)| written.as_ref().is_none_or(|spec| has_field(spec, path)));
     let mut names = spec.services.iter().flat_map(|(name, service)| service.depends_on.keys().chain([name]));
     let mut routes = spec.services.values().flat_map(|service| &service.routes);
+    let of_monitors = routes.clone().any(|route| route.monitor.is_some()).then_some(MONITORS);
     let of_routes = routes.any(|route| route.needs_state_11()).then_some(NEWER_ROUTES);
     let mounted = spec.services.values().flat_map(|service| service.container.uploads());
     let has_times = mounted.chain(spec.initial_contents()).any(|upload| !upload.times.is_empty());
@@ -77,6 +80,7 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
         .chain(names.any(|name| !name.is_plain()).then_some(NAMES))
         .chain(of_routes)
         .chain(has_times.then_some(FILE_TIMES))
+        .chain(of_monitors)
         .max()
 }
 
@@ -216,6 +220,14 @@ mod tests {
         assert_eq!(needed(&spec), Some(FILE_TIMES));
         spec.directories.values_mut().flat_map(|known| &mut known.seed).for_each(|seed| seed.times.clear());
         assert_eq!(needed(&spec), Some(11));
+    }
+
+    #[test]
+    fn a_monitor_needs_a_newer_version() {
+        let mut spec = samples().swap_remove(1);
+        let route = crate::route::Route { monitor: Some("Path(`/up`)".to_owned()), ..Default::default() };
+        spec.services.values_mut().next().expect("it has one").routes.push(route);
+        assert_eq!(needed(&spec), Some(MONITORS));
     }
 
     #[test]

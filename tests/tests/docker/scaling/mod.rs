@@ -17,8 +17,9 @@ const HEALTH: &str = "drain: 1s, health: {http: {port: 8080, path: /healthz}, in
 #[test]
 fn services_follow_their_load_and_sleep_without_it() {
     let cluster = start_servers(Cluster::wired(3, Engines::Mixed));
-    sleep::deploy(&cluster);
+    let monitor = sleep::deploy(&cluster);
     autoscaling::by_requests(&cluster);
+    sleep::a_monitor_lets_it_sleep(&cluster, monitor);
     sleep::each_way_wakes(&cluster);
     sleep::a_job_wakes_a_service_on_its_data(&cluster);
     let users = sleep::keep_using(&cluster);

@@ -15,8 +15,10 @@ use super::{HEALTH, route, says, status, until_ready};
 use crate::gateway::site::assert_has;
 
 const SLEEPS: &str = "scale: {min: 0, idle: 10s}";
+const MONITORED: &str = "scale: {min: 0, idle: 10s, monitor: 'Path(`/healthz`)'}";
 
-pub fn deploy(cluster: &Cluster) {
+/// Returns an uptime monitor, which must neither keep `routed` awake nor wake it.
+pub fn deploy(cluster: &Cluster) -> Clients {
     let hello = |name, keys: String| service(name, "exec /shop hello", &keys);
     let caller = |name, keys| {
         service(
@@ -26,7 +28,7 @@ pub fn deploy(cluster: &Cluster) {
         )
     };
     let services = [
-        hello("routed", format!("    x-wherry: {{{SLEEPS}, {}, {HEALTH}}}\n", route("night.test"))),
+        hello("routed", format!("    x-wherry: {{{MONITORED}, {}, {HEALTH}}}\n", route("night.test"))),
         hello("published", format!("    ports: ['8200:8080']\n    x-wherry: {{{SLEEPS}, {HEALTH}}}\n")),
         // Without a health check, it is ready before it listens.
         service("named", "sleep 2; exec /shop hello", &format!("    x-wherry: {{{SLEEPS}}}\n")),
@@ -45,6 +47,7 @@ pub fn deploy(cluster: &Cluster) {
         service("read", "cat /data/log", keys)
     );
     cluster.hosts[0].apply(&(project("night", &services) + &rest));
+    Clients::start(&cluster.switch, on_each_host(80), "night.test/healthz", 1, 500)
 }
 
 pub fn a_job_wakes_a_service_on_its_data(cluster: &Cluster) {
@@ -58,6 +61,12 @@ fn address(cluster: &Cluster, name: &str) -> SocketAddr {
 
 fn caller(cluster: &Cluster) -> Netns {
     cluster.hosts[1].task("night-caller-1").net
+}
+
+pub fn a_monitor_lets_it_sleep(cluster: &Cluster, monitor: Clients) {
+    until_ready(cluster, "night/routed", 0);
+    assert_eq!(monitor.share("The service is sleeping.", 3), 3);
+    assert_eq!(monitor.failures(), []);
 }
 
 pub fn each_way_wakes(cluster: &Cluster) {

@@ -16,6 +16,7 @@ use proto_model::route::{Entrypoints, FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route,
 use super::super::tree::{Mark, Node};
 use super::model::Service;
 use super::routes::known_ports;
+use super::scaling::add_monitor;
 use crate::context::{Context, Field};
 use options::{Label, Refusal};
 
@@ -64,6 +65,7 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
     traefik::read(&labelled, &mut findings);
     labelled.iter().enumerate().for_each(|(index, service)| others::read(index, service, &mut findings));
     settle(cx, findings, services);
+    services.iter_mut().for_each(|service| add_monitor(cx, service));
     let too_large = memory_of(services.iter().flat_map(|service| &service.spec.routes)).err();
     if let Some((why, first)) = too_large.zip(services.iter().find(|service| !service.spec.routes.is_empty())) {
         cx.problem(first.at, why, FEWER_PATTERNS);
