@@ -47,6 +47,8 @@ mod volume_list;
 mod volume_view;
 mod words;
 
+pub use spec::check_project;
+
 use proto::id::RequestId;
 use proto::v1;
 use proto::v1::control_server::Control;

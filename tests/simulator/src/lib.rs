@@ -5,6 +5,7 @@
 //! `sim::copies`: standby copies and backups, under restores, rollbacks, wiped disks and failovers.
 //! `sim::council`: several servers, the same way, with promises of their own.
 //! `sim::data`: volumes and host paths, under edits of the file and what happens on hosts.
+//! `sim::features`: generated projects that combine features, under faults and updates.
 //! `sim::jobs`: a schedule, under leaders that die and clocks that jump.
 
 pub mod invariants;

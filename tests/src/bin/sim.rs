@@ -1,5 +1,6 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers, of data and of copies, then all through that of a whole cluster, and last a share through that of commands.
+//! servers, of data and of copies, then all through those of a whole cluster and of features,
+//! and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
 
@@ -10,10 +11,11 @@ use tests::sim::commands::CommandWorld;
 use tests::sim::copies::CopyWorld;
 use tests::sim::council::Council;
 use tests::sim::data::DataWorld;
+use tests::sim::features::FeatureWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --copies | --commands] \
+const USAGE: &str = "sim [--council | --data | --copies | --features | --commands] \
     ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers, of data and of copies, too.
 const SHARE: u64 = 5;
@@ -31,6 +33,7 @@ struct Args {
     council: bool,
     data: bool,
     copies: bool,
+    features: bool,
     commands: bool,
 }
 
@@ -41,11 +44,13 @@ fn main() -> ExitCode {
             Some(seed) if args.data => one::<DataWorld>(seed, args.trace),
             Some(seed) if args.copies => one::<CopyWorld>(seed, args.trace),
             Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
+            Some(seed) if args.features => one::<FeatureWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
             None if args.copies => all::<CopyWorld>(&args, args.seeds),
             None if args.commands => all::<CommandWorld>(&args, args.seeds),
+            None if args.features => all::<FeatureWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -70,6 +75,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--council" => args.council = true,
             "--data" => args.data = true,
             "--copies" => args.copies = true,
+            "--features" => args.features = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -99,7 +105,8 @@ fn each_simulator(args: &Args) -> ExitCode {
     let is_kept = all::<Council>(args, share) == ExitCode::SUCCESS
         && all::<DataWorld>(args, share) == ExitCode::SUCCESS
         && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
-        && all::<World>(args, args.seeds) == ExitCode::SUCCESS;
+        && all::<World>(args, args.seeds) == ExitCode::SUCCESS
+        && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS;
     if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }
 }
 
@@ -111,7 +118,7 @@ fn all<W: Simulated>(args: &Args, count: u64) -> ExitCode {
     let summary = many::<W>(&seeds, args.threads, args.keep_going);
     println!("{summary}");
     for (seed, failure) in summary.broken.iter().filter(|_| args.keep_going) {
-        println!("seed {seed}: {}", failure.lines().next().unwrap_or_default());
+        println!("seed {seed}: {failure}");
     }
     if let Some((seed, _)) = summary.broken.first() {
         println!("{}", W::told(*seed));

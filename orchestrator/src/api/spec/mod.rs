@@ -49,9 +49,7 @@ pub(super) fn admit(
         problems.extend(unreadable(error));
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
-    problems.extend(schedules::check(&spec));
-    problems.extend(field_paths::located(&discovery::check(&spec, state, prune), field_paths::APPLY));
-    problems.extend(field_paths::located(&scaling::check(&spec, state), field_paths::APPLY));
+    problems.extend(check_project(&spec, state, prune));
     if problems.is_empty() {
         notices.extend(copies::notices::of(state, &spec));
         notices.extend(schedules::without_node(&spec, state));
@@ -88,6 +86,14 @@ pub(super) fn admit(
     }
     problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
+}
+
+/// What is wrong with the jobs, copies, discovery and scaling of a project, whoever applies it.
+pub fn check_project(spec: &ProjectSpec, state: &State, prune: bool) -> Vec<v1::FieldProblem> {
+    let mut problems = schedules::check(spec);
+    problems.extend(field_paths::located(&discovery::check(spec, state, prune), field_paths::APPLY));
+    problems.extend(field_paths::located(&scaling::check(spec, state), field_paths::APPLY));
+    problems
 }
 
 /// The routes of an earlier release may not fit the cluster any more.

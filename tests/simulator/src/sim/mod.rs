@@ -22,6 +22,7 @@ pub mod data;
 pub mod docker;
 pub mod end;
 pub mod event;
+pub mod features;
 pub mod image;
 pub mod jobs;
 pub mod leader;

@@ -7,6 +7,11 @@ use std::fmt;
 pub trait Kind: Copy + Ord + fmt::Debug + Send + 'static {
     /// All that can.
     fn all() -> impl Iterator<Item = Self>;
+
+    /// Whether a summary shows its count. It must happen in either case.
+    fn is_listed(self) -> bool {
+        true
+    }
 }
 
 /// How often each kind was seen to happen.
@@ -47,8 +52,9 @@ impl<T: Kind> Seen<T> {
 
 impl<T: Kind> fmt::Display for Seen<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let width = T::all().map(|trouble| format!("{trouble:?}").len()).max().unwrap_or(0);
-        for (at, trouble) in T::all().enumerate() {
+        let listed = || T::all().filter(|trouble| trouble.is_listed());
+        let width = listed().map(|trouble| format!("{trouble:?}").len()).max().unwrap_or(0);
+        for (at, trouble) in listed().enumerate() {
             let name = format!("{trouble:?}");
             write!(f, "{}{name:<width$} {:>9}", if at % 3 == 0 { "\n  " } else { "   " }, self.times(trouble))?;
         }

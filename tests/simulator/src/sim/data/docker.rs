@@ -5,6 +5,7 @@ use agent::engine::{Container, ContainerState};
 use proto::assignment::Assignment;
 use proto::inventory::{ForeignUser, Found, Inventory, is_path};
 use proto::revision::Wall;
+use proto::spec::MountSource;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::mounts::{self, Mounted};
@@ -63,8 +64,11 @@ impl Docker {
         }
         let name = names.iter().find(|name| self.containers.values().all(|c| c.shown.name != **name));
         let name = name.ok_or("its name is in use")?.clone();
-        let volumes: BTreeMap<String, String> =
+        let mut volumes: BTreeMap<String, String> =
             mounts.iter().filter(|m| !is_path(&m.name)).map(|m| (m.target.clone(), m.name.clone())).collect();
+        let anonymous = assignment.container.mounts.iter().filter(|mount| mount.source == MountSource::Anonymous);
+        let of_slot = || format!("{}-{}", assignment.service.service, assignment.slot);
+        volumes.extend(anonymous.map(|mount| (mount.target.clone(), of_slot())));
         for volume in volumes.values() {
             self.ensure(volume, DataCopy { labelled: true, project: project.to_string(), ..DataCopy::default() });
         }
@@ -96,9 +100,14 @@ impl Docker {
     }
 
     pub fn stop(&mut self, id: &str, wall: Wall) {
+        self.exit(id, 137, wall);
+    }
+
+    pub fn exit(&mut self, id: &str, code: i32, wall: Wall) {
         if let Some(container) = self.containers.get_mut(id).filter(|c| c.is_running()) {
             let started_at = container.shown.state.started_at();
-            let exit = Exit { started_at, finished_at: Some(wall), code: Some(137), ..Exit::default() };
+            let exit =
+                Exit { started_at, finished_at: Some(wall), code: Some(code), by_itself: code == 0, ..Exit::default() };
             container.shown.state = ContainerState::Exited(exit);
         }
     }

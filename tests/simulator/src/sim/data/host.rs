@@ -1,7 +1,9 @@
 //! A host and its agent. The decisions are the production engine's; this file restates the worker and `data_watch`.
 
-use agent::engine::health::ImageCheck;
-use agent::engine::{Action, Memory, Observed, Outcome, Removal, Step, StepFailure, data, diff, orphans};
+use agent::engine::health::{ImageCheck, Sample};
+use agent::engine::{
+    Action, Memory, Observed, Outcome, Removal, Step, StepFailure, data, diff, next_deadline, orphans,
+};
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::id::{NodeId, TaskId};
 use proto::inventory::Inventory;
@@ -91,6 +93,25 @@ impl Host {
         diff(set, &self.observed, &self.memory, now)
     }
 
+    pub fn next_deadline(&self, now: Time) -> Option<Time> {
+        next_deadline(self.set.as_ref()?, &self.observed, &self.memory, now)
+    }
+
+    /// The health check of each running task succeeds.
+    pub fn pass_checks(&mut self, now: Time) {
+        let Some(set) = &self.set else { return };
+        for task in set.tasks.keys() {
+            let incarnation = self.memory.task(*task).map_or(0, |known| known.status.incarnation);
+            self.memory.sample(
+                set,
+                *task,
+                incarnation,
+                &Sample { passed: true, counts: true, output: String::new() },
+                now,
+            );
+        }
+    }
+
     pub fn act(&mut self, action: Action, now: Time, wall: Wall) -> Option<Effect> {
         let set = self.set.clone()?;
         self.memory.begin(&set, &action, now);
@@ -122,7 +143,7 @@ impl Host {
     fn step(&mut self, assignment: &Assignment, step: Step, wall: Wall) -> (Outcome, Option<Effect>) {
         let refused = |why| Outcome::Failed(StepFailure::Refused(why));
         if matches!(step, Step::Prepare { .. } | Step::Start { .. })
-            && let Err(why) = self.check_data(assignment)
+            && let Err(why) = self.check_data(assignment).and_then(|()| self.check_namespace(assignment))
         {
             return (refused(why.clone()), Some(Effect::Blocked(why)));
         }
@@ -151,6 +172,16 @@ impl Host {
         let checks = data::checks(assignment, &BTreeMap::new());
         let names = checks.iter().map(|check| check.name.clone()).collect();
         data::verify(&checks, &self.docker.inventory(&names))
+    }
+
+    fn check_namespace(&self, assignment: &Assignment) -> Result<(), String> {
+        let Some(owner) = assignment.network_service() else { return Ok(()) };
+        let runs = self.docker.containers.values().any(|c| c.shown.service == owner && c.is_running());
+        if runs {
+            Ok(())
+        } else {
+            Err(format!("this service uses the network of `{}`, which is not running on this node", owner.service))
+        }
     }
 
     fn change_container(&mut self, step: &Step, wall: Wall) {
