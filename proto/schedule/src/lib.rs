@@ -10,6 +10,7 @@ mod error;
 mod pattern;
 #[cfg(test)]
 mod tests;
+mod words;
 
 use jiff::tz::{Offset, TimeZone};
 use jiff::{SignedDuration, Timestamp};
@@ -17,6 +18,7 @@ use std::ops::RangeInclusive;
 
 pub use error::{EXPRESSION_BYTES_MAX, ScheduleError, TIMEZONE_BYTES_MAX};
 use pattern::Pattern;
+pub use words::{MONTHS, WEEKDAYS};
 
 const YEAR_SECONDS: i64 = 366 * 86_400;
 const INTERVAL_SECONDS: RangeInclusive<i64> = 1..=10 * YEAR_SECONDS;
@@ -56,6 +58,14 @@ impl Schedule {
             Rule::Cron(pattern) => self.first_from(pattern, next_multiple(1_000)?)?,
         };
         next.as_millisecond().try_into().ok()
+    }
+
+    /// Such as `at 03:00 every Monday`, without the time zone.
+    pub fn in_words(&self) -> String {
+        match &self.rule {
+            Rule::Every { interval_ms } => words::of_interval(interval_ms / 1_000),
+            Rule::Cron(pattern) => words::of_pattern(pattern),
+        }
     }
 
     /// A time as the clocks of the schedule's zone show it, such as `2027-03-28 03:00 CEST`.

@@ -4,6 +4,8 @@ use jiff::civil::{Date, DateTime, Time};
 
 use crate::error::ScheduleError;
 
+/// Stands for `L` among the days of the month, which start at 1.
+pub(crate) const LAST_DAY: i8 = 0;
 const MONTH_NAMES: &[&str] = &["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const SECOND: Field = Field { name: "second", min: 0, max: 59, period: 60, names: &[] };
 const MINUTE: Field = Field { name: "minute", ..SECOND };
@@ -15,12 +17,12 @@ const WEEKDAY: Field =
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Pattern {
-    seconds: Values,
-    minutes: Values,
-    hours: Values,
-    days: Values,
-    months: Values,
-    weekdays: Values,
+    pub(crate) seconds: Values,
+    pub(crate) minutes: Values,
+    pub(crate) hours: Values,
+    pub(crate) days: Values,
+    pub(crate) months: Values,
+    pub(crate) weekdays: Values,
 }
 
 impl Pattern {
@@ -56,10 +58,15 @@ impl Pattern {
         first.filter(|first| *first < until)
     }
 
+    /// Whether a date must match its day of the month and its day of the week, and not just one of them.
+    pub(crate) fn needs_both_days(&self) -> bool {
+        self.days.is_wildcard || self.weekdays.is_wildcard
+    }
+
     fn matches(&self, date: Date) -> bool {
-        let (day, weekday) = (self.days.has(date.day()), self.weekdays.has(date.weekday().to_sunday_zero_offset()));
-        let needs_both = self.days.is_wildcard || self.weekdays.is_wildcard;
-        self.months.has(date.month()) && if needs_both { day && weekday } else { day || weekday }
+        let day = self.days.has(date.day()) || self.days.has(LAST_DAY) && date == date.last_of_month();
+        let weekday = self.weekdays.has(date.weekday().to_sunday_zero_offset());
+        self.months.has(date.month()) && if self.needs_both_days() { day && weekday } else { day || weekday }
     }
 
     fn first_time(&self, from: Time) -> Option<Time> {
@@ -74,18 +81,18 @@ impl Pattern {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Values {
+pub(crate) struct Values {
     bits: u64,
     /// Debian's cron looks only at the first character, so `*/2` is a wildcard too.
     is_wildcard: bool,
 }
 
 impl Values {
-    fn has(self, value: i8) -> bool {
+    pub(crate) fn has(self, value: i8) -> bool {
         (self.bits >> value) & 1 == 1
     }
 
-    fn starting_at(self, first: i8) -> impl Iterator<Item = i8> {
+    pub(crate) fn starting_at(self, first: i8) -> impl Iterator<Item = i8> {
         (first..60).filter(move |value| self.has(*value))
     }
 }
@@ -103,6 +110,10 @@ impl Field {
     fn parse(&self, text: &str) -> Result<Values, ScheduleError> {
         let mut bits = 0;
         for item in text.split(',') {
+            if self.name == DAY.name && item.eq_ignore_ascii_case("L") {
+                bits |= 1 << LAST_DAY;
+                continue;
+            }
             for value in self.item(item)? {
                 bits |= 1 << ((value - self.min) % self.period + self.min);
             }

@@ -40,6 +40,38 @@ fn seconds_come_first_and_intervals_count_from_the_epoch() {
 }
 
 #[test]
+fn l_is_the_last_day_of_each_month() {
+    fires("0 9 L * *", "", "2028-01-30T00:00Z", &["2028-01-31 09:00 UTC", "2028-02-29 09:00 UTC"]);
+    fires("0 0 15,l 2 *", "Asia/Tokyo", "2027-01-01T00:00Z", &["2027-02-15 00:00 JST", "2027-02-28 00:00 JST"]);
+}
+
+#[test]
+fn words_say_when_a_schedule_fires() {
+    for (expression, want) in [
+        ("@daily", "at 00:00 every day"),
+        ("@yearly", "at 00:00 on day 1 of January"),
+        ("@every 1h", "every hour"),
+        ("@every 1h30m", "every 90 minutes"),
+        ("* * * * * *", "every second"),
+        ("*/15 * * * *", "every 15 minutes"),
+        ("*/25 * * * *", "at minutes 0, 25 and 50 of every hour"),
+        ("* 4 * * *", "every minute of hour 4 every day"),
+        ("0 4 * * ? *", "at minute 4 of every hour"),
+        ("5 */2 * * *", "at minute 5 of every 2nd hour"),
+        ("* */15 * * * *", "every second of every 15th minute"),
+        ("*/10 9-17 * * 1-5", "every 10 minutes of hours 9 to 17 every Monday to Friday"),
+        ("7 30 4,16 * 6-8 *", "at 04:30:07 and 16:30:07 every day in June to August"),
+        ("0 4 * 12 6,0", "at 04:00 every Saturday and Sunday in December"),
+        ("0 4 L * *", "at 04:00 on the last day of every month"),
+        ("0 4 1-7 * 1", "at 04:00 on days 1 to 7 of every month, and also on every Monday"),
+        ("0 4 */20 * 1,3", "at 04:00 on days 1 and 21 of every month, if that is a Monday or Wednesday"),
+        ("0 4 1 * 0-6", "at 04:00 every day"),
+    ] {
+        assert_eq!(Schedule::parse(expression, "").expect(expression).in_words(), want);
+    }
+}
+
+#[test]
 fn other_spellings_mean_the_same() {
     for (one, other) in [
         ("@daily", "0 0 * * *"),
@@ -94,7 +126,9 @@ fn errors_say_what_is_wrong() {
         ("* * * * * * *", "has 7"),
         ("60 * * * *", "valid minute"),
         ("1, * * * *", "valid minute"),
-        ("0 0 L * *", "valid day of month"),
+        ("0 0 L-2 * *", "valid day of month"),
+        ("0 0 0 * *", "valid day of month"),
+        ("0 0 * * L", "valid day of week"),
         ("0 22-2 * * *", "ends before"),
         ("*/0 * * * *", "step"),
         ("*/90 * * * *", "step"),

@@ -1,6 +1,6 @@
 //! What the cluster remembers of standby copies and backups: when, where and how large, and never the data.
 
-use proto_model::compat::versions::{CONTENTS, SCHEDULES};
+use proto_model::compat::versions::{CONTENTS, LAST_DAY, SCHEDULES};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{Cron, Retention};
@@ -194,6 +194,7 @@ impl CopyChange {
             | CopyChange::Replace { .. }
             | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
+            CopyChange::PutTarget { target, .. } if target.state_schedule.iter().any(Cron::has_last_day) => LAST_DAY,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,
         }

@@ -81,6 +81,8 @@ pub const HOST_PATH_RETRIES: u32 = 12;
 pub const FILE_TIMES: u32 = 12;
 /// A canary update counts 4xx responses.
 pub const CLIENT_ERRORS: u32 = 12;
+/// A schedule can have `L`, the last day of the month.
+pub const LAST_DAY: u32 = 12;
 /// A job's run with another command does not count as a run of the job.
 pub const OTHER_COMMANDS: u32 = 12;
 /// A volume's content has an identity, which its copies record. Nodes report their standby copies, and rollbacks bring

@@ -50,6 +50,13 @@ pub enum Concurrency {
     Allow,
 }
 
+impl Cron {
+    /// Whether it has `L`. A leader from before `LAST_DAY` would store such a schedule, and never run it.
+    pub fn has_last_day(&self) -> bool {
+        self.expression.split(|c: char| !c.is_alphanumeric()).any(|word| word.eq_ignore_ascii_case("L"))
+    }
+}
+
 impl std::fmt::Display for Cron {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} ({})", self.expression, if self.timezone.is_empty() { "UTC" } else { &self.timezone })

@@ -87,6 +87,20 @@ impl ProjectSpec {
         self.volumes.values().flat_map(|volume| &volume.seed).chain(remembered)
     }
 
+    /// Every schedule, after its kind (`job`, `backup` or `restore-test`) and its job or volume.
+    pub fn schedules(&self) -> Vec<(&'static str, &str, &Cron)> {
+        let mut all = Vec::new();
+        for (name, service) in &self.services {
+            all.extend(service.job.iter().flat_map(|job| &job.schedules).map(|one| ("job", name.as_str(), &one.cron)));
+        }
+        for (key, copies) in &self.copies {
+            let Some(backup) = &copies.backup else { continue };
+            all.push(("backup", key.as_str(), &backup.schedule));
+            all.extend(backup.test.iter().map(|test| ("restore-test", key.as_str(), &test.schedule)));
+        }
+        all
+    }
+
     /// The State version that it needs; `None` if every release can read it.
     pub fn version(&self) -> Option<u32> {
         versions::needed(self)

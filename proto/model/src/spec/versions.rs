@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::FILE_TIMES;
+use crate::compat::versions::{FILE_TIMES, LAST_DAY};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -81,6 +81,7 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
         .chain(of_routes)
         .chain(has_times.then_some(FILE_TIMES))
         .chain(of_monitors)
+        .chain(spec.schedules().iter().any(|(_, _, cron)| cron.has_last_day()).then_some(LAST_DAY))
         .max()
 }
 
@@ -97,7 +98,7 @@ fn has_field(value: &Value, path: &str) -> bool {
 mod tests {
     use super::*;
     use crate::spec::samples::{check, first_container, project};
-    use crate::spec::{HealthSpec, Probe, RestartPolicy};
+    use crate::spec::{BackupPolicy, Cron, HealthSpec, JobSchedule, JobSpec, Probe, RestartPolicy};
     use std::sync::Arc;
 
     /// One with every field, one with what the first version knew, and one for each way to write a field.
@@ -228,6 +229,20 @@ mod tests {
         let route = crate::route::Route { monitor: Some("Path(`/up`)".to_owned()), ..Default::default() };
         spec.services.values_mut().next().expect("it has one").routes.push(route);
         assert_eq!(needed(&spec), Some(MONITORS));
+    }
+
+    #[test]
+    fn the_last_day_of_the_month_needs_a_newer_version() {
+        for (expression, version) in [("0 4 1 JUL *", 11), ("0 4 L * *", LAST_DAY), ("0 4 1,l\t* *", LAST_DAY)] {
+            let cron = Cron { expression: expression.to_owned(), ..Cron::default() };
+            let (mut job, mut backup) = (samples().swap_remove(1), samples().swap_remove(1));
+            let schedules = vec![JobSchedule { cron: cron.clone(), ..JobSchedule::default() }];
+            job.services.values_mut().next().expect("it has one").job =
+                Some(JobSpec { schedules, ..JobSpec::default() });
+            backup.copies.entry("db".to_owned()).or_default().backup =
+                Some(BackupPolicy { schedule: cron, ..BackupPolicy::default() });
+            assert_eq!([needed(&job), needed(&backup)], [Some(version); 2], "{expression}");
+        }
     }
 
     #[test]

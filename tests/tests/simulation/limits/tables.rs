@@ -79,6 +79,20 @@ fn exports() {
 }
 
 #[test]
+fn a_target_with_the_last_day_of_the_month_needs_state_12() {
+    let repository = Cluster::new().blob();
+    for (expression, version) in [("0 4 1 jul *", 11), ("0 4 L * *", 12)] {
+        let (location, projects, timezone, state_keep, state_backups, created_at) = Default::default();
+        let state_schedule = Some(proto::spec::Cron { expression: expression.to_owned(), timezone });
+        let repository = repository.clone();
+        let target =
+            BackupTarget { location, repository, projects, state_schedule, state_keep, state_backups, created_at };
+        let change = CopyChange::PutTarget { name: "far".to_owned(), target: Box::new(target), replace: false };
+        assert_eq!(change.version(), version);
+    }
+}
+
+#[test]
 fn backup_targets() {
     let mut cluster = Cluster::new();
     let (location, projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
