@@ -5,28 +5,12 @@ use std::time::Duration;
 pub use proto::duration::age;
 pub use proto::peer::now_ms;
 
-/// Parses a duration such as `500ms`, `30s`, `5m`, `1h30m` or `2d`.
+/// Parses a duration as in a Compose file, such as `500ms`, `1h30m` or `2 days`.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
+    // Docker reads `--since 0` as the year 1970, so even 0 needs its unit.
+    let ms = compose::duration_ms(text).ok().filter(|_| text.trim() != "0");
     let wrong = || format!("`{text}` is not a duration; use a value such as 500ms, 30s, 5m or 1h30m");
-    let mut total_ms: u64 = 0;
-    let mut rest = text;
-    while !rest.is_empty() {
-        let digits = rest.len() - rest.trim_start_matches(|c: char| c.is_ascii_digit()).len();
-        let number: u64 = rest[..digits].parse().map_err(|_| wrong())?;
-        let unit_len = rest[digits..].find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len() - digits);
-        let unit_ms = match &rest[digits..digits + unit_len] {
-            "ms" => 1,
-            "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            "d" => 86_400_000,
-            _ => return Err(wrong()),
-        };
-        let part = number.checked_mul(unit_ms).ok_or_else(wrong)?;
-        total_ms = total_ms.checked_add(part).ok_or_else(wrong)?;
-        rest = &rest[digits + unit_len..];
-    }
-    if text.is_empty() { Err(wrong()) } else { Ok(Duration::from_millis(total_ms)) }
+    ms.map(Duration::from_millis).ok_or_else(wrong)
 }
 
 /// Parses a time in RFC 3339, or a duration before now, to milliseconds since 1970.
@@ -66,11 +50,18 @@ mod tests {
 
     #[test]
     fn spans_parse() {
-        for (text, ms) in [("500ms", 500), ("30s", 30_000), ("5m", 300_000), ("1h30m", 5_400_000), ("2d", 172_800_000)]
-        {
+        for (text, ms) in [
+            ("500ms", 500),
+            ("30s", 30_000),
+            ("5m", 300_000),
+            ("1h30m", 5_400_000),
+            ("2d", 172_800_000),
+            ("5 min", 300_000),
+            ("1.5 H", 5_400_000),
+        ] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for bad in ["", "5", "m", "5 m", "-5m", "5x", "99999999999999999999s", "9999999999999999d"] {
+        for bad in ["", "5", "m", "0", "5M", "-5m", "5x", "99999999999999999999s", "9999999999999999d"] {
             assert!(parse_duration(bad).is_err(), "{bad}");
         }
     }

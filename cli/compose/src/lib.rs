@@ -45,7 +45,7 @@ pub use middleware_files::{MiddlewareFiles, middleware_files};
 pub use problem::{Notice, Position, Problem};
 pub use project::absolute;
 pub use spans::Spans;
-pub use words::{bytes, cpu_millis, split_command};
+pub use words::{bytes, cpu_millis, duration_ms, split_command};
 
 use context::Context;
 

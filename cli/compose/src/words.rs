@@ -57,9 +57,10 @@ fn quoted(chars: &mut std::str::Chars<'_>, word: &mut String, quote: char) -> Re
     Err(format!("has no closing {quote}"))
 }
 
-/// A duration such as `1m30s` or `1.5s`, in milliseconds, rounded up. Units: us, ms, s, m, h, d, w.
+/// A duration such as `1m30s`, `1.5s` or `5 min`, in milliseconds, rounded up. Units: us, ms, s, m, h, d, w.
 pub fn duration_ms(text: &str) -> Result<u64, String> {
     const HINT: &str = "write a number and a unit, such as `10s` or `1m30s`";
+    let text = text.trim();
     if text == "0" {
         return Ok(0);
     }
@@ -68,21 +69,26 @@ pub fn duration_ms(text: &str) -> Result<u64, String> {
     while !rest.is_empty() {
         let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, after) = rest.split_at(digits);
+        let after = after.trim_start();
         let letters = after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len());
         let (unit, after) = after.split_at(letters);
-        let unit_micros = match unit {
+        let unit_micros = match unit.to_ascii_lowercase().as_str() {
+            _ if unit == "M" => return Err("`M` could mean months; write `m` for minutes, or `d` for days".into()),
             "us" | "µs" => 1,
-            "ms" => 1_000,
-            "s" => 1_000_000,
-            "m" => 60_000_000,
-            "h" => 3_600_000_000,
-            "d" => 86_400_000_000,
-            "w" => 604_800_000_000,
+            "ms" | "msec" | "millisecond" | "milliseconds" => 1_000,
+            "s" | "sec" | "secs" | "second" | "seconds" => 1_000_000,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60_000_000,
+            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000_000,
+            "d" | "day" | "days" => 86_400_000_000,
+            "w" | "week" | "weeks" => 604_800_000_000,
+            other if !other.is_empty() && !number.is_empty() => {
+                return Err("use one of the units ms, s, m, h, d and w, as in `30d`".into());
+            }
             _ => return Err(HINT.into()),
         };
         let part = scaled(number, unit_micros).ok_or(HINT)?;
         micros = micros.checked_add(part).ok_or(HINT)?;
-        rest = after;
+        rest = after.trim_start();
     }
     if text.is_empty() { Err(HINT.into()) } else { Ok(micros.div_ceil(1000)) }
 }
@@ -169,14 +175,33 @@ mod tests {
             ("1.5s", 1_500),
             (".5s", 500),
             ("500us", 1),
+            ("1 s", 1_000),
+            ("2min", 120_000),
+            ("2H", 7_200_000),
+            ("1 hour 30 Minutes", 5_400_000),
             ("0s", 0),
             ("0", 0),
             ("1w", 604_800_000),
         ] {
             assert_eq!(duration_ms(text), Ok(ms), "{text}");
         }
-        for bad in ["", "10", "s", "-1s", "1x", "1.2.3s", "99999999999999999999s", "18446744073709551615w", "1 s", "."]
-        {
+        for bad in [
+            "",
+            "10",
+            "s",
+            "-1s",
+            "1x",
+            "1.2.3s",
+            "99999999999999999999s",
+            "18446744073709551615w",
+            "1 000s",
+            "1,5 h",
+            "1h 30",
+            "1M",
+            "1 month",
+            " ",
+            ".",
+        ] {
             assert!(duration_ms(bad).is_err(), "{bad}");
         }
     }
