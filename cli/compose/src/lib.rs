@@ -7,6 +7,7 @@ mod assemble;
 mod canonical;
 mod check;
 mod context;
+mod cron;
 mod dotenv;
 mod encoding;
 mod files;
@@ -40,6 +41,7 @@ use zeroize::Zeroizing;
 
 pub use canonical::{Config, Document, config};
 pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
+pub use cron::{CronError, read_cron, six_fields_warning};
 pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
 pub use middleware_files::{MiddlewareFiles, middleware_files};
 pub use problem::{Notice, Position, Problem};

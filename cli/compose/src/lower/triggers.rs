@@ -1,9 +1,9 @@
 //! A job's `triggers`, and the cron expressions that backups have too. Called by `job` and `copies`.
 
 use proto_model::spec::{Concurrency, Cron, JOB_SCHEDULES_MAX, JobSchedule, JobSpec};
-use proto_schedule::Schedule;
 
 use crate::context::{Context, Field};
+use crate::cron::{CronError, read_cron, six_fields_warning};
 use crate::tree::Value;
 
 pub const HINT: &str = "write `triggers: {manual: true}`, or `triggers: {schedule: [\"0 3 * * *\"]}`";
@@ -73,6 +73,7 @@ fn job_cron(cx: &mut Context<'_>, field: &Field<'_>, timezone: Option<&Field<'_>
     let extension = match &cron.expression {
         text if text.starts_with('@') => "a shorthand with `@`",
         text if text.split_whitespace().count() > 5 => "a first field for seconds",
+        _ if cron.has_last_day() => "`L`",
         text if text.contains(|c: char| c.is_alphabetic() || c == '?') => "day names, month names or `?`",
         _ => return Some(cron),
     };
@@ -91,12 +92,15 @@ fn job_cron(cx: &mut Context<'_>, field: &Field<'_>, timezone: Option<&Field<'_>
 pub fn cron(cx: &mut Context<'_>, field: &Field<'_>, zone: Option<&Field<'_>>) -> Option<Cron> {
     let timezone = zone.and_then(|f| cx.text(f)).unwrap_or_default();
     let expression = cx.filled_text(field)?.trim();
-    if let Err(error) = Schedule::parse(expression, timezone) {
-        let wrong = zone.filter(|_| error.is_timezone()).unwrap_or(field);
+    let read = read_cron(expression, timezone).map_err(|error| {
+        let wrong = zone.filter(|_| matches!(error, CronError::Timezone(_))).unwrap_or(field);
         cx.problem(wrong.node.at, format!("`{}`: {error}", wrong.path), "");
-        return None;
+    });
+    let cron = read.ok()?;
+    if let Some(warning) = six_fields_warning(&cron.expression) {
+        cx.notice(field.node.at, format!("`{}` {warning}", field.path));
     }
-    Some(Cron { expression: expression.to_owned(), timezone: timezone.to_owned() })
+    Some(cron)
 }
 
 fn concurrency(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Concurrency> {

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use proto_model::spec::{Concurrency, Cron, JobSchedule, JobSpec};
-use proto_schedule::Schedule;
 
 use crate::context::Context;
+use crate::cron::{CronError, read_cron, split_zone};
 use crate::tree::Mark;
 
 /// The remedy where `jobs:` can express what the labels cannot.
@@ -133,10 +133,11 @@ impl<'a> Options<'a> {
 
 /// Reads an expression of the Go library robfig/cron, which may begin with its time zone.
 fn cron(label: &Label) -> Result<Cron, Refusal> {
-    let mut fields: Vec<String> = label.value.split_whitespace().map(str::to_owned).collect();
-    let timezone = fields.first().and_then(|first| first.strip_prefix("CRON_TZ=").or(first.strip_prefix("TZ=")));
-    let timezone = timezone.map(str::to_owned);
-    fields.drain(..usize::from(timezone.is_some()));
+    let invalid = |error: CronError| label.refusal(&format!("is invalid ({error})"));
+    let (timezone, expression) = split_zone(&label.value).unwrap_or(("", &label.value));
+    // Normalised first, because `mon, wed` is one field.
+    let expression = read_cron(expression, timezone).map_or_else(|_| expression.to_owned(), |cron| cron.expression);
+    let mut fields: Vec<String> = expression.split_whitespace().map(str::to_owned).collect();
     let is_restricted = |field: &str| !matches!(field, "*" | "?" | "*/1");
     if let [_, _, .., day, _, weekday] = &mut fields[..]
         && is_restricted(day)
@@ -145,8 +146,5 @@ fn cron(label: &Label) -> Result<Cron, Refusal> {
         // There, either day field may match even if one is `*/2`. In Debian's cron, that takes a range.
         (*day, *weekday) = (day.replace("*/", "1-31/"), weekday.replace("*/", "0-6/"));
     }
-    let cron = Cron { expression: fields.join(" "), timezone: timezone.unwrap_or_default() };
-    Schedule::parse(&cron.expression, &cron.timezone)
-        .map_err(|error| label.refusal(&format!("is invalid ({error})")))?;
-    Ok(cron)
+    read_cron(&fields.join(" "), timezone).map_err(invalid)
 }

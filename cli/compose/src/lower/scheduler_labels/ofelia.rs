@@ -12,14 +12,13 @@ use proto_model::spec::{
 use super::labels::{Label, Options, Refusal, USE_JOBS, opt_out};
 use super::ofelia_run::{self, Project};
 use crate::context::Context;
+use crate::cron::{has_fields, in_words, split_zone};
 use crate::lower::job;
 use crate::lower::model::Service;
 use crate::tree::shorten;
 use crate::words::split_command;
 
 const EXEC: &str = "job-exec";
-const NEW_CONTAINER: &str = ". The job runs in a new container, which cannot access the service's processes, anonymous volumes or \
-     files outside its mounts";
 
 /// The labels of one of ofelia's jobs.
 pub struct Definition<'a> {
@@ -49,6 +48,10 @@ pub fn translate(
     project: &Project<'_>,
 ) -> Option<Service> {
     let Definition { kind, name, labels } = definition;
+    if let Some((at, warning)) = labels.get("schedule").and_then(|label| Some((label.at, five_fields_warning(label)?)))
+    {
+        cx.notice(at, warning);
+    }
     let mut options = Options::new(labels, owner.at);
     let is_report =
         |option: &str| ["smtp-", "email-", "mail-", "slack-", "save-"].iter().any(|p| option.starts_with(p));
@@ -62,7 +65,7 @@ pub fn translate(
     let free = free_name(cx, owner, name, project.services).map_err(|why| options.refusal(why));
     let read = free.and_then(|name| read(&mut options, kind, name, owner, project));
     let (job, cron) = read.map_err(|refusal| options.warn(cx, "ofelia", &shorten(name), refusal)).ok()?;
-    let place = if kind == EXEC { NEW_CONTAINER } else { "" };
+    let place = if kind == EXEC { new_container(&job, owner) } else { String::new() };
     cx.notice(
         job.at,
         format!(
@@ -73,6 +76,32 @@ pub fn translate(
     );
     cx.implied.insert(format!("services.{}", job.name), job.at);
     Some(job)
+}
+
+/// Five fields begin with the seconds in ofelia 0.3, and with the minutes in 0.4. Six mean the same in both.
+fn five_fields_warning(label: &Label) -> Option<String> {
+    let zoned = split_zone(&label.value).map(|(zone, rest)| (format!("CRON_TZ={} ", shorten(zone)), rest));
+    let (zone, five) = zoned.unwrap_or((String::new(), &label.value));
+    let five = five.trim();
+    let theirs = in_words(&format!("{five} *")).filter(|_| has_fields(five, 5))?;
+    let ours =
+        in_words(five).map(|ours| format!(", and runs the job {ours}; to confirm that, write \"{zone}0 {five}\""));
+    Some(format!(
+        "the label `{}` has five fields. Wherry reads the minutes first{}. ofelia 0.3 reads the seconds first, and \
+         runs it {theirs}; for that, write \"{zone}{five} *\"",
+        label.shown,
+        ours.unwrap_or_default()
+    ))
+}
+
+/// How a `job-exec` differs from ofelia's, and what its most common command, a dump, then needs.
+fn new_container(job: &Service, owner: &Service) -> String {
+    let host = if job.spec.container.isolation.is_on_bridge() { owner.name.as_str() } else { "127.0.0.1" };
+    format!(
+        ". The job runs in a new container, which cannot access the service's processes, anonymous volumes or files \
+         outside its mounts, such as a database's socket. Give `pg_dump` or `mysqldump` the option `-h {host}`, or \
+         dump in a volume's `x-wherry.backup.before`, which runs in the service's own container"
+    )
 }
 
 fn free_name(cx: &Context<'_>, owner: &Service, name: &str, all: &[Service]) -> Result<ServiceName, String> {
