@@ -14,6 +14,7 @@ mod files;
 mod interpolate;
 mod lower;
 mod middleware_files;
+mod own_keys;
 mod parse;
 mod problem;
 mod project;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Context;
 use super::fields::{Field, Fields};
 use crate::tree::{Entry, Mark, Node, Scalar, ScalarKind, Value, shorten};
-use crate::words;
+use crate::{own_keys, words};
 
 impl Context<'_> {
     /// Reports a type error: `expected X, found Y`.
@@ -225,6 +225,10 @@ impl Context<'_> {
             } else if name.starts_with("wherry.") {
                 self.reserved_label(at, &name);
             } else {
+                if name.starts_with(own_keys::EXTENSION) {
+                    let advice = "Wherry reads its settings from the key `x-wherry`, outside `labels`";
+                    self.notice(at, format!("`{}` is only a label here: {advice}", shorten(&name)));
+                }
                 labels.insert(name, value.unwrap_or_default());
             }
         }
@@ -305,7 +309,7 @@ impl Context<'_> {
 impl Fields<'_> {
     /// Reports each key that was not consumed. `not_yet`: valid Compose keys that we do not support, with hints.
     pub fn finish(self, cx: &mut Context<'_>, not_yet: &[(&'static str, &'static str)]) {
-        for entry in self.entries {
+        for (index, entry) in self.entries.iter().enumerate() {
             let key = entry.key.as_str();
             if self.asked.contains(&key) {
                 continue;
@@ -318,6 +322,9 @@ impl Fields<'_> {
             let path = self.field(entry).path;
             self.record.note(|| path.clone(), entry.at);
             if is_extension {
+                if let Some(advice) = own_keys::advice(entry, &self.path, &self.asked) {
+                    cx.notice(entry.at, format!("`{path}` is ignored: {advice}"));
+                }
                 continue;
             }
             if let Some((_, hint)) = not_yet.iter().find(|(name, _)| *name == key) {
@@ -325,9 +332,13 @@ impl Fields<'_> {
                 continue;
             }
             let known = self.asked.iter().copied().chain(not_yet.iter().map(|(name, _)| *name));
+            let follows_comma = self.entries[..index].last().is_some_and(|before| before.at.line == entry.at.line);
             let hint = match cx.suggest(key, known) {
+                _ if follows_comma && entry.value.value == Value::Null && !key.contains(':') => {
+                    "a comma ends a value within `{...}`; if this is part of the value before it, put that value in quotes".into()
+                }
                 Some(meant) => format!("did you mean `{meant}`?"),
-                None => "remove the key, or begin its name with `x-`".into(),
+                None => own_keys::hint(key, &self.path, &self.asked),
             };
             cx.problem(entry.at, format!("unknown key `{path}`"), &hint);
         }

@@ -8,16 +8,6 @@ use super::keys;
 use crate::context::{Context, Field, Fields};
 use crate::tree::shorten;
 
-/// Keys that users expect here, and where their settings are.
-const MISPLACED: [(&str, &str); 6] = [
-    ("autoscale", "did you mean `scale`?"),
-    ("blue_green", "move this key under `x-wherry.update`"),
-    ("canary", "move this key under `x-wherry.update`"),
-    ("discovery", "move this key under the top-level `x-wherry`"),
-    ("otel", "move this key under the top-level `x-wherry`"),
-    ("priority", "an admin sets the priority with `ctl quota set PROJECT --priority N`"),
-];
-
 #[derive(Default)]
 pub struct Extension<'a> {
     pub health: Option<Field<'a>>,
@@ -47,11 +37,6 @@ pub fn extension<'a>(cx: &mut Context<'_>, service: &mut Fields<'a>) -> Extensio
         failover: failover(cx, &mut keys),
         ignores_scheduler_labels: keys.take("scheduler_labels").and_then(|f| cx.boolean(&f)) == Some(false),
     };
-    for (key, hint) in MISPLACED {
-        if let Some(field) = keys.take(key) {
-            cx.problem(field.at, format!("unknown key `{}`", field.path), hint);
-        }
-    }
     keys.finish(cx, keys::X_WHERRY);
     extension
 }

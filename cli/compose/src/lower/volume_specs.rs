@@ -55,6 +55,8 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Vo
     let driver = driver.and_then(|f| cx.filled_text(&f)).filter(|driver| *driver != LOCAL).map(str::to_owned);
     let driver_opts = driver_opts.map(|f| options(cx, &f, driver.is_none())).unwrap_or_default();
     let labels = labels.map(|f| cx.labels(&f)).unwrap_or_default();
+    // `copies` reads it, once the services are known.
+    keys.take("x-wherry");
     keys.finish(cx, keys::VOLUME);
     if external && docker_name.is_none() {
         // An external volume's Docker name is its key, without the project prefix.
