@@ -64,6 +64,10 @@ fn scan_fault(text: &str, error: &ScanError) -> Fault {
     if let Some(tab) = tab_near(text, at.line) {
         return Fault::new(tab, "YAML does not allow tabs for indentation", "use spaces");
     }
+    if let Some(first) = reserved_start(text, at) {
+        let message = format!("in YAML, a value without quotes cannot begin with \"{first}\"");
+        return Fault::new(at, message, "put the value in quotes");
+    }
     if *error.kind() == ErrorKind::UnknownAnchor {
         return Fault::new(
             at,
@@ -79,6 +83,13 @@ fn scan_fault(text: &str, error: &ScanError) -> Fault {
         None => plain_hint(error.kind()).to_owned(),
     };
     Fault::new(at, format!("this is not valid YAML: {}", plain_words(error)), &hint)
+}
+
+/// The first character of the value at `at`, if YAML reserves it, as in `@daily` and `*/15`. `*name` is meant as an alias.
+fn reserved_start(text: &str, at: Mark) -> Option<char> {
+    let mut rest = text.lines().nth(at.line as usize - 1)?.chars().skip(at.col as usize - 1);
+    let (first, is_name) = (rest.next()?, rest.next().is_some_and(|c| c.is_alphanumeric() || c == '_'));
+    (at.col > 1 && (matches!(first, '@' | '%' | '`') || first == '*' && !is_name)).then_some(first)
 }
 
 /// The last typographic quote up to `line`, a likely cause of an unclosed string.

@@ -122,9 +122,7 @@ fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
         ("middlewares", named),
         ("basic_auth", |cx, f| vec![Middleware::BasicAuth(BasicAuth { users: texts(cx, f), ..BasicAuth::default() })]),
         ("forward_auth", |cx, f| Vec::from_iter(forward_auth(cx, f))),
-        ("max_body", |cx, f| {
-            Vec::from_iter(cx.word(f, "a size", |scalar| words::bytes(&scalar.text)).map(Middleware::BodyLimit))
-        }),
+        ("max_body", |cx, f| Vec::from_iter(max_body(cx, f))),
         ("redirect", |cx, f| Vec::from_iter(redirect(cx, f))),
     ];
     let mut checked = Vec::new();
@@ -137,6 +135,16 @@ fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
         }
     }
     checked
+}
+
+fn max_body(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
+    let bytes = cx.word(field, "a size", |scalar| words::bytes(&scalar.text))?;
+    // In nginx, 0 turns the limit off.
+    if bytes == 0 {
+        let effect = "every request with a body gets 413. For no limit, remove the key";
+        cx.notice(field.at, format!("`{}` is 0, so {effect}", field.path));
+    }
+    Some(Middleware::BodyLimit(bytes))
 }
 
 fn named(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<Middleware> {
@@ -225,6 +233,10 @@ fn forward_auth(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
 fn redirect(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
     let is_url = |text: &str| text.starts_with("https://") || text.starts_with("http://");
     let target = cx.text_of_form(field, "a URL such as https://example.com", is_url)?;
+    if target.ends_with('/') && target.matches('/').count() == 3 {
+        let advice = "To keep each request's path and query, remove the final `/`";
+        cx.notice(field.at, format!("`{}` sends every request to the front page, permanently. {advice}", field.path));
+    }
     let pattern = if target.matches('/').count() > 2 { "^.+$" } else { "^https?://[^/]+" };
     Some(Middleware::Redirect(Redirect {
         pattern: pattern.to_owned(),

@@ -217,6 +217,13 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
             "nocopy" => options.nocopy = true,
             word if PROPAGATIONS.contains(&word) => options.propagation = Some(word.to_owned()),
             "z" | "Z" => options.selinux = Relabel::of(option),
+            "roz" | "roZ" | "rwz" | "rwZ" | "zro" | "Zro" | "zrw" | "Zrw" => {
+                let (access, label) = (option.trim_matches(['z', 'Z']), option.trim_matches(['r', 'o', 'w']));
+                options.read_only |= access == "ro";
+                options.selinux = Relabel::of(label);
+                let theirs = "Docker Compose ignores it without the comma, and lets the container write";
+                cx.notice(item.at, format!("`{option}` in `{}` is read as `{access},{label}`. {theirs}", item.path));
+            }
             "consistent" | "cached" | "delegated" => {
                 let message = format!("`{option}` in `{}` has no effect: it applies only to Docker Desktop", item.path);
                 cx.notice(item.at, message);

@@ -16,6 +16,7 @@ mod refused;
 mod scheduler_labels;
 mod schema;
 mod service_contexts;
+mod slips;
 mod usual_file;
 mod variables;
 
