@@ -13,6 +13,7 @@ use crate::manifest_loader;
 use crate::name::plural;
 use crate::output::json::{to_json, to_yaml};
 use crate::output::style::{BAD, BOLD, DIM, GOOD, MOVING, paint};
+use crate::output::timetable::{self, Entry};
 use crate::session::Session;
 use crate::ship::conditions::{self, Condition};
 
@@ -33,6 +34,8 @@ struct Report<'c> {
     /// What must hold of the cluster for `ctl apply` to take it.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     conditions: &'c [Condition],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    schedules: &'c [Entry],
 }
 
 #[derive(Debug, Serialize)]
@@ -68,13 +71,15 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     };
     let checked = compose::check(&manifest_loader::options(session, &manifest)?, &Disk);
     let conditions = checked.loaded.as_ref().map(conditions::of).unwrap_or_default();
+    let now_ms = crate::time::now_ms();
+    let schedules = checked.loaded.as_ref().map(|loaded| timetable::of(&loaded.spec, now_ms)).unwrap_or_default();
     let shown: Vec<&KeyReport> =
         checked.keys.iter().filter(|key| !args.quiet || key.verdict != Support::Honoured).collect();
     let text = match args.output.format {
-        Format::Json => to_json(&report(&checked, &shown, &conditions)),
-        Format::Yaml => to_yaml(&report(&checked, &shown, &conditions)),
+        Format::Json => to_json(&report(&checked, &shown, &conditions, &schedules)),
+        Format::Yaml => to_yaml(&report(&checked, &shown, &conditions, &schedules)),
         Format::Name => shown.iter().map(|key| format!("{}\n", key.path)).collect(),
-        Format::Table | Format::Wide => lines(&checked, &shown, &conditions),
+        Format::Table | Format::Wide => lines(&checked, &shown, &conditions, &schedules),
     };
     session.terminal.print(&text)?;
     let exit = if checked.is_applyable() { Exit::Done } else { Exit::Refused };
@@ -83,7 +88,12 @@ pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     Ok(exit)
 }
 
-fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport], conditions: &'c [Condition]) -> Report<'c> {
+fn report<'c>(
+    checked: &'c CheckReport,
+    shown: &[&'c KeyReport],
+    conditions: &'c [Condition],
+    schedules: &'c [Entry],
+) -> Report<'c> {
     let item = |key: &&'c KeyReport| Item {
         name: &key.path,
         state: key.verdict.as_str(),
@@ -96,6 +106,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport], conditions: &'c
     Report {
         kind: "KeyList",
         conditions,
+        schedules,
         project: checked.project.as_ref().map(|name| name.as_str()),
         applyable: checked.is_applyable(),
         honoured: checked.count(Support::Honoured),
@@ -107,7 +118,7 @@ fn report<'c>(checked: &'c CheckReport, shown: &[&'c KeyReport], conditions: &'c
 }
 
 /// One line per key with `file:line:col`, verdict and path, followed by its messages.
-fn lines(checked: &CheckReport, shown: &[&KeyReport], conditions: &[Condition]) -> String {
+fn lines(checked: &CheckReport, shown: &[&KeyReport], conditions: &[Condition], schedules: &[Entry]) -> String {
     let places: Vec<String> = shown.iter().map(|key| place(key)).collect();
     let width = places.iter().map(|place| place.chars().count()).max().unwrap_or(0);
     let verdicts = [Support::Honoured, Support::Translated, Support::Refused];
@@ -132,6 +143,7 @@ fn lines(checked: &CheckReport, shown: &[&KeyReport], conditions: &[Condition]) 
     for remark in &checked.remarks {
         let _ = writeln!(text, "{} {remark}", paint(BOLD, "note:"));
     }
+    text.extend(schedules.iter().map(|schedule| schedule.line() + "\n"));
     for condition in conditions {
         let _ = writeln!(text, "{} {}", paint(BOLD, "before you apply:"), condition.text);
     }

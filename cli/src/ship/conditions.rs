@@ -2,6 +2,7 @@
 
 use compose::Loaded;
 use proto::needs::{self, Grants};
+use proto::route::{Entrypoints, IMPORT_MIDDLEWARES};
 use proto::spec::MountSource;
 use serde::Serialize;
 use std::collections::BTreeSet;
@@ -63,6 +64,20 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
     add("ports", "these ports must not be published by another project: ", ports, "");
     let hosts = services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
     add("routes", "other projects must not have routes for ", hosts, "");
+    let routes = || services().flat_map(|service| &service.routes);
+    add(
+        "middlewares",
+        "routes answer 503 unless the cluster has these middlewares: ",
+        routes().flat_map(|route| route.named_middlewares()).map(str::to_owned).collect(),
+        &format!("; an admin adds them with {IMPORT_MIDDLEWARES}"),
+    );
+    let is_custom = |name: &&String| Entrypoints::default().scheme(std::slice::from_ref(*name)).is_err();
+    add(
+        "entrypoints",
+        "routes answer 503 unless the cluster has these entrypoints: ",
+        routes().flat_map(|route| &route.entrypoints).filter(is_custom).cloned().collect(),
+        "; an admin adds them to `https-entrypoints` or `http-entrypoints` with `ctl gateway settings`",
+    );
     let networks = services().flat_map(|service| &service.connectivity).flat_map(|c| c.networks.values());
     let addresses = networks.filter_map(|on| on.ipv4_address).map(|address| address.to_string()).collect();
     add(

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::CONTENTS;
+use proto::compat::versions::{CONTENTS, LAST_DAY};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::spec::{BlobKind, ProjectSpec};
@@ -15,8 +15,8 @@ use proto::{command, v1};
 use crate::args::ShipArgs;
 use crate::client::{CallError, Client};
 use crate::exit::Failure;
-use crate::output::size;
 use crate::output::style::{DIM, paint};
+use crate::output::{size, timetable};
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
 use crate::ship::obstacles::{Obstacles, note, problem_at, without_relative_paths, without_uploads};
@@ -71,6 +71,9 @@ pub async fn prepare(
     take_over: bool,
 ) -> Result<Prepared, Failure> {
     session.terminal.notes(&loaded.notices);
+    if purpose == Purpose::Apply {
+        timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
+    }
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose, take_over };
     check_fields_are_known(client, cluster, &loaded.spec).await?;
@@ -171,8 +174,10 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
     // Early builds of 0.3.0 lack them too, which only an admin's call can tell.
     let lacks_11 = (has_some || has_discovery)
         && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none());
+    let has_last_day = spec.schedules().iter().any(|(_, _, cron)| cron.has_last_day());
     let what = match spec.version() {
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",
+        _ if has_last_day && cluster.state_version < LAST_DAY => "`L` in a schedule",
         _ if lacks_11 && has_some => "jobs, standby copies and backups",
         _ if lacks_11 => "`x-wherry.discovery`",
         Some(CONTENTS..) if cluster.state_version < CONTENTS => "`backup.exclude` and `backup.test`",

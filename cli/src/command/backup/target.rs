@@ -1,19 +1,20 @@
 //! `ctl backup target add` and `remove`.
 
 use proto::{command, v1};
-use proto_schedule::Schedule;
 
 use super::keys;
 use crate::args::TargetAddArgs;
 use crate::client::copies::CopyCall;
-use crate::command::volume::copy_progress::follow;
+use crate::command::volume::copy_progress::{follow, warn};
 use crate::exit::{Exit, Failure};
+use crate::output::timetable;
 use crate::session::Session;
+use crate::time::now_ms;
 
 pub(super) async fn add(session: &mut Session, args: &TargetAddArgs) -> Result<Exit, Failure> {
     let new_file = args.new_password_file.as_ref().filter(|file| file.as_os_str() != "-");
     let file = args.password_file.as_ref().or(new_file).ok_or_else(no_password)?;
-    let (state_schedule, environment) = (state_schedule(args)?, keys::environment(session, args)?);
+    let (state_schedule, environment) = (state_schedule(session, args)?, keys::environment(session, args)?);
     let client = session.client().await?;
     let password =
         if new_file.is_some() { keys::create_password(session, file)? } else { keys::read_password(session, file)? };
@@ -53,12 +54,17 @@ fn no_password() -> Failure {
     .hint("--new-password-file FILE generates a password, and --password-file FILE reads an existing one")
 }
 
-fn state_schedule(args: &TargetAddArgs) -> Result<Option<v1::Cron>, Failure> {
-    let Some(expression) = args.state_schedule.clone() else { return Ok(None) };
-    let timezone = args.timezone.clone().unwrap_or_default();
-    Schedule::parse(&expression, &timezone)
+fn state_schedule(session: &mut Session, args: &TargetAddArgs) -> Result<Option<v1::Cron>, Failure> {
+    let Some(expression) = &args.state_schedule else { return Ok(None) };
+    let cron = compose::read_cron(expression, args.timezone.as_deref().unwrap_or_default())
         .map_err(|error| Failure::usage(format!("invalid schedule for backups of the cluster's state: {error}")))?;
-    Ok(Some(v1::Cron { expression, timezone }))
+    if let Some(warning) = compose::six_fields_warning(&cron.expression) {
+        warn(session, &format!("the schedule {warning}"));
+    }
+    if let Some(entry) = timetable::entry("backup", "of the cluster's state".to_owned(), &cron, now_ms()) {
+        session.terminal.say(&entry.line());
+    }
+    Ok(Some((&cron).into()))
 }
 
 pub(super) async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {

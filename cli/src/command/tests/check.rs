@@ -277,3 +277,42 @@ async fn a_manifest_wrong_all_over_is_told_up_to_a_bound() {
     assert!(out.contains("1 more problem is not shown\n"), "{out}");
     assert!(!out.contains("honoured"), "nothing is called good that was not judged: {out}");
 }
+
+const SCHEDULED: &str = "\
+name: shop
+services:
+  web:
+    image: a
+    volumes: [files:/f]
+    x-werry: {drain: 5s}
+    labels:
+      - traefik.enable=true
+      - traefik.http.routers.r.rule=Host(`shop.test`)
+      - traefik.http.routers.r.entrypoints=websecure,lan,vpn
+      - traefik.http.routers.r.middlewares=sso@file
+      - ofelia.enabled=true
+      - ofelia.job-exec.tidy.schedule=@every 2h
+      - ofelia.job-exec.tidy.command=tidy
+volumes:
+  files:
+    x-wherry:
+      backup: {to: far, schedule: 30 1 * * *, timezone: Asia/Tokyo, test: {schedule: 0 5 * * 6}}
+";
+
+#[tokio::test]
+async fn quiet_still_shows_slips_schedules_and_what_routes_need() {
+    let mut fixture = fixture(&[("compose.yaml", SCHEDULED)]);
+    let (exit, out) = fixture.ctl("check -q").await;
+    for part in [
+        "`services.web.x-werry` is ignored: did you mean `x-wherry`?",
+        "schedule: job shop/web-tidy runs every 2 hours (UTC)",
+        "schedule: backup shop/files runs at 01:30 every day (Asia/Tokyo)",
+        "schedule: restore-test shop/files runs at 05:00 every Saturday (Asia/Tokyo)",
+        "before you apply: routes answer 503 unless the cluster has these middlewares: sso;",
+        "before you apply: routes answer 503 unless the cluster has these entrypoints: lan, vpn;",
+    ] {
+        assert!(exit == 0 && out.contains(part), "{part}\n{out}");
+    }
+    let json: serde_json::Value = serde_json::from_str(&fixture.ctl("check -o json").await.1).expect("JSON");
+    assert_eq!(json["schedules"][1]["description"], "at 01:30 every day");
+}

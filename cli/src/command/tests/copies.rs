@@ -186,6 +186,16 @@ async fn a_file_of_keys_may_have_any_line_ends_and_a_doubtful_comment_is_named()
     assert_eq!(values, ["1 # first", "2 # 3", "$4#"]);
 }
 
+#[tokio::test]
+async fn the_schedule_of_a_target_is_normalised_and_said_in_words() {
+    let mut world = world();
+    let line = "backup target add offsite /repo --new-password-file pw --state-schedule @Weekly";
+    check(&mut world, line, 0, &["state runs at 00:00 every Sunday (UTC)"]).await;
+    let calls = world.copies.script().calls.clone();
+    let [CopyCall::PutTarget(request)] = &calls[..] else { panic!("{calls:?}") };
+    assert_eq!(request.state_schedule.as_ref().unwrap().expression, "@weekly");
+}
+
 /// Adds a snapshot of `blog/db` for each origin, each newer than the one before.
 fn taken_by(world: &World, origins: &[(&str, v1::BackupProvenance, &[&str])]) {
     let backups = (1..).zip(origins).map(|(at_unix_ms, (origin, provenance, succeeds))| v1::BackupSnapshot {

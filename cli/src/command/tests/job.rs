@@ -97,3 +97,14 @@ async fn an_old_server_is_not_sent_a_job() {
     assert!(world.err.text().contains("too old for jobs"), "{}", world.err.text());
     assert!(world.script(|s| s.applies.is_empty()));
 }
+
+#[tokio::test]
+async fn apply_says_a_schedule_in_words_and_sends_no_last_day_to_an_old_server() {
+    let mut world = world();
+    world.compose("name: shop\njobs: {bill: {image: img, triggers: {schedule: [0 6 L * *]}}}\n");
+    assert_eq!(world.ctl("apply").await, 1);
+    for part in ["schedule: job shop/bill runs at 06:00 on the last day of every month (UTC)", "too old for `L`"] {
+        assert!(world.err.text().contains(part), "{}", world.err.text());
+    }
+    assert!(world.script(|s| s.applies.is_empty()));
+}
