@@ -147,7 +147,10 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         if let Some((need, there)) = restored_elsewhere(state, service, volume, to).filter(|_| !is_up) {
             return cannot(format!("the service also needs {need}, which is on {}", state.node_name(there)));
         }
-        if is_up && (1..=service.replicas()).any(|slot| state.volume_node(service, Slot(slot)).is_some()) {
+        if is_up
+            && (1..=service.replicas().max(service.is_asleep().into()))
+                .any(|slot| state.volume_node(service, Slot(slot)).is_some())
+        {
             return cannot(
                 "the service also has an anonymous volume; give that volume a name in the Compose file".to_owned(),
             );

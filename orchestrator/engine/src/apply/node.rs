@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::done;
 use crate::copies::{restore, standby};
-use crate::model::{Brake, EventSubject, Node, Reachability, VolumeKey};
+use crate::model::{Brake, EventSubject, Node, Reachability, Service, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::words::{first_few, span};
@@ -93,6 +93,12 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     let is_drained = known.draining && moves::active_on(state, id).next().is_none();
     if known.is_up() && count > 0 && !is_drained {
         return Outcome::Rejected(Rejection::NodeInUse { node: name, tasks: count });
+    }
+    let has_data_here = |service: &Service| state.local_copies(service).iter().any(|copy| copy.key.node == id);
+    let sleeper = state.services().find(|s| s.is_active() && s.spec.can_sleep() && has_data_here(s));
+    if let Some(Service { key, .. }) = sleeper.filter(|_| known.is_up()).map(|service| &**service) {
+        let why = format!("{key} keeps its data on {name}, also while it sleeps; see `ctl volume move`");
+        return Outcome::Rejected(Rejection::WrongState(why));
     }
     let leases = moves::active_on(state, id).filter_map(|(_, task)| failover::lease_end(state, task));
     if let Some(end) = leases.max().filter(|end| *end > state.clock) {

@@ -11,7 +11,7 @@
 pub mod runs;
 pub mod timetable;
 
-use proto_model::id::{ProjectName, ServiceKey, ServiceName};
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::{Time, Wall};
 use std::collections::BTreeMap;
 
@@ -66,14 +66,6 @@ pub fn next_look_ms(state: &State, wall: Wall) -> Option<u64> {
         next.map_or(limit, |next| next.0.saturating_sub(wall.0).min(limit))
     });
     looks.min()
-}
-
-/// A job that depends on the service and has an active run. That wakes the service, and keeps it awake.
-pub(crate) fn needing<'a>(state: &'a State, service: &'a ServiceKey) -> Option<&'a ServiceName> {
-    let mut dependents =
-        state.services_of(&service.project).filter(|s| s.spec.depends_on.contains_key(&service.service));
-    let job = dependents.find(|s| state.job(&s.key).is_some_and(|record| record.active().next().is_some()))?;
-    Some(&job.key.service)
 }
 
 pub(crate) fn has_too_many_one_offs(state: &State, project: &ProjectName) -> bool {

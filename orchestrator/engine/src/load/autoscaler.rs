@@ -13,7 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::discriminant;
 
 use super::readings::{Load, Readings, ready};
-use crate::jobs;
+use super::wakefulness;
 use crate::model::{Brake, LoadStep, ScaleLimit, Service};
 use crate::placement::{self, FreeCapacity, preemption};
 use crate::state::State;
@@ -70,7 +70,7 @@ impl Autoscaler {
         if self.hold(state, service, scale, now).is_some() {
             (self.low, self.last_used) = (None, now);
         }
-        if scale.min == 0 && jobs::needing(state, &service.key).is_some() {
+        if scale.min == 0 && wakefulness::cause(state, service).is_some() {
             self.last_used = now;
         }
         if scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms() {
@@ -182,11 +182,9 @@ impl Autoscaler {
                 left(since, self.patience_ms(scale, peak))
             )
         }));
-        lines.extend((scale.min == 0).then(|| match self.readings.wake_problem(state, now) {
+        let reason_to_stay = || self.readings.wake_problem(state, now).or_else(|| wakefulness::cause(state, service));
+        lines.extend((scale.min == 0).then(|| match reason_to_stay() {
             Some(why) => format!("the service stays awake, because {why}"),
-            None if let Some(job) = jobs::needing(state, &service.key) => {
-                format!("the service stays awake for the job `{job}`")
-            }
             None => format!(
                 "the service scales to zero in {} if it has no request or open connection",
                 left(self.last_used, scale.idle_ms())

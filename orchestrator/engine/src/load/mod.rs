@@ -13,6 +13,7 @@ mod autoscaler;
 mod canary;
 pub mod comparison;
 mod readings;
+mod wakefulness;
 
 use proto_model::compat::versions::CLIENT_ERRORS;
 use proto_model::id::{NodeId, ServiceKey};
@@ -20,7 +21,6 @@ use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
 use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::jobs;
 use crate::model::{CanaryPhase, LoadStep, ScaleLimit, Service};
 use crate::state::State;
 use autoscaler::Autoscaler;
@@ -69,9 +69,7 @@ impl Observer {
         for service in state.services().filter(|service| !state.is_paused() && service.is_active()) {
             let key = &service.key;
             if service.is_asleep() {
-                steps.extend(
-                    jobs::needing(state, key).map(|job| wake(key.clone(), format!("the job `{job}` needs it"))),
-                );
+                steps.extend(wakefulness::cause(state, service).map(|cause| wake(key.clone(), cause)));
                 continue;
             }
             if let Some(scale) = &service.spec.scale {

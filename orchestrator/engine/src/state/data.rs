@@ -126,6 +126,18 @@ impl State {
         job.map_or(spec, |job| &job.spec).job.as_ref().is_some_and(|job| job.every_node)
     }
 
+    /// The copies of the volumes and host paths that tie the service to a node, whether or not it has a task.
+    pub(crate) fn local_copies(&self, service: &Service) -> Vec<&Arc<Volume>> {
+        let mut all = Vec::new();
+        for need in self.needs(service).iter().filter(|need| need.tie == Tie::Node) {
+            let copies = self.copies(&service.key.project, &need.name);
+            let has_primary = copies.iter().any(|copy| copy.is_live() && copy.is_primary);
+            let own = copies.iter().filter(|copy| copy.is_live() && (copy.is_primary || !has_primary));
+            all.extend(own.filter_map(|copy| self.volumes.get(&copy.key)));
+        }
+        all
+    }
+
     pub fn needs(&self, service: &Service) -> Vec<Need> {
         self.needs_in(&service.key.project, &service.spec.container, &service.volumes, &service.spec)
     }

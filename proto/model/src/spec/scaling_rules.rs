@@ -159,6 +159,11 @@ fn of_sleep_with_data(spec: &ProjectSpec, name: &ServiceName, service: &ServiceS
         let message = format!("a service with an anonymous volume (at `{}`) cannot scale to zero", mount.target);
         return fault("scale.min", message, "mount a named volume there, or remove `scale`");
     }
+    // `lost_after` and the brake protect only the data of a task.
+    if service.failover.leaves_volumes() {
+        let message = "with `on_lost: replace`, a sleeping service would lose its data in any short outage of its node";
+        return fault("scale.min", message, "remove `on_lost`, or remove `scale`");
+    }
     let runs_here =
         |policy: &CopyPolicy| policy.backup.iter().flat_map(|b| b.hooks()).any(|hook| hook.service == *name);
     let (volume, _) = spec.copies.iter().find(|(_, policy)| runs_here(policy))?;
