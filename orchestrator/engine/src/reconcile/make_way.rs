@@ -1,6 +1,7 @@
 //! Moves a task without local data if a service that is tied to it can have no node otherwise.
 
 use proto_model::revision::Time;
+use proto_model::spec::RestartPolicy;
 use std::collections::BTreeSet;
 
 use super::draft::Draft;
@@ -27,7 +28,9 @@ fn begin_move(draft: &mut Draft<'_>, waiting: &Service) -> bool {
     let (state, now) = (draft.state, draft.now);
     let layout = Layout::of(state, draft.placer.free_capacity(), &draft.chosen, waiting);
     for (service, task, nodes) in layout.iter().flat_map(Layout::in_the_way) {
-        if !may_move(state, service, task, now) {
+        // The task's own layout has no one-offs, so after a stop it would return to its node.
+        let would_return = waiting.is_one_off() && state.job_run(&waiting.key).is_none() && moves::stops_first(service);
+        if would_return || !may_move(state, service, task, now) {
             continue;
         }
         let mut fitting = placement::ranked(state, draft.placer.free_capacity(), service).into_iter();
@@ -48,6 +51,8 @@ fn begin_move(draft: &mut Draft<'_>, waiting: &Service) -> bool {
 fn may_move(state: &State, service: &Service, task: &Task, now: Time) -> bool {
     let subject = format!("{}.{}", task.service, task.slot);
     service.is_active()
+        // Its work, such as a migration, must not be cut off or done twice.
+ && service.spec.restart != RestartPolicy::No
         && task.spec_hash == service.spec_hash
         && task.move_to.is_none()
         && state.tasks_in(&service.key, task.slot).filter(|other| other.is_wanted()).count() == 1

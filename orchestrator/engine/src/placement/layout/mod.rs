@@ -7,7 +7,7 @@
 mod search;
 
 use proto_model::id::{NodeId, ServiceKey, Slot};
-use proto_model::spec::{Reservations, ServiceSpec};
+use proto_model::spec::{MountSource, Reservations, RestartPolicy, ServiceSpec};
 use std::collections::BTreeMap;
 
 use super::data::can_run;
@@ -101,8 +101,11 @@ impl<'a> Layout<'a> {
                 task.spec_hash == service.spec_hash && (task.is_complete() || state.is_bound(service, task))
             };
             let fixed = task.filter(stays).map(|task| task.node).or(state.volume_node(service, slot));
-            let possible = fixed.map_or(open, |node| self.only(node));
-            let node = chosen.get(&(service.key.clone(), slot)).copied().or(task.map(|t| t.move_to.unwrap_or(t.node)));
+            let planned = chosen.get(&(service.key.clone(), slot)).copied();
+            let gets_data =
+                !needs.is_empty() || spec.container.mounts.iter().any(|m| m.source == MountSource::Anonymous);
+            let possible = fixed.or(planned.filter(|_| gets_data)).map_or(open, |node| self.only(node));
+            let node = planned.or(task.map(|t| t.move_to.unwrap_or(t.node)));
             let present = node.map(|node| self.only(node) & possible).filter(|set| *set != 0).unwrap_or(possible);
             self.replicas.push(Replica { service, slot, task, possible, present });
         }
@@ -119,30 +122,39 @@ impl<'a> Layout<'a> {
     /// nothing else has to move is preferred.
     pub fn first_good(&self, slot: Slot, nodes: &[NodeId]) -> Option<NodeId> {
         let own = self.problem.shapes[0].replicas.clone().find(|at| self.replicas[*at].slot == slot)?;
-        let is_good = |node: NodeId, may_move: bool| {
-            let mut choices =
-                Vec::from_iter(self.replicas.iter().map(|r| if may_move { r.possible } else { r.present }));
-            choices[own] = self.only(node);
-            self.problem.solve(choices).is_some()
-        };
-        [false, true].into_iter().find_map(|may_move| nodes.iter().copied().find(|node| is_good(*node, may_move)))
+        let first =
+            |choices: Vec<NodeSet>| nodes.iter().copied().find(|node| self.works(&choices, own, self.only(*node)));
+        first(self.replicas.iter().map(|replica| replica.present).collect())
+            .or_else(|| first(self.with_fewest_moves(Some(own))))
+            .or_else(|| first(self.replicas.iter().map(|replica| replica.possible).collect()))
+    }
+
+    fn works(&self, choices: &[NodeSet], at: usize, set: NodeSet) -> bool {
+        self.problem.solve([&choices[..at], &[set], &choices[at + 1..]].concat()).is_some()
+    }
+
+    /// Keeps one replica after another where it is, as long as a layout remains; first those whose move is an outage.
+    /// The order is the same whichever service asks, or a task that was stopped to make way could return to its node.
+    fn with_fewest_moves(&self, except: Option<usize>) -> Vec<NodeSet> {
+        let mut choices = Vec::from_iter(self.replicas.iter().map(|replica| replica.possible));
+        let mut order = Vec::from_iter(self.replicas.iter().enumerate().filter(|(at, _)| Some(*at) != except));
+        order.sort_by_cached_key(|&(_, Replica { service, slot, .. })| {
+            (service.spec.restart != RestartPolicy::No, service.stop_first().is_none(), service.key.clone(), *slot)
+        });
+        for (at, replica) in order {
+            if replica.present != replica.possible && self.works(&choices, at, replica.present) {
+                choices[at] = replica.present;
+            }
+        }
+        choices
     }
 
     /// The tasks that must move so that every replica has a node, each with the nodes that it could go to.
     pub fn in_the_way(&self) -> Vec<(&'a Service, &'a Task, Vec<NodeId>)> {
-        let mut choices = Vec::from_iter(self.replicas.iter().map(|replica| replica.possible));
-        let works = |choices: &[NodeSet], at: usize, set: NodeSet| {
-            self.problem.solve([&choices[..at], &[set], &choices[at + 1..]].concat()).is_some()
-        };
-        // The service's own tasks come last, so they are the first to give way.
-        for (at, replica) in self.replicas.iter().enumerate().rev() {
-            if replica.present != replica.possible && works(&choices, at, replica.present) {
-                choices[at] = replica.present;
-            }
-        }
+        let choices = self.with_fewest_moves(None);
         let moving = self.replicas.iter().enumerate().filter(|(at, replica)| choices[*at] != replica.present);
         let found = moving.filter_map(|(at, replica)| {
-            let nodes = search::each(replica.possible).filter(|node| works(&choices, at, 1 << node));
+            let nodes = search::each(replica.possible).filter(|node| self.works(&choices, at, 1 << node));
             Some((replica.service, replica.task?, nodes.map(|node| self.nodes[node].info.id).collect()))
         });
         found.collect()
@@ -153,8 +165,11 @@ impl<'a> Layout<'a> {
 fn members<'a>(state: &'a State, service: &'a Service) -> Option<Vec<Member<'a>>> {
     let has_rule = |a: &Service, b: &Service| follows(a, b) || follows(b, a) || avoids(a, b) || avoids(b, a);
     let member = |own: &'a Service| (own, Vec::from_iter(state.needs(own).into_iter().filter(|n| n.tie == Tie::Node)));
-    let others =
-        || state.services_of(&service.key.project).filter(|s| s.key != service.key && !s.removing && !s.is_one_off());
+    let others = || {
+        state
+            .services_of(&service.key.project)
+            .filter(|s| s.key != service.key && !s.removing && !s.is_stopped() && !s.is_one_off())
+    };
     let mut found = vec![member(service)];
     if service.replicas() > REPLICAS_SEARCHED
         || found[0].1.is_empty() && !others().any(|other| has_rule(service, other))
