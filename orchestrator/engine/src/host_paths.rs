@@ -8,13 +8,15 @@ use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::needs::{self, Grants};
 use proto_model::spec::{ContainerSpec, Mount, MountSource, ProjectSpec, ServiceMode, ServiceSpec};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 use crate::placement::constraint::is_eligible;
 use crate::state::State;
 
 /// Mounts that are checked for one project, which bounds the work of each node.
 pub const HOST_PATHS_CHECKED_MAX: usize = 256;
+
+/// In bytes. Each node gets a copy of the question, so longer paths are left to the agent.
+const LONGEST_CHECKED: usize = 512;
 
 pub type PathsByNode = BTreeMap<NodeId, BTreeSet<String>>;
 
@@ -103,17 +105,25 @@ impl HostPathCheck {
 }
 
 fn needed(container: &ContainerSpec) -> impl Iterator<Item = &str> {
-    container.mounts.iter().filter_map(Mount::needed_on_host).filter(|path| path.starts_with('/'))
+    container
+        .mounts
+        .iter()
+        .filter_map(Mount::needed_on_host)
+        .filter(|path| path.starts_with('/') && path.len() <= LONGEST_CHECKED)
 }
 
 /// Whether another service may write the path first, as one that generates a certificate does.
 fn may_be_created(spec: &ProjectSpec, reader: &ServiceName, wanted: &str) -> bool {
-    let (others, wanted) = (spec.services.iter().filter(|(name, _)| *name != reader), Path::new(wanted));
+    let others = spec.services.iter().filter(|(name, _)| *name != reader);
     others.flat_map(|(_, service)| &service.container.mounts).any(|mount| match &mount.source {
-        MountSource::Bind { path, .. } if Path::new(path).starts_with(wanted) => mount.needed_on_host().is_none(),
-        MountSource::Bind { path, .. } => !mount.read_only && wanted.starts_with(path),
+        MountSource::Bind { path, .. } if is_within(path, wanted) => mount.needed_on_host().is_none(),
+        MountSource::Bind { path, .. } => !mount.read_only && is_within(wanted, path),
         _ => false,
     })
+}
+
+fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory.trim_end_matches('/')).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// The nodes that the service's data ties it to, if the new spec keeps that data.

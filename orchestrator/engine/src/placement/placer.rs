@@ -2,7 +2,7 @@
 //!
 //! Knows what the plan has added so far. Used by `reconcile`.
 
-use proto_model::id::NodeId;
+use proto_model::id::{NodeId, ServiceKey};
 use proto_model::revision::Time;
 
 use super::candidates::{Candidates, Order, load};
@@ -21,7 +21,7 @@ pub struct Placer<'a> {
     /// The node ranking for the most recently placed service.
     candidates: Option<Candidates>,
     /// Caches why that service is unschedulable, once it is.
-    refused: Option<Unplaceable>,
+    refused: Option<(ServiceKey, Unplaceable)>,
 }
 
 // === impl Placer ===
@@ -39,6 +39,16 @@ impl<'a> Placer<'a> {
 
     /// Chooses a node other than `avoid` for one more task. Reserves nothing; call `take` for that.
     pub fn choose(&mut self, service: &Service, avoid: Option<NodeId>) -> Result<NodeId, Unplaceable> {
+        // A plan only consumes capacity, so a service that did not fit before still does not.
+        if let Some((_, why)) = self.refused.as_ref().filter(|(key, _)| *key == service.key && avoid.is_none()) {
+            return Err(why.clone());
+        }
+        let chosen = self.search(service, avoid);
+        self.refused = chosen.clone().err().filter(|_| avoid.is_none()).map(|why| (service.key.clone(), why));
+        chosen
+    }
+
+    fn search(&mut self, service: &Service, avoid: Option<NodeId>) -> Result<NodeId, Unplaceable> {
         let order = self.order.get_or_insert_with(|| Order::of(self.state, &self.free_capacity));
         if self.candidates.as_ref().is_none_or(|c| !c.is_of(service)) {
             // Their objections change with each placement, so no ranking can be kept.
@@ -47,11 +57,6 @@ impl<'a> Placer<'a> {
                 return place(self.state, &self.free_capacity, service, avoid);
             }
             self.candidates = Some(Candidates::of(self.state, &self.free_capacity, order, service));
-            self.refused = None;
-        }
-        // A plan only consumes capacity, so a service that did not fit before still does not.
-        if let Some(why) = self.refused.as_ref().filter(|_| avoid.is_none()) {
-            return Err(why.clone());
         }
         let best = self.candidates.as_mut().and_then(|c| c.best(self.state, &self.free_capacity, order, avoid));
         if let Some(node) = best {
@@ -59,9 +64,6 @@ impl<'a> Placer<'a> {
         }
         let why = place(self.state, &self.free_capacity, service, avoid);
         debug_assert!(why.is_err(), "{}: the search of all nodes finds {why:?}", service.key);
-        if avoid.is_none() {
-            self.refused = why.clone().err();
-        }
         why
     }
 
@@ -81,6 +83,7 @@ impl<'a> Placer<'a> {
     /// Reserves capacity on `node` for one task of the service.
     pub fn take(&mut self, node: NodeId, service: &Service) {
         let Some(host) = self.state.node(node) else { return };
+        self.refused.take_if(|(key, _)| *key != service.key);
         let before = load(&self.free_capacity, host);
         self.free_capacity.place(node, service);
         let after = load(&self.free_capacity, host);

@@ -3,11 +3,11 @@
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
 use proto_model::limits::DRAIN_DEFAULT_MS;
 use proto_model::revision::Time;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::worklist::Worklist;
 use crate::model::Service;
-use crate::placement::layout::{Chosen, Layout};
+use crate::placement::layout::{Chosen, Effort, Layout};
 use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
 use crate::reason::Reason;
@@ -31,6 +31,7 @@ pub(super) struct Draft<'a> {
     /// Services of which this plan stops a task for its lease, volume or priority. The next plan handles the others.
     pub(super) evicting: BTreeSet<ServiceKey>,
     pub(super) chosen: Chosen,
+    searched: BTreeMap<ProjectName, Effort>,
     preempted: BTreeSet<TaskId>,
     /// The last service for which no node could be freed.
     without_victims: Option<ServiceKey>,
@@ -50,6 +51,7 @@ impl<'a> Draft<'a> {
             evicting: BTreeSet::new(),
             chosen: Chosen::new(),
             preempted: BTreeSet::new(),
+            searched: BTreeMap::new(),
             without_victims: None,
             dependencies_met: BTreeSet::new(),
             liveness_changed: BTreeSet::new(),
@@ -114,24 +116,43 @@ impl<'a> Draft<'a> {
             Some(old) => self.placer.choose_successor(service, old.node)?,
             None => self.placer.choose(service, avoid)?,
         };
-        let (state, free) = (self.state, self.placer.free_capacity());
-        let good = Layout::of(state, free, &self.chosen, service).and_then(|layout| {
-            let others = placement::ranked(state, free, service).into_iter().filter(|node| Some(*node) != avoid);
-            layout.first_good(slot, &Vec::from_iter([best].into_iter().chain(others)))
+        let good = self.layout(service).and_then(|layout| {
+            let ranked = placement::ranked(self.state, self.placer.free_capacity(), service);
+            let others = ranked.into_iter().filter(|node| Some(*node) != avoid);
+            layout.first_good(slot, &Vec::from_iter([best].into_iter().chain(others)), self.effort(service))
         });
         Ok(good.unwrap_or(best))
     }
 
+    /// The layout of the service and those that are tied to it, with this plan's choices so far.
+    pub(super) fn layout<'s>(&mut self, service: &'s Service) -> Option<Layout<'s>>
+    where
+        'a: 's,
+    {
+        let effort = self.searched.entry(service.key.project.clone()).or_default();
+        Layout::of(self.state, self.placer.free_capacity(), &self.chosen, service, effort)
+            .filter(|_| self.state.has_inventories())
+    }
+
+    /// What this plan has spent on searches for the service's project.
+    pub(super) fn effort(&mut self, service: &Service) -> &mut Effort {
+        self.searched.entry(service.key.project.clone()).or_default()
+    }
+
     /// Frees a better node than `fitting`, if that one leaves another replica without a node. Returns whether it does.
     pub(super) fn preempt_instead(&mut self, service: &Service, slot: Slot, fitting: NodeId) -> bool {
-        let (state, free) = (self.state, self.placer.free_capacity());
+        let state = self.state;
         if service.spec.reservations == Default::default() || state.volume_node(service, slot).is_some() {
             return false;
         }
-        let Some(layout) = Layout::of(state, free, &self.chosen, service) else { return false };
-        let is_good = |node: &NodeId| layout.first_good(slot, &[*node]).is_some();
-        !is_good(&fitting)
-            && state.nodes().map(|node| node.info.id).filter(is_good).any(|node| self.preempt_on(service, Some(node)))
+        let Some(layout) = self.layout(service) else { return false };
+        let is_good =
+            |draft: &mut Self, node: NodeId| layout.first_good(slot, &[node], draft.effort(service)).is_some();
+        !is_good(self, fitting)
+            && state
+                .nodes()
+                .map(|node| node.info.id)
+                .any(|node| is_good(self, node) && self.preempt_on(service, Some(node)))
     }
 
     /// Whether a node could take one more task of the slot.

@@ -8,7 +8,7 @@ use super::draft::Draft;
 use super::worklist::Worklist;
 use crate::model::{Service, Task};
 use crate::moves::{self, RETRY_AFTER_MS};
-use crate::placement::{self, layout::Layout};
+use crate::placement;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::state::State;
@@ -26,8 +26,8 @@ pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
 
 fn begin_move(draft: &mut Draft<'_>, waiting: &Service) -> bool {
     let (state, now) = (draft.state, draft.now);
-    let layout = Layout::of(state, draft.placer.free_capacity(), &draft.chosen, waiting);
-    for (service, task, nodes) in layout.iter().flat_map(Layout::in_the_way) {
+    let Some(layout) = draft.layout(waiting) else { return false };
+    for (service, task, nodes) in layout.in_the_way(draft.effort(waiting)) {
         // The task's own layout has no one-offs, so after a stop it would return to its node.
         let would_return = waiting.is_one_off() && state.job_run(&waiting.key).is_none() && moves::stops_first(service);
         if would_return || !may_move(state, service, task, now) {

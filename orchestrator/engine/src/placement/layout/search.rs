@@ -1,11 +1,13 @@
 //! Finds a node for each replica so that all rules hold: it narrows the choices, tries one, and backtracks.
 
 use proto_model::spec::Reservations;
-use std::cell::Cell;
 use std::ops::Range;
 
-/// For all searches of one problem together. Each takes microseconds, and most problems need a few dozen.
-const TRIES: u32 = 2_000;
+/// For all searches of one project in one plan. Each takes microseconds, and most problems need a few dozen.
+const TRIES: u32 = 5_000;
+
+/// How many tries have been used.
+pub type Effort = u32;
 
 /// One bit for each node.
 pub type NodeSet = u128;
@@ -32,17 +34,16 @@ pub struct Problem {
     pub apart: Vec<(usize, usize)>,
     /// What the services may reserve on each node.
     pub room: Vec<Reservations>,
-    tries: Cell<u32>,
 }
 
 impl Problem {
     /// Narrows each replica's choices to one node. `None` if that is impossible, or the search has given up.
-    pub fn solve(&self, mut choices: Vec<NodeSet>) -> Option<Vec<NodeSet>> {
-        self.tries.set(self.tries.get() + 1);
+    pub fn solve(&self, mut choices: Vec<NodeSet>, tries: &mut Effort) -> Option<Vec<NodeSet>> {
+        *tries += 1;
         let mut before = Vec::new();
         while before != choices {
             before.clone_from(&choices);
-            if self.has_given_up() || !self.narrow(&mut choices) || choices.contains(&0) {
+            if *tries > TRIES || !self.narrow(&mut choices) || choices.contains(&0) {
                 return None;
             }
         }
@@ -50,12 +51,8 @@ impl Problem {
         let Some(at) = open.min_by_key(|at| choices[*at].count_ones()) else { return Some(choices) };
         each(choices[at]).find_map(|node| {
             choices[at] = 1 << node;
-            self.solve(choices.clone())
+            self.solve(choices.clone(), tries)
         })
-    }
-
-    fn has_given_up(&self) -> bool {
-        self.tries.get() > TRIES
     }
 
     /// Returns false if a rule is broken already.
