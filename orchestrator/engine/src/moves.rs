@@ -3,10 +3,11 @@
 //! A move is a replacement in the same slot on another node; `reconcile/moves` carries it out.
 
 use proto_model::command;
-use proto_model::id::{NodeId, Slot};
+use proto_model::compat::versions::COMPANIONS;
+use proto_model::id::{NodeId, ServiceKey, Slot};
 use proto_model::inventory::describe;
 use proto_model::revision::Time;
-use proto_model::spec::{OnLost, UpdateOrder};
+use proto_model::spec::{OnLost, RestartPolicy, UpdateOrder};
 
 use crate::model::{Need, Node, Service, Task, Tie, Volume};
 use crate::placement::data::DataRefusal;
@@ -168,13 +169,35 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
                 _ => {}
             }
         }
-        match filter::check_node(state, &capacity, &filter::TaskRequirements::on(state, service, to), node) {
+        let wanted = filter::TaskRequirements::on(state, service, to);
+        let wanted = if would_owner_follow(state, service, node) { wanted.without_network_owner() } else { wanted };
+        match filter::check_node(state, &capacity, &wanted, node) {
             Ok(())
             | Err(Refusal::Data(DataRefusal::Elsewhere(..) | DataRefusal::Ambiguous(_) | DataRefusal::Apart(_))) => {}
             Err(refusal) => return cannot(refusal.to_string()),
         }
     }
     Ok(())
+}
+
+/// Whether the service uses the network of one that could run on the node, and so would be moved there for it.
+fn would_owner_follow(state: &State, service: &Service, node: &Node) -> bool {
+    let name = service.spec.container.isolation.network_of.clone().filter(|_| state.version() >= COMPANIONS);
+    let owner =
+        name.and_then(|name| state.service(&ServiceKey { project: service.key.project.clone(), service: name }));
+    let own = state.needs(service);
+    let has_other_data = |other: &Service| {
+        let is_other = |need: &Need| need.tie == Tie::Node && own.iter().all(|own| own.name != need.name);
+        state.volume_node(other, Slot(1)).is_some() || state.needs(other).iter().any(is_other)
+    };
+    owner.is_some_and(|owner| {
+        let borrows = |other: &Service| other.spec.container.isolation.network_of.as_ref() == Some(&owner.key.service);
+        let is_held = owner.spec.restart == RestartPolicy::No
+            || state.services_of(&owner.key.project).any(|other| borrows(other) && has_other_data(other));
+        !is_held
+            && state.volume_node(owner, Slot(1)).is_none()
+            && crate::placement::fits_now(state, owner, node, None).is_ok()
+    })
 }
 
 /// Other data of a service whose only copy is on a third node that is up.

@@ -124,6 +124,12 @@ impl TaskRequirements {
         }
     }
 
+    /// For a node that the owner of the task's network would follow it to.
+    pub fn without_network_owner(mut self) -> TaskRequirements {
+        Arc::make_mut(&mut Arc::make_mut(&mut self.spec).container).isolation.network_of = None;
+        self
+    }
+
     /// Whether these requirements were built from the service's current spec.
     pub fn is_of(&self, service: &Service) -> bool {
         Arc::ptr_eq(&self.spec, &service.spec) && self.key == service.key

@@ -38,6 +38,7 @@ pub fn companions(state: &State, service: &Service) -> Vec<Member> {
 
 fn connected(state: &State, service: &Service, links: &BTreeMap<&ServiceKey, Vec<&ServiceKey>>) -> Vec<Member> {
     let candidates = state.services_of(&service.key.project).filter(|s| !s.removing && copies_wanted(&s.spec) == 1);
+    let candidates = candidates.filter(|s| !state.runs_on_every_node(&s.key.project, &s.spec));
     let all: BTreeMap<&ServiceKey, Member> = candidates.map(|s| (&s.key, (Arc::clone(s), state.needs(s)))).collect();
     let mut users: BTreeMap<&str, Vec<(&ServiceKey, Tie)>> = BTreeMap::new();
     for (key, (_, needs)) in &all {

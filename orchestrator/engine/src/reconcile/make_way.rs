@@ -55,7 +55,7 @@ fn may_move(state: &State, service: &Service, task: &Task, now: Time) -> bool {
  && service.spec.restart != RestartPolicy::No
         && task.spec_hash == service.spec_hash
         && task.move_to.is_none()
-        && state.tasks_in(&service.key, task.slot).filter(|other| other.is_wanted()).count() == 1
+        && state.tasks_in(&service.key, task.slot).filter(|other| other.is_wanted() && !state.is_task_lost(other)).count() == 1
         && moves::obstacle(state, service, task).is_none()
         && retries(state).all(|(failed, at)| failed != subject || at <= now)
 }

@@ -112,7 +112,7 @@ impl State {
         }
         // Such a job works on each node's own directory.
         for need in needs.iter_mut().filter(|need| need.is_path() && need.tie == Tie::Node) {
-            if self.version >= COMPANIONS && self.runs_on_every_node(project, spec) {
+            if self.runs_on_every_node(project, spec) {
                 need.tie = Tie::Portable;
             }
         }
@@ -120,10 +120,10 @@ impl State {
     }
 
     /// Whether the spec is that of a job with `every_node`, or of one of its runs.
-    fn runs_on_every_node(&self, project: &ProjectName, spec: &ServiceSpec) -> bool {
+    pub(crate) fn runs_on_every_node(&self, project: &ProjectName, spec: &ServiceSpec) -> bool {
         let name = spec.container.labels.get(proto_model::label::JOB).and_then(|name| name.parse().ok());
         let job = name.and_then(|service| self.service(&ServiceKey { project: project.clone(), service }));
-        job.map_or(spec, |job| &job.spec).job.as_ref().is_some_and(|job| job.every_node)
+        self.version >= COMPANIONS && job.map_or(spec, |job| &job.spec).job.as_ref().is_some_and(|job| job.every_node)
     }
 
     /// The copies of the volumes and host paths that tie the service to a node, whether or not it has a task.
