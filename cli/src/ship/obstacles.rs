@@ -56,13 +56,14 @@ pub fn problem_at(loaded: &Loaded, field: &str, message: String, hint: &str) -> 
 }
 
 /// What can still be checked when it is not known what the relative paths become.
-pub fn without_relative_paths(loaded: &Loaded) -> ProjectSpec {
+pub fn without_relative_paths(loaded: &Loaded, except: &[&str]) -> ProjectSpec {
+    let is_left_out = |path: &str| loaded.relative_paths.contains(path) && !except.contains(&path);
     let mut spec = loaded.spec.clone();
     for service in spec.services.values_mut() {
         Arc::make_mut(&mut service.container)
             .mounts
-            .retain(|m| !matches!(&m.source, MountSource::Bind { path, .. } if loaded.relative_paths.contains(path)));
-        service.shared_storage.retain(|name| !loaded.relative_paths.contains(name));
+            .retain(|m| !matches!(&m.source, MountSource::Bind { path, .. } if is_left_out(path)));
+        service.shared_storage.retain(|name| !is_left_out(name));
     }
     spec
 }

@@ -98,11 +98,13 @@ pub async fn prepare(
     }
     let decided = obstacles.check(cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose());
     let outline = without_uploads(match &decided {
+        Some(Some(paths)) if paths.refusal.is_some() => without_relative_paths(loaded, &paths.on_host()),
         Some(Some(paths)) => paths.rewritten(&loaded.spec),
         Some(None) => loaded.spec.clone(),
-        None => without_relative_paths(loaded),
+        None => without_relative_paths(loaded, &[]),
     });
     let mut paths = decided.flatten();
+    obstacles.add(paths.take_if(|paths| paths.refusal.is_some()).and_then(|paths| paths.refusal));
     let reports = paths.as_ref().map(|paths| paths.reports.clone()).unwrap_or_default();
     let (grants, noted) = Box::pin(check_nodes(session, shipment, loaded, &outline, may_wait, &mut obstacles)).await;
     if !obstacles.is_empty() {

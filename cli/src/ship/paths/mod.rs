@@ -54,6 +54,8 @@ pub struct Paths {
     /// What is to be uploaded, by key.
     trees: BTreeMap<String, Tree>,
     pub reports: Vec<PathReport>,
+    /// Of the paths that cannot be deployed. If it is set, only `on_host` may be used.
+    pub refusal: Option<Failure>,
 }
 
 impl Paths {
@@ -64,7 +66,7 @@ impl Paths {
             Vec::from_iter(mapping::unanswered(&mappings).filter(|_| shipment.purpose == Purpose::Apply));
         let directories =
             shipment.cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
-        let mut paths = Paths { mappings, directories, trees: BTreeMap::new(), reports: Vec::new() };
+        let mut paths = Paths { mappings, directories, trees: BTreeMap::new(), reports: Vec::new(), refusal: None };
         for mapping in paths.mappings.clone() {
             let key = &mapping.path.key;
             let was_volume = paths.directories.get(key).is_some_and(|known| known.mode.is_volume());
@@ -93,7 +95,10 @@ impl Paths {
             }
             paths.reports.push(PathReport { path: key.clone(), action, detail });
         }
-        refuse_all(failures)?;
+        paths.refusal = refuse_all(failures).err();
+        if paths.refusal.is_some() {
+            return Ok(paths);
+        }
         let rewritten = paths.rewritten(&loaded.spec);
         left_data::refuse(shipment, &paths.mappings, loaded, &rewritten)?;
         // The nodes need not keep the first content of a volume that is no longer mounted.
@@ -110,6 +115,12 @@ impl Paths {
             session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
         }
         Ok(paths)
+    }
+
+    /// The absolute paths of those that stay host paths.
+    pub fn on_host(&self) -> Vec<&str> {
+        let kept = self.directories.values().filter(|directory| directory.mode == DirectoryMode::Host);
+        kept.map(|directory| directory.path.as_str()).collect()
     }
 
     fn prepare(
