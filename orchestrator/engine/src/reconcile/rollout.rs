@@ -207,7 +207,8 @@ impl RolloutBudget {
         let rollout = service.rollout.as_ref();
         let failed = |slot: &Slot| rollout.is_some_and(|r| r.failed.contains_key(slot));
         let in_change = |(slot, tasks): &(&Slot, &SlotTasks<'_>)| {
-            let is_handing_over = tasks.outdated.is_empty() && !tasks.stopping.is_empty();
+            // A global service's task on a lost node is stopped without a successor, and stays until the node returns.
+            let is_handing_over = tasks.outdated.is_empty() && !tasks.stopping.is_empty() && set.contains(**slot);
             let is_begun = !tasks.current.is_empty() || tasks.began_elsewhere(service) || is_handing_over;
             // Docker may be back in a moment, and the slot's old task may be gone already.
             let is_interrupted = tasks.lost.iter().any(|task| {
