@@ -123,6 +123,7 @@ impl<'a> Balance<'a> {
             let fitting = better.filter(|to| {
                 check_node(state, &self.capacity, &wanted, to).is_ok()
                     && keeps_preferences(state, service, &counts, from, to)
+                    && !is_avoided_on(state, service, to.info.id)
             });
             let Some(to) = fitting.map(|to| to.info.id).min_by_key(|to| count(*to)) else { continue };
             if self.moves.len() < MOVES_MAX && self.may_move(service, task) {
@@ -141,6 +142,15 @@ impl<'a> Balance<'a> {
             self.targets.insert((total, node));
         }
     }
+}
+
+/// A service that can sleep may take a node from those that keep away from it, but should do so only to wake.
+fn is_avoided_on(state: &State, service: &Service, node: NodeId) -> bool {
+    let avoids = |other: &Service| {
+        other.key.project == service.key.project && other.spec.affinity.away_from.contains(&service.key.service)
+    };
+    service.spec.can_sleep()
+        && state.tasks_on(node).any(|task| state.service(&task.service).is_some_and(|other| avoids(other)))
 }
 
 /// Whether a move stays within a zone of `placement.preferences`, or leads to one with fewer tasks of the service.

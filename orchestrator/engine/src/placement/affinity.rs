@@ -1,11 +1,12 @@
 //! The filter of `x-wherry.placement`: beside some services of the project, and away from others.
 
+use proto_model::compat::versions::COMPANIONS;
 use proto_model::id::{NodeId, ServiceKey, ServiceName, Slot};
 use std::fmt;
 
 use super::FreeCapacity;
 use super::data::DataRules;
-use crate::model::Service;
+use crate::model::{Service, Task};
 use crate::state::State;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,7 +56,16 @@ impl AffinityRules {
         if let Some(absent) = self.beside.iter().find(|key| !is_here(key)) {
             return Err(AffinityRefusal::Without(absent.service.clone()));
         }
-        let present = self.away_from.iter().find(|key| is_here(key) || planned.placed_of(node, key) > 0);
+        // An outdated task that has completed is kept until its release is done, so it must not hold that release up.
+        let is_record = |task: &Task| {
+            task.is_complete()
+                && state.version() >= COMPANIONS
+                && state.service(&task.service).is_some_and(|own| own.spec_hash != task.spec_hash)
+        };
+        let repels = |key: &ServiceKey| {
+            state.tasks_on(node).any(|task| task.is_wanted() && task.service == *key && !is_record(task))
+        };
+        let present = self.away_from.iter().find(|key| repels(key) || planned.placed_of(node, key) > 0);
         present.map_or(Ok(()), |key| Err(AffinityRefusal::With(key.service.clone())))
     }
 
