@@ -1,6 +1,6 @@
 //! Stops a take-over that would disconnect a project from other containers on its Docker networks.
 //!
-//! Tasks do not join those networks: docs/decisions/0061-neighbours-of-a-take-over.md.
+//! Tasks do not join those networks: docs/decisions/0058-neighbours-of-a-take-over.md.
 
 use proto::v1;
 

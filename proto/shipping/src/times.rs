@@ -2,7 +2,7 @@
 //!
 //! They travel beside the archive, as a list of stamps in base64. There is a stamp for each file, in the archive's order.
 //! With more files than stamps, a hash of its path gives each file a stamp, and files that share one change their time
-//! together. The reasons are in docs/decisions/0060-times-of-uploaded-files.md.
+//! together. The reasons are in docs/decisions/0057-times-of-uploaded-files.md.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
