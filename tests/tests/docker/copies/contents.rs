@@ -115,7 +115,9 @@ fn copies_follow_the_content() {
     eventually("the previous data has a holder", || {
         host.ok("docker ps -a --format '{{.Names}}'").contains("p_pg16.previous-")
     });
-    host.ok("docker volume prune --all --force; grep -x first data/volumes/p_pg16.previous-*/_data/row");
+    // Docker 20.10 has no --all, and prunes named volumes without it.
+    host.ok("docker volume prune --all --force || docker volume prune --force");
+    host.ok("grep -x first data/volumes/p_pg16.previous-*/_data/row");
     eventually("the real data is backed up", || volume(other, "pg16")["backup"]["outdated"] == false);
     host.end("agent", Signal::KILL);
     host.engine.destroy();
