@@ -24,9 +24,9 @@ use super::model::{
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CLIENT_ERRORS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
-    INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES, SHIPPING,
-    SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
+    IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES,
+    SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// A command with the time it was accepted at.
@@ -225,6 +225,8 @@ pub enum VolumeAction {
     Unlock,
     /// It was copied to this node while it was locked: tasks use the copy.
     MoveTo(NodeId),
+    /// The same, if the copy is known to be of this volume, and not of some archive.
+    MoveUnchangedTo(NodeId),
     /// Tasks use this copy from now on, and all others are abandoned.
     Use,
     /// The same for a copy that does not exist: it is created empty.
@@ -297,6 +299,7 @@ impl Command {
             }
             Command::StepJobs { .. } => SCHEDULES,
             Command::ChangeCopies { change } => change.version(),
+            Command::ChangeVolume { action: VolumeAction::MoveUnchangedTo(_), .. } => COMPLETIONS,
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
                 ALERTS
             }

@@ -45,6 +45,7 @@ pub mod projection;
 pub mod reason;
 pub mod rebalance;
 pub mod reconcile;
+pub mod replaced_data;
 pub mod routes;
 pub mod shutdown;
 pub mod slot_set;

@@ -1,5 +1,6 @@
 //! `ChangeVolume`: finds the copy that a request means, and proposes the change.
 
+use proto::compat::versions::COMPLETIONS;
 use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::inventory::{ANY_WRITER, is_path};
@@ -36,6 +37,9 @@ impl Api {
             Asked::ForceRemove => VolumeAction::ForceRemove,
             Asked::Lock => VolumeAction::Lock,
             Asked::Unlock => VolumeAction::Unlock,
+            Asked::Move if request.unchanged && self.present().version() >= COMPLETIONS => {
+                VolumeAction::MoveUnchangedTo(self.node_called(&request.to_node).await?)
+            }
             Asked::Move => VolumeAction::MoveTo(self.node_called(&request.to_node).await?),
             Asked::Use => VolumeAction::Use,
             Asked::UseEmpty => VolumeAction::UseEmpty,

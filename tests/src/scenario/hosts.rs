@@ -57,6 +57,7 @@ impl World {
                     ["abandon"] => VolumeAction::Abandon,
                     ["remove"] => VolumeAction::Remove,
                     ["use"] => VolumeAction::Use,
+                    ["unchanged-to", node] => VolumeAction::MoveUnchangedTo(self.id(node)?),
                     ["lock"] => VolumeAction::Lock,
                     ["to", node] => VolumeAction::MoveTo(self.id(node)?),
                     _ => return Err("no such action".to_owned()),

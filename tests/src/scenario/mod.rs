@@ -139,8 +139,9 @@ impl World {
                 let services = names.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
                 self.tell_of(Command::ChangeLifecycle { project: parse(project)?, services, action })
             }
-            ["run", service, name] => {
-                let options = Box::new(RunOptions { keep_ms: 60_000, ..RunOptions::default() });
+            ["run", service, name, command @ ..] => {
+                let command = command.iter().map(|word| (*word).to_owned()).collect();
+                let options = Box::new(RunOptions { command, keep_ms: 60_000, ..RunOptions::default() });
                 self.tell_of(Command::Run { service: key(service)?.0, name: parse(name)?, options })
             }
             ["pause", name] => self.steer(name, Steer::Pause),

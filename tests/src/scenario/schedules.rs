@@ -55,13 +55,14 @@ impl World {
                     Err(why) => self.say(format!("refused: {why}")),
                 }
             }
-            ["copies", "restore", name, node] => {
+            ["copies", how @ ("restore" | "move"), name, node] => {
+                let cause = if how == "move" { SwitchCause::Move } else { SwitchCause::Restore };
                 let volume =
                     self.state.volumes().find(|v| v.is_live() && v.key.name == name).ok_or("no such volume")?;
                 let set = copies::Group::of_one(volume).set();
                 let to = Mirror { node: self.id(node)?, name: "restore".to_owned(), generation: self.state.revision() };
                 self.change_copies(CopyChange::Lock { set: set.clone(), prolong: false });
-                self.change_copies(CopyChange::Switch { set, to, cause: SwitchCause::Restore, previous: Vec::new() });
+                self.change_copies(CopyChange::Switch { set, to, cause, previous: Vec::new() });
             }
             ["copies", "target"] => {
                 let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();

@@ -12,6 +12,7 @@ mod jobs_sim;
 mod keys;
 mod limits;
 mod manifests;
+mod migrations;
 mod odd_reports;
 mod persistent_maps;
 mod plan_is_apply;

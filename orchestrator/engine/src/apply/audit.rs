@@ -199,7 +199,7 @@ fn what(command: &Command) -> Option<What> {
                 VolumeAction::Use => "use",
                 VolumeAction::UseEmpty => "use, empty",
                 VolumeAction::ForceRemove => "remove, forced",
-                VolumeAction::MoveTo(node) => &format!("move to node {node}"),
+                VolumeAction::MoveTo(node) | VolumeAction::MoveUnchangedTo(node) => &format!("move to node {node}"),
             };
             about(
                 "ChangeVolume",

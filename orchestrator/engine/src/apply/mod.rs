@@ -12,6 +12,7 @@ mod author;
 mod backup_targets;
 mod canary;
 mod canary_start;
+mod completions;
 mod conditions;
 mod console;
 #[cfg(test)]
@@ -248,6 +249,7 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
     if state.has_inventories() && !had_inventories {
         volume::migrate(state);
     }
+    completions::assume_present_data(state);
     done(state, changed)
 }
 

@@ -164,6 +164,7 @@ pub(super) fn new_task(
         move_to: None,
         lease_ms: service.spec.failover.lease_ms(),
         fenced_off: false,
+        ran_on: None,
         health: service.spec.health.clone(),
     }
 }

@@ -59,6 +59,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
+    notices.extend(crate::replaced_data::in_project(state, &spec.name).map(|replaced| replaced.notice()));
     notices.extend(admission::recovered_volumes::notices(state, &spec));
     notices.extend(admission::routes::notices(&before, state, &spec));
     if origin == Origin::Applied {

@@ -45,6 +45,7 @@ pub(super) fn report(state: &mut State, node: NodeId, reports: &[(TaskId, TaskSt
         super::alerts::count_failure(state, &known, &task);
         task.modified = state.revision;
         state.tasks.insert(*id, Arc::new(task));
+        super::completions::follow_status(state, &known);
     }
     done(state, changed)
 }

@@ -32,6 +32,7 @@ mod global;
 pub mod job;
 mod lost;
 pub mod lost_data;
+mod migrations;
 pub mod node;
 mod ports;
 pub mod project;
@@ -236,9 +237,12 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     let is_under_way = service.rollout.as_ref().is_some_and(|r| !r.is_done());
     if counts.current_satisfied >= wanted && !has_outdated(state, service) && !surplus && !is_under_way {
         let all_complete = wanted > 0 && counts.complete >= wanted;
-        let mut tasks = state.tasks_of(&service.key).filter(|task| !all_complete && !lost::is_lost(state, task));
-        let warning =
-            tasks.find_map(|task| warning(state, task)).or_else(|| scaling::limit(service)).unwrap_or_default();
+        let mut tasks = state.tasks_of(&service.key).filter(|task| !lost::is_lost(state, task));
+        let warning = match all_complete {
+            true => crate::replaced_data::of(state, service).map(|replaced| replaced.notice()),
+            false => tasks.find_map(|task| warning(state, task)).or_else(|| scaling::limit(service)),
+        };
+        let warning = warning.unwrap_or_default();
         return Summary::new(if all_complete { ServiceState::Complete } else { ServiceState::Running }, warning);
     }
     let reason = worst(state, service, &set);

@@ -88,7 +88,9 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
         None => ("all of the project's services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
         Some((_, service)) => cause_and_next(state, service, wall),
     };
-    Some(Explanation { now, cause, next, detail })
+    let mut told = Explanation { now, cause, next, detail };
+    super::migrations::add_to_project(&mut told, state, name);
+    Some(told)
 }
 
 /// A service's `cause` and `next` lines, prefixed with its name.

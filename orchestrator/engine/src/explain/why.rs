@@ -37,6 +37,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     explained.detail.extend(crate::admission::registrations::unlisted(state, service));
     super::copies::add_to(&mut explained, state, service, wall);
     super::scaling::add_to(&mut explained, service, wall);
+    super::migrations::add_to_service(&mut explained, state, service);
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),

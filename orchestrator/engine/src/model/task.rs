@@ -7,7 +7,7 @@ use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{ContainerSpec, HealthSpec, PortSpec, Reservations, Upload, VolumeSpec};
 use proto_model::task_state::{Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -71,6 +71,19 @@ pub struct Task {
     pub fenced_off: bool,
     /// The health check that it was created with.
     pub health: HealthSpec,
+    /// Set when it completes, if its service or a dependency has data. Since State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ran_on: Option<Arc<RanOn>>,
+}
+
+/// The data that has a completed task's work.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct RanOn {
+    /// The revision at which the completion was reported.
+    pub completed: Revision,
+    /// The `replaced_data::identity` of each copy.
+    pub copies: BTreeSet<String>,
 }
 
 /// A task failure: its process exited, it became unhealthy, or it repeatedly failed to start.

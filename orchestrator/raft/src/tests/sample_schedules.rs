@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use orchestrator_engine::command::VolumeAction;
 use orchestrator_engine::copies::Group;
 use orchestrator_engine::model::RecoveryStep;
 use orchestrator_engine::model::copies::{
@@ -16,6 +17,7 @@ use proto::spec::{
     BackupHook, BackupPolicy, Concurrency, ContainerSpec, CopyPolicy, Cron, JobSchedule, JobSpec, Mount, MountSource,
     ProjectSpec, RestoreTest, Retention, ServiceSpec, StandbyPolicy,
 };
+use proto::task_state::{Phase, TaskStatus};
 
 use super::sample::{digest, every_command, node};
 
@@ -118,6 +120,20 @@ pub(super) fn with_contents() -> (Vec<(&'static str, Command)>, State) {
     add(&mut state, "rehearse-12", Command::Recover { step: RecoveryStep::Rehearse });
     assert!(volume(&state).standby.is_missing && state.recovery().is_some_and(|recovery| !recovery.earlier.is_empty()));
     (all, state)
+}
+
+/// A move that keeps the content, and a State in which a task has completed on a volume.
+pub(super) fn with_completion() -> (Vec<(&'static str, Command)>, State) {
+    let (_, mut state) = history();
+    accept(&mut state, &Command::RaiseVersion { to: 12 });
+    let status =
+        TaskStatus { incarnation: 1, sequence: 1, phase: Phase::Exited, exit_code: Some(0), ..Default::default() };
+    let reports = state.tasks().map(|task| (task.id, status.clone())).collect();
+    accept(&mut state, &Command::ReportStatuses { node: node().id, reports });
+    assert!(state.tasks().any(|task| task.ran_on.is_some()));
+    let volume = state.volumes().next().expect("its task has a volume").key.clone();
+    let action = VolumeAction::MoveUnchangedTo(node().id);
+    (vec![("move-unchanged-12", Command::ChangeVolume { volume, action })], state)
 }
 
 fn copies(state: &State) -> [(&'static str, CopyChange); 8] {

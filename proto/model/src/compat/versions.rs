@@ -81,6 +81,8 @@ pub const HOST_PATH_RETRIES: u32 = 12;
 pub const FILE_TIMES: u32 = 12;
 /// A canary update counts 4xx responses.
 pub const CLIENT_ERRORS: u32 = 12;
+/// A completed task records the data that it ran on, and a move through ctl keeps a volume's content.
+pub const COMPLETIONS: u32 = 12;
 /// A schedule can have `L`, the last day of the month.
 pub const LAST_DAY: u32 = 12;
 /// A job's run with another command does not count as a run of the job.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use super::by_key;
 use super::edit::{abandon, forget, new_record, replace_content, retry_blocked, update};
 use super::records::follow_manifest;
-use crate::apply::{Refused, done};
+use crate::apply::{Refused, completions, done};
 use crate::command::VolumeAction;
 use crate::copies::host_path::steps_to_volume;
 use crate::copies::standby::would_be_wasted;
@@ -52,6 +52,10 @@ pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: Volum
             // ctl has written an archive there, which need not be of this volume.
             let moved = move_to(state, key, node);
             replace_content(state, &moved);
+        }
+        VolumeAction::MoveUnchangedTo(node) => {
+            let moved = move_to(state, key, node);
+            completions::follow_copy(state, &volume, &moved, state.revision);
         }
         VolumeAction::Use | VolumeAction::UseEmpty => choose(state, &volume, action == VolumeAction::UseEmpty),
     }
@@ -97,6 +101,7 @@ pub(super) fn check(state: &State, volume: &Volume, action: VolumeAction) -> Res
     Err(match action {
         Remove | ForceRemove => return check_removal(state, volume, action == ForceRemove),
         Unlock => return Ok(()),
+        VolumeAction::MoveUnchangedTo(node) => return check(state, volume, MoveTo(node)),
         _ if volume.removing => "is being removed",
         Use | UseEmpty
             if (action == UseEmpty || state.is_missing(volume))

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::actions::{check, move_to};
 use super::edit::{replace_content, retry_blocked, update};
 use super::records::follow_manifest;
-use crate::apply::{backup_targets, done};
+use crate::apply::{backup_targets, completions, done};
 use crate::command::VolumeAction;
 use crate::copies::standby;
 use crate::model::copies::{
@@ -222,6 +222,14 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
         }
         if cause != SwitchCause::Move {
             replace_content(state, &key);
+        }
+        match cause {
+            SwitchCause::Move => completions::follow_copy(state, &volume, &key, state.revision),
+            SwitchCause::Promotion => {
+                let copied = Volume { content: volume.standby.content, ..(*volume).clone() };
+                completions::follow_copy(state, &copied, &key, to.generation);
+            }
+            SwitchCause::Restore | SwitchCause::Import => {}
         }
         if is_in_backups(&volume, cause) {
             update(state, &key, |volume| volume.backups.content = volume.content);

@@ -26,7 +26,9 @@ pub(super) fn volume(draw: &Draw<'_>) -> Command {
     let is_locked = draw.state.volumes().any(|volume| volume.locked_until.is_some());
     let (choice, moves) = (draw.range(0, 8) as usize, is_locked && draw.chance(700));
     draw.plausible(&|| {
-        let actions = [MoveTo(draw.node()), Abandon, Remove, ForceRemove, Lock, Lock, Unlock, Use, UseEmpty];
+        let to = draw.node();
+        let relocate = if choice < 4 { MoveTo(to) } else { VolumeAction::MoveUnchangedTo(to) };
+        let actions = [relocate, Abandon, Remove, ForceRemove, Lock, Lock, Unlock, Use, UseEmpty];
         Command::ChangeVolume { volume: volume_key(draw), action: actions[if moves { 0 } else { choice }] }
     })
 }
