@@ -19,7 +19,7 @@ use tokio_util::io::ReaderStream;
 
 use super::choice::{ChosenVolume, choose, inventory, is_lost, ready_node, say_still_awaited};
 use super::copy_progress::{self, say_previous};
-use super::users::{running_services, until_running};
+use super::users::{running_services, until_running, warn_of_migrations};
 use crate::args::{VolumeChoice, VolumeFileArgs, VolumeMoveArgs, VolumeRestoreArgs};
 use crate::client::Client;
 use crate::client::copies::{CopyCall, CopyEnd};
@@ -115,7 +115,9 @@ pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> 
     if is_lost(&snapshot, volume) {
         say_still_awaited(session, &snapshot, volume);
     }
-    until_running(session, goals).await
+    let ended = until_running(session, goals).await;
+    warn_of_migrations(session, client, &volume.project).await;
+    ended
 }
 
 pub(super) async fn relocate(session: &mut Session, args: &VolumeMoveArgs) -> Result<Exit, Failure> {
@@ -191,7 +193,11 @@ async fn move_through_ctl(
             previous.extend(write(target, next).await?);
         }
         for one in chosen {
-            one.client.change_volume(&one.volume, VolumeAction::Move, &to.id).await?;
+            let v1::Volume { project, name, node, .. } = one.volume.clone();
+            let (action, to_node) = (VolumeAction::Move.into(), to.id.clone());
+            let request =
+                v1::ChangeVolumeRequest { project, name, node, action, to_node, unchanged: true, ..Default::default() };
+            one.client.send_volume_change(request).await?;
         }
         Ok(())
     };

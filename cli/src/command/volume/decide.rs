@@ -7,6 +7,7 @@ use proto::states::VolumeState;
 use proto::v1::{self, VolumeAction};
 
 use super::choice::{ChosenVolume, choose, copies, inventory, project_of, say_still_awaited, split};
+use super::users::warn_of_migrations;
 use crate::args::{VolumeChoice, VolumeRemoveArgs, VolumeUseArgs};
 use crate::command::delete::confirm;
 use crate::exit::{Exit, Failure};
@@ -35,6 +36,7 @@ pub(super) async fn abandon(session: &mut Session, choice: &VolumeChoice) -> Res
     if let Ok(snapshot) = client.snapshot("", 0).await {
         say_still_awaited(session, &snapshot, &volume);
     }
+    warn_of_migrations(session, &client, &volume.project).await;
     Ok(Exit::Done)
 }
 
@@ -70,6 +72,7 @@ pub(super) async fn use_copy(session: &mut Session, args: &VolumeUseArgs) -> Res
     }
     client.change_volume(&volume, action, "").await?;
     session.terminal.line(&effect)?;
+    warn_of_migrations(session, &client, &volume.project).await;
     Ok(Exit::Done)
 }
 

@@ -45,7 +45,17 @@ pub async fn until_users_run(
             None => drop(goal.services.insert(key.service.clone(), service.replicas)),
         }
     }
-    if goal.services.is_empty() { Ok(Exit::Done) } else { until_running(session, vec![goal]).await }
+    let ended = if goal.services.is_empty() { Ok(Exit::Done) } else { until_running(session, vec![goal]).await };
+    warn_of_migrations(session, client, project).await;
+    ended
+}
+
+/// Names the completed services whose data has been replaced. The change is made, so a failure to ask is no error.
+pub(super) async fn warn_of_migrations(session: &mut Session, client: &Client, project: &str) {
+    let services = client.snapshot(project, 0).await.map(|now| now.services).unwrap_or_default();
+    for service in services.iter().filter(|s| s.state() == Some(ServiceState::Complete) && !s.reason.is_empty()) {
+        super::copy_progress::warn(session, &service.reason);
+    }
 }
 
 pub(super) fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]) -> Vec<WaitGoal> {
