@@ -9,6 +9,7 @@ mod middleware;
 mod named;
 pub mod rule;
 mod settings;
+pub mod traffic;
 mod values;
 
 use std::ops::Deref;
