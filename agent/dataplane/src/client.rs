@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gateway::ServiceTraffic;
 pub use gateway::{RequestSpan, SPANS_PER_BATCH_MAX};
+use gateway::{RouteReading, ServiceTraffic};
 use proto::endpoint::EndpointTable;
 use proto::id::ServiceKey;
 use proto::load::LoadReport;
@@ -26,6 +26,8 @@ const CONNECT_EVERY: Duration = Duration::from_millis(20);
 /// Pause after a data plane could not be started.
 const START_AGAIN: Duration = Duration::from_secs(1);
 const METRICS_WITHIN: Duration = Duration::from_secs(2);
+/// Longer, because the counts are lost if nobody waits for them.
+const PATHS_WITHIN: Duration = Duration::from_secs(20);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 
 type Plans = watch::Receiver<Option<Arc<NetworkPlan>>>;
@@ -136,6 +138,11 @@ pub async fn gateway_traffic(agent_dir: &Path) -> io::Result<Vec<v1::TrafficSeri
     Ok(series.collect())
 }
 
+/// Takes the requests that the gateway has counted since the last call.
+pub async fn gateway_paths(agent_dir: &Path) -> io::Result<Vec<RouteReading>> {
+    Ok(serde_json::from_str(&ask_within(agent_dir, &ControlRequest::Paths, PATHS_WITHIN).await?)?)
+}
+
 /// Takes the next batch of the spans that wait for an export.
 pub async fn gateway_spans(agent_dir: &Path, export: &str) -> io::Result<Vec<RequestSpan>> {
     Ok(serde_json::from_str(&ask(agent_dir, &ControlRequest::Spans { export: export.to_owned() }).await?)?)
@@ -163,7 +170,11 @@ async fn send(agent_dir: &Path, request: &ControlRequest) -> io::Result<UnixStre
 }
 
 async fn ask(agent_dir: &Path, request: &ControlRequest) -> io::Result<String> {
+    ask_within(agent_dir, request, METRICS_WITHIN).await
+}
+
+async fn ask_within(agent_dir: &Path, request: &ControlRequest, limit: Duration) -> io::Result<String> {
     let (mut stream, mut text) = (send(agent_dir, request).await?, String::new());
-    timeout(METRICS_WITHIN, stream.read_to_string(&mut text)).await??;
+    timeout(limit, stream.read_to_string(&mut text)).await??;
     Ok(text)
 }

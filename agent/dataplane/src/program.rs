@@ -235,6 +235,9 @@ impl Dataplane {
             ControlRequest::Traffic => {
                 stream.write_all(&line(&self.gateway.get().map(Gateway::traffic).unwrap_or_default())?).await
             }
+            ControlRequest::Paths => {
+                stream.write_all(&line(&self.gateway.get().map(Gateway::take_paths).unwrap_or_default())?).await
+            }
             ControlRequest::Spans { export } => {
                 let spans = self.gateway.get().map(|gateway| gateway.take_spans(&export));
                 stream.write_all(&line(&spans.unwrap_or_default())?).await

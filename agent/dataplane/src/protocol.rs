@@ -40,6 +40,8 @@ pub(crate) enum ControlRequest {
     Metrics,
     /// Is answered with the gateway's `ServiceTraffic` by service, as JSON.
     Traffic,
+    /// Is answered with the gateway's `RouteReading`s, as JSON. Its counts by path begin anew.
+    Paths,
     /// Is answered with a `LoadReport` on each line, until the connection closes.
     Load,
     /// Is answered with one batch of the gateway's spans, as JSON. They leave the export's queue.

@@ -22,12 +22,13 @@ pub struct Traffic {
     pub requests: [RequestMetrics; 2],
     pub access_log: Arc<AccessLog>,
     pub draining: AtomicBool,
+    pub skips_paths: AtomicBool,
 }
 
 impl Traffic {
     pub fn new(access_log: PathBuf) -> Traffic {
-        let (open, requests, draining) = Default::default();
-        Traffic { open, requests, access_log: AccessLog::new(access_log), draining }
+        let (open, requests, draining, skips_paths) = Default::default();
+        Traffic { open, requests, access_log: AccessLog::new(access_log), draining, skips_paths }
     }
 }
 

@@ -41,6 +41,7 @@ pub async fn answer(
     let mut response = respond(&table, &mut head, body, &mut record).await.unwrap_or_else(Response::from);
     let status = response.status();
     record.sample.code = status.as_u16();
+    record.count_path();
     // What follows a malformed request cannot be trusted to be a request.
     let is_malformed =
         matches!(record.sample.code, 400 | 408 | 413 | 431 | 501) && matches!(response.body(), Content::Own(_));
@@ -88,7 +89,7 @@ async fn respond(
     if !origin.is_https && matches!(route.config.route.scheme, RouteScheme::Https | RouteScheme::Passthrough) {
         return Ok(request.redirect_to_https(true));
     }
-    record.route = Some(Arc::clone(route));
+    record.set_route(route, request.head.uri.path());
     record.client.idle_timeout_s.fetch_max(route.idle_timeout.as_secs(), Relaxed);
     if route.config.route.refused.is_some() {
         return Err(ErrorPage::REFUSED);

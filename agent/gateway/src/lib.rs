@@ -11,7 +11,7 @@
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
 //!    `monitor`, `own_response`.
 //! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
-//! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `load`.
+//! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `paths`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
 //! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
 //!
@@ -48,6 +48,7 @@ mod metrics;
 mod middleware;
 mod monitor;
 mod own_response;
+mod paths;
 mod proxy_protocol;
 mod rate_limit;
 mod record;
@@ -67,6 +68,7 @@ mod workers;
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig, Split, TraceExport, WakeSignal};
 pub use load::RequestLoad;
 pub use metrics::ServiceTraffic;
+pub use paths::RouteReading;
 pub use server::{Gateway, Listening};
 pub use trace::{RequestSpan, SPANS_PER_BATCH_MAX};
 pub use workers::THREAD_NAME;

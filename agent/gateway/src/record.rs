@@ -7,19 +7,18 @@ use std::time::Instant;
 
 use http::Version;
 use http::request::Parts;
+use proto_route::traffic::CLIENT_CLOSED;
 
 use crate::access_log::AccessEntry;
 use crate::clients::ClientConnection;
 use crate::limits::STREAMS_MAX;
 use crate::memory::START_BYTES;
 use crate::metrics::{self, Sample};
+use crate::paths::FoldedPath;
 use crate::request::Origin;
 use crate::request_body::Upload;
 use crate::table::{RouteTable, ServedRoute};
 use crate::trace::OpenSpan;
-
-/// What nginx and Traefik record for a client that left before the response.
-const CLIENT_CLOSED: u16 = 499;
 
 /// Is counted and logged when it is dropped, however the request ends.
 #[derive(Debug)]
@@ -30,6 +29,8 @@ pub struct Record {
     pub sample: Sample,
     pub entry: Option<Box<AccessEntry>>,
     pub span: Option<Box<OpenSpan>>,
+    /// Until it is counted.
+    path: Option<FoldedPath>,
     started: Instant,
 }
 
@@ -49,7 +50,23 @@ impl Record {
         };
         let entry =
             table.config.settings.access_log.map(|format| Box::new(AccessEntry::new(format, head, client.peer.ip())));
-        Record { client, route: None, upload: None, sample, started: Instant::now(), entry, span: None }
+        Record { client, route: None, upload: None, sample, started: Instant::now(), entry, span: None, path: None }
+    }
+
+    /// `path` is the client's, before any middleware has changed it.
+    pub fn set_route(&mut self, route: &Arc<ServedRoute>, path: &str) {
+        self.route = Some(Arc::clone(route));
+        if !self.client.traffic.skips_paths.load(Relaxed) {
+            self.path = Some(FoldedPath::of(path));
+        }
+    }
+
+    /// A path is counted when its response begins, so that a download or an event stream does not look slow.
+    pub fn count_path(&mut self) {
+        if let (Some(route), Some(path)) = (&self.route, &self.path) {
+            route.paths.count(path, self.sample.code, self.started.elapsed());
+            self.path = None;
+        }
     }
 
     pub fn trace(&mut self, table: &RouteTable, route: &ServedRoute, head: &mut Parts, host: &str, origin: Origin) {
@@ -76,6 +93,7 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
+        self.count_path();
         (self.sample.received, self.sample.duration) = (self.received(), self.started.elapsed());
         self.client.in_flight.fetch_sub(1, Relaxed);
         self.client.progress.fetch_add(1, Relaxed);

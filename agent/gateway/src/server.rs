@@ -21,6 +21,7 @@ use crate::connection::{self, Frontend};
 use crate::load::RequestLoad;
 use crate::memory::START_BYTES;
 use crate::metrics::ServiceTraffic;
+use crate::paths::RouteReading;
 use crate::table::{CurrentTable, RouteTable};
 use crate::trace::RequestSpan;
 use crate::{exposition, tcp, tls, workers};
@@ -109,6 +110,21 @@ impl Gateway {
             upstream.load.drain_into(all.entry(service.clone()).or_default());
         }
         all
+    }
+
+    /// The requests since the last call, for each route that had any.
+    pub fn take_paths(&self) -> Vec<RouteReading> {
+        let table = self.frontend.table.get();
+        let readings = table.routes.iter().filter_map(|((service, route), served)| {
+            let (age, traffic) = served.paths.take()?;
+            Some(RouteReading { service: service.clone(), route: route.clone(), age, traffic })
+        });
+        readings.collect()
+    }
+
+    /// Stops counting by path, so that a benchmark can tell what that costs.
+    pub fn skip_paths(&self) {
+        self.frontend.traffic.skips_paths.store(true, Relaxed);
     }
 
     /// The oldest spans that wait for an export. After a full batch there may be more.

@@ -22,6 +22,7 @@ use crate::config::{GatewayConfig, RouteConfig};
 use crate::limits::{IDLE_TIMEOUT, ROUTING_STEPS_MAX};
 use crate::middleware::Step;
 use crate::monitor::Monitor;
+use crate::paths::{PATH_LIMITS, PathCounters};
 use crate::trace::Tracer;
 use crate::upstream::Upstream;
 
@@ -51,7 +52,7 @@ pub struct RouteTable {
     pub tracer: Tracer,
     has_patterns: bool,
     /// By service and name.
-    routes: BTreeMap<(String, String), Arc<ServedRoute>>,
+    pub routes: BTreeMap<(String, String), Arc<ServedRoute>>,
     /// By host or wildcard, the highest priority first.
     by_host: HashMap<String, Vec<Arc<ServedRoute>>>,
     other_hosts: Vec<Arc<ServedRoute>>,
@@ -67,6 +68,7 @@ pub struct ServedRoute {
     pub upstream: Arc<Upstream>,
     pub idle_timeout: Duration,
     pub monitor: Option<Monitor>,
+    pub paths: Arc<PathCounters>,
     rule: Rule,
     claims: Vec<String>,
     footprint: Footprint,
@@ -118,6 +120,7 @@ impl RouteTable {
         table.routes.retain(|(service, _), _| !unreadable.contains(service));
         table.has_patterns = table.routes.values().any(|route| route.states != [0; 2]);
         table.index();
+        table.share_paths();
         // Their hosts must not fall to a wider route of another project.
         let unserved =
             config.routes.iter().filter(|r| too_large.contains(&r.project) || unreadable.contains(&r.service));
@@ -158,6 +161,7 @@ impl RouteTable {
             self.upstream(service, port, before)
         };
         let steps = route.middlewares.iter().map(|middleware| Step::new(middleware, config, &mut upstream));
+        let known = before.routes.get(&(config.service.clone(), route.name.clone()));
         Ok(ServedRoute {
             config: config.clone(),
             states,
@@ -165,6 +169,7 @@ impl RouteTable {
             upstream: upstream(&config.service, route.port),
             idle_timeout: route.idle_timeout_ms.map_or(IDLE_TIMEOUT, Duration::from_millis),
             monitor: monitor.map(Monitor::new),
+            paths: known.map(|known| Arc::clone(&known.paths)).unwrap_or_default(),
             claims: rule.claims(),
             rule,
             footprint,
@@ -176,6 +181,11 @@ impl RouteTable {
         let entry = self.upstreams.entry((service.to_owned(), port));
         let known = before.upstreams.get(entry.key()).cloned();
         Arc::clone(entry.or_insert_with(|| known.unwrap_or_else(|| Arc::new(Upstream::new(service, port)))))
+    }
+
+    fn share_paths(&self) {
+        let shares = PATH_LIMITS.shares(self.routes.values().map(|route| &route.config.project));
+        self.routes.values().for_each(|route| route.paths.set_limit(shares[&route.config.project]));
     }
 
     /// A host is compared only with the routes that name it, and with the wider ones of their project.
