@@ -102,7 +102,7 @@ leftovers-after: ## compare it with what was noted; fails if something was left
 	@tests/scripts/leftovers after
 
 # === Measurements ===
-.PHONY: figures bench gateway-bench tracing-bench
+.PHONY: figures bench gateway-bench paths-bench tracing-bench
 
 figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
 	@tests/scripts/figures $(SECTIONS)
@@ -113,6 +113,10 @@ bench: ## measure, each figure beside what it is judged by; PARTS="api engine sc
 gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those three and wrk
 	cargo build --profile dist --locked -p gateway --example standalone
 	tests/gateway-bench $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
+
+paths-bench: ## the gateway with and without counting by path, and its memory under a million paths; needs root and wrk
+	cargo build --profile dist --locked -p gateway --example standalone
+	tests/gateway-bench --paths $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
 
 tracing-bench: ## the gateway with and without tracing; needs root and wrk
 	cargo build --profile dist --locked -p gateway --example standalone

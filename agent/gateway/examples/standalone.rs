@@ -2,6 +2,7 @@
 //!
 //! Serves `r1.bench.test` and so on at 127.0.0.1:8080 and :8443, from a backend at 127.0.0.1:9000.
 //! With `SAMPLE_PPM` it traces so many of a million requests. `standalone backend` is such a backend.
+//! If `SKIP_PATHS` is set, it does not count requests by path.
 
 use std::error::Error;
 use std::net::{Ipv4Addr, TcpListener};
@@ -39,6 +40,9 @@ fn proxy(count: &str, pem: &str, sample_ppm: Option<u32>) -> Result<(), Box<dyn 
         config.traces.insert(EXPORT.to_owned(), TraceExport { sample_ppm, services });
     }
     let gateway = Gateway::start("access.log".into())?;
+    if std::env::var_os("SKIP_PATHS").is_some() {
+        gateway.skip_paths();
+    }
     let problems =
         gateway.update(&config, |_| Endpoints { ready: vec![Ipv4Addr::LOCALHOST.into()], ..Endpoints::default() });
     assert_eq!(problems, [""; 0]);
@@ -47,6 +51,10 @@ fn proxy(count: &str, pem: &str, sample_ppm: Option<u32>) -> Result<(), Box<dyn 
     loop {
         std::thread::sleep(Duration::from_millis(200));
         // What the data plane does for the agent is part of the cost.
+        for reading in gateway.take_paths() {
+            let (requests, paths) = (reading.traffic.total().requests, reading.traffic.paths.len());
+            eprintln!("{requests} requests for {paths} paths in {} bytes", serde_json::to_vec(&reading)?.len());
+        }
         let spans = gateway.take_spans(EXPORT);
         if !spans.is_empty() {
             eprintln!("{} spans in {} bytes", spans.len(), serde_json::to_vec(&spans)?.len());
