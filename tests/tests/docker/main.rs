@@ -45,3 +45,4 @@ mod two_hosts;
 mod update_load;
 mod upgrade;
 mod verbs;
+mod week;
