@@ -13,7 +13,7 @@ use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
 use crate::{admission, networks};
-use proto_model::compat::versions::{CONSTRAINTS_MOVE, HOST_PATHS, RESERVATIONS};
+use proto_model::compat::versions::{CONSTRAINTS_MOVE, HOST_PATHS, PROJECT_CREATION, RESERVATIONS};
 
 /// The inputs for a new release.
 pub(super) struct NewRelease {
@@ -290,9 +290,13 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     if releases.len() > RELEASES_KEPT {
         releases.remove(0);
     }
+    let creation = if state.version >= PROJECT_CREATION { (state.wall, state.next_task) } else { Default::default() };
+    let (created_at, first_task) = present.map_or(creation, |p| (p.created_at, p.first_task));
     let project = Project {
         name: name.clone(),
         uid: present.map_or(state.uid(), |p| p.uid),
+        created_at,
+        first_task,
         release: number,
         releases,
         deletion: None,

@@ -15,6 +15,12 @@ use super::service::volumes_used;
 pub struct Project {
     pub name: ProjectName,
     pub uid: Uid,
+    /// What nodes have recorded under this name before then is of a deleted project. 0 before State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub created_at: Wall,
+    /// The same for tasks with a lower id, which needs no clock. 0 before State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub first_task: u64,
     /// Number of the present release.
     pub release: u64,
     /// The last releases, oldest first, at most `limits::RELEASES_KEPT`.

@@ -71,6 +71,8 @@ pub const CONSOLE: u32 = 11;
 pub const SCALING: u32 = 11;
 /// Each project has a share of the pools, the events, the audit and the alert queues. Events name their project.
 pub const POOLS: u32 = 12;
+/// A project records when it was created, which sets its history on the nodes apart from that of a deleted one.
+pub const PROJECT_CREATION: u32 = 12;
 /// A service waits for the nodes' reports about the data of services that must run on its node.
 pub const COMPANIONS: u32 = 12;
 /// A run waits until the services that it depends on are awake, and a service with local data can sleep.
