@@ -15,6 +15,7 @@ pub mod context;
 #[cfg(target_os = "linux")]
 pub mod dev;
 pub mod exit;
+mod founder;
 mod help;
 #[cfg(target_os = "linux")]
 pub mod host;

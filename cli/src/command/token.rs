@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use crate::args::{Format, Joining, OperatorRole, Output, TokenCreateArgs};
 use crate::exit::{Exit, Failure};
+use crate::founder;
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table};
@@ -40,7 +41,8 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         name: args.name.clone().unwrap_or_default(),
     };
     let valid = age(asked.valid_ms);
-    let made = session.client().await?.create_token(asked).await?;
+    let client = session.client().await?;
+    let made = client.create_token(founder::name_first_admin(&session.env, &client, asked).await?).await?;
     session.terminal.line(&made.token)?;
     if let Some(file) = &args.ca_file {
         std::fs::write(session.dir.join(file), &made.authority).map_err(|error| {

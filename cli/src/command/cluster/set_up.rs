@@ -93,9 +93,17 @@ async fn make_context(session: &mut Session, host: &RemoteHost, name: &str) -> R
     {
         return Ok(client);
     }
-    let script =
-        command!("{} token create operator --role admin --expires 10m --socket {}", host.copy(), host.report.socket)
-            .to_string();
+    let list = command!("{} operator list -o name --socket {}", host.copy(), host.report.socket).to_string();
+    let taken = host.ssh.ok("listing the operators", &list, std::io::empty())?.out;
+    let user = crate::founder::name(&session.env, &Vec::from_iter(taken.lines()));
+    let flag = user.map(|user| command!("--name {}", user)).unwrap_or_default();
+    let script = command!(
+        "{} token create operator --role admin --expires 10m --socket {} {}",
+        host.copy(),
+        host.report.socket,
+        flag
+    )
+    .to_string();
     let text = host.ssh.ok("creating a token for this machine", &script, std::io::empty())?.out;
     let token = JoinToken::read(&text, TokenKind::Operator).map_err(|error| Failure::refused(error.to_string()))?;
     // Behind NAT only ssh's name leads to the host; through a jump host or a tunnel only the host's own address may.

@@ -59,7 +59,9 @@ fn a_laptop_sets_hosts_up_and_a_bad_upgrade_is_rolled_back() {
     make_programs(&site);
     assert_says(&site.says(3, "ctl cluster init ssh://root@h0:23"), "logging in failed");
     // The laptop's own DOCKER_HOST is set too, and must not reach a host.
-    assert_says(&site.says(0, "ctl cluster init root@h0 --from old --dir w --name h0"), "as context h0");
+    assert_says(&site.says(0, "SUDO_USER=Ada ctl cluster init root@h0 --from old --dir w --name h0"), "as context h0");
+    site.says(0, "SUDO_USER=ada ctl cluster init root@h0 --from old --dir w --context second && ctl context use h0");
+    assert_eq!(site.sh("ctl operator list -o name").out, "ada\nada-2");
 
     // A host that fails its check stops the command before the first host is changed.
     let taken = site.cluster.hosts[2].net.enter(|| std::net::TcpListener::bind("0.0.0.0:7421")).expect("a free port");
