@@ -105,7 +105,8 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         };
         report.cluster.extend(export.problems.first().map(|problem| failing(problem).remedy("see `ctl export list`")));
     }
-    let checks = client.check_hosts().await?.map(|answer| answer.hosts).unwrap_or_default();
+    let v1::CheckHostsResponse { hosts: checks, findings } = client.check_hosts().await?.unwrap_or_default();
+    report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
     let mut checks: BTreeMap<String, v1::HostCheck> =
         checks.into_iter().map(|check| (check.node.clone(), check)).collect();
     for node in &snapshot.nodes {

@@ -12,6 +12,7 @@ use tonic::{Request, Response};
 
 use super::{Answer, Api};
 use crate::access::admit;
+use crate::engine::explain::host_loss;
 use crate::engine::model::Node;
 use crate::switchboard::streams::StreamError;
 
@@ -67,7 +68,7 @@ impl History for Api {
             };
             v1::HostCheck { node: node.info.id.to_string(), ..check }
         });
-        Ok(Response::new(v1::CheckHostsResponse { hosts: hosts.collect().await }))
+        Ok(Response::new(v1::CheckHostsResponse { hosts: hosts.collect().await, findings: self.host_loss() }))
     }
 
     async fn get_previous_logs(
@@ -92,6 +93,22 @@ impl History for Api {
 }
 
 impl Api {
+    /// A dev cluster is meant to have one host.
+    fn host_loss(&self) -> Vec<v1::Finding> {
+        if self.place.dev {
+            return Vec::new();
+        }
+        let servers = self.servers();
+        // Hosts that were cloned from one image can have the same name.
+        let voters = Vec::from_iter(
+            servers
+                .iter()
+                .filter(|server| server.role != "learner")
+                .map(|server| server.address.rsplit_once(':').map_or(server.hostname.as_str(), |(host, _)| host)),
+        );
+        host_loss::findings(&self.present(), &voters).iter().map(Into::into).collect()
+    }
+
     fn ask_nodes(&self, action: Action) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
         let nodes: Vec<Arc<Node>> = self.present().nodes().cloned().collect();
         let ask = move |node: Arc<Node>| {

@@ -29,6 +29,7 @@ pub mod drain;
 pub mod export;
 pub mod gateway_ports;
 mod global;
+pub mod host_loss;
 pub mod job;
 mod lost;
 pub mod lost_data;
