@@ -6,6 +6,7 @@ use proto_model::id::{
 use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
 use proto_model::node::{NodeConditions, NodeInfo};
+use proto_model::release_source::ReleaseSource;
 use proto_model::revision::{Revision, Time, Wall};
 use proto_model::route::{NODE_SETTINGS_SINCE_STATE_11, SERVER_SETTINGS_SINCE_STATE_11};
 use proto_model::spec::{BlobKind, ProjectSpec};
@@ -25,9 +26,26 @@ use super::model::{
 use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
-    IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, SCALING, SCHEDULES,
-    SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING,
+    SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
+
+/// What an apply does with the services that its spec lacks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Omitted {
+    /// They have left the file, and stay with a notice.
+    Kept,
+    Pruned,
+    /// They were not selected, and nothing about them may change.
+    Untouched,
+}
+
+impl Omitted {
+    pub fn of_prune(prune: bool) -> Omitted {
+        if prune { Omitted::Pruned } else { Omitted::Kept }
+    }
+}
 
 /// A command with the time it was accepted at.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -69,6 +87,13 @@ pub enum Command {
         expected_release: Option<u64>,
         /// Remove services that the spec does not name.
         prune: bool,
+    },
+    /// `PutProject` with a source, or for only some services. Since State version 12.
+    PutRelease {
+        spec: Box<ProjectSpec>,
+        expected_release: Option<u64>,
+        omitted: Omitted,
+        source: Option<ReleaseSource>,
     },
     /// Stops all services of a project, then removes it.
     DeleteProject {
@@ -347,6 +372,7 @@ impl Command {
             | Command::NoteLeader { .. }
             | Command::ChangeVolume { .. } => FAILOVER,
             Command::PutProject { spec, .. } => spec.version().unwrap_or(FIRST_VERSION),
+            Command::PutRelease { spec, .. } => spec.version().unwrap_or_default().max(RELEASE_SOURCES),
             Command::ApplyPlan { plan } => plan.version(),
             Command::Bootstrap { .. }
             | Command::PutBlob { .. }

@@ -112,6 +112,9 @@ impl Api {
                 let key: ServiceKey = required("service", request.service).map_err(invalid)?;
                 let mut answer = explain::why(&state, &key, request.slot.map(Slot), wall);
                 answer.iter_mut().for_each(|answer| answer.detail.extend(self.load.describe(&state, &key)));
+                answer
+                    .iter_mut()
+                    .for_each(|answer| answer.detail.extend(explain::project::deployed_from(&state, &key)));
                 (format!("service `{key}`"), answer)
             }
             (project, "") => {

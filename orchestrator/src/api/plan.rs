@@ -45,7 +45,9 @@ impl Api {
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
         let (command, mut notices) = spec::admit(request, &state, call)?;
         notices.extend(spec::advice(&command, &state, self.place.dev));
-        let Command::PutProject { spec, .. } = &command else { return Err(errors::unexpected(&"not a project")) };
+        let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = &command else {
+            return Err(errors::unexpected(&"not a project"));
+        };
         let by = Some(call.author(state.version())).filter(|by| by.project.is_some());
         let (project, mut before) = (spec.name.clone(), self.uploads(&state, spec, by.is_some())?);
         if !grant.is_empty() {

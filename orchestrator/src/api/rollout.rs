@@ -122,10 +122,15 @@ pub(super) fn release_view(project: &Project, service: &Service, release: &Relea
         Origin::RolledBack { of, cause, .. } if *of == release.number => Some(cause.clone()),
         _ => None,
     });
+    // The oldest release that is kept is also listed for services that it did not apply.
+    let is_applied = release.origin == Origin::Applied
+        && (project.releases[0].number < release.number || !release.has_mixed_sources());
+    let made_from = release.source.as_ref().filter(|_| is_applied);
     v1::Release {
         number: release.number,
         at_unix_ms: release.at.0,
         what: origin_words(&release.origin),
+        source: made_from.or(release.source_of(&service.key.service)).map(Into::into),
         rollback_of: if let Origin::RolledBack { of, .. } = release.origin { of } else { 0 },
         image: spec.container.image.clone(),
         replicas: spec.replicas,

@@ -31,6 +31,7 @@ pub mod node;
 pub mod overlay;
 pub mod pool;
 pub mod ranges;
+pub mod release_source;
 pub mod restic;
 pub mod revision;
 mod route_size;

@@ -94,6 +94,9 @@ fn what(command: &Command) -> Option<What> {
             let detail = if *prune { "prune" } else { "" };
             project("ApplyProject", &spec.name, detail.to_owned())
         }
+        Command::PutRelease { spec, omitted, source, .. } => {
+            project("ApplyProject", &spec.name, super::project::describe(spec, *omitted, source.as_ref()))
+        }
         Command::DeleteProject { project: name, volumes, .. } => {
             project("DeleteProject", name, if *volumes { "with volumes".to_owned() } else { String::new() })
         }

@@ -45,6 +45,7 @@ mod node;
 #[cfg(test)]
 mod node_tests;
 mod one_off;
+mod partial;
 mod plan;
 #[cfg(test)]
 mod pool_tests;
@@ -66,6 +67,7 @@ mod sealing_tests;
 mod server;
 #[cfg(test)]
 mod shipping_tests;
+mod sources;
 mod status;
 mod steer;
 mod undo;
@@ -74,7 +76,7 @@ mod volume;
 mod world;
 
 use crate::admission::pools;
-use crate::command::{Command, Stamped};
+use crate::command::{Command, Omitted, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
@@ -170,7 +172,12 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             let changed = state.blobs.insert(digest.clone(), Arc::new(blob)).is_none();
             done(state, changed)
         }
-        Command::PutProject { spec, expected_release, prune } => project::put(state, spec, *expected_release, *prune),
+        Command::PutProject { spec, expected_release, prune } => {
+            project::put(state, spec, *expected_release, Omitted::of_prune(*prune), None)
+        }
+        Command::PutRelease { spec, expected_release, omitted, source } => {
+            project::put(state, spec, *expected_release, *omitted, source.as_ref())
+        }
         Command::DeleteProject { project, volumes, expected_release } => {
             project::delete(state, project, *volumes, *expected_release)
         }

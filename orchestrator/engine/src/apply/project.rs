@@ -3,19 +3,28 @@
 use proto_model::command;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::REPLICAS_MAX;
+use proto_model::release_source::ReleaseSource;
 use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};
-use super::{done, image, lifecycle, refusal, volume};
+use super::{done, image, lifecycle, partial, project_settings, refusal, sources, volume};
 use crate::admission;
+use crate::command::Omitted;
 use crate::model::service::volumes_used;
 use crate::model::{Deletion, Origin, Project, Service, Volume};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
+use crate::words::first_few;
 
 /// Creates a project or changes it.
-pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, prune: bool) -> Outcome {
+pub(super) fn put(
+    state: &mut State,
+    spec: &ProjectSpec,
+    expected: Option<u64>,
+    omitted: Omitted,
+    source: Option<&ReleaseSource>,
+) -> Outcome {
     let present = state.projects.get(&spec.name).cloned();
     if let Some(refusal) = refuse_put(present.as_deref(), spec, expected) {
         return Outcome::Rejected(refusal);
@@ -28,12 +37,33 @@ pub(super) fn put(state: &mut State, spec: &ProjectSpec, expected: Option<u64>, 
     let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
     let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
     let named = spec.services.keys().cloned().collect();
-    let (mut spec, notices) = with_kept_services(present.as_deref(), spec, prune);
+    let (mut spec, notices) = match present.as_deref().filter(|_| omitted == Omitted::Untouched) {
+        Some(present) => match partial::completed(present.spec(), spec) {
+            Ok(whole) => (whole, Vec::new()),
+            Err(problem) => return Outcome::Rejected(Rejection::Inadmissible(vec![problem])),
+        },
+        None => with_kept_services(present.as_deref(), spec, omitted == Omitted::Pruned),
+    };
     image::keep(state, present.as_deref(), &mut spec);
     let name = spec.name.clone();
     let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
+    if matches!(outcome, Outcome::Project { .. }) {
+        sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
+        project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
+    }
     let outcome = lifecycle::start_with_dependencies(state, &name, stopped, outcome);
     lifecycle::start_containers(state, &name, &named, outcome)
+}
+
+/// The detail for the audit.
+pub(super) fn describe(spec: &ProjectSpec, omitted: Omitted, source: Option<&ReleaseSource>) -> String {
+    let scope = match omitted {
+        Omitted::Kept => None,
+        Omitted::Pruned => Some("prune".to_owned()),
+        Omitted::Untouched => Some(format!("only {}", first_few(spec.services.keys(), 3))),
+    };
+    let commit = source.filter(|source| !source.commit.is_empty()).map(|source| format!("commit {:.7}", source.commit));
+    Vec::from_iter(scope.into_iter().chain(commit)).join("; ")
 }
 
 fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u64>) -> Option<Rejection> {

@@ -1,9 +1,9 @@
 //! Changes the permissions, quota, registry logins and stored secrets of a project, or those that all projects share.
 
-use proto_model::id::ProjectName;
+use proto_model::id::{ProjectName, ServiceName};
 use proto_model::limits::PROJECT_SETTINGS_MAX;
 use proto_model::needs::words;
-use proto_model::spec::ProjectSpec;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::done;
@@ -87,12 +87,16 @@ fn put(state: &mut State, project: Option<&ProjectName>, settings: ProjectSettin
 }
 
 /// What `ctl pull` has fetched counts for one release. After a rollback, the next apply does not try it again.
-pub(super) fn forget_pulled(state: &mut State, spec: &ProjectSpec) {
+/// If `only` some services were applied, what was pulled for the others still waits for their release.
+pub(super) fn forget_pulled(state: &mut State, project: &ProjectName, only: Option<&BTreeSet<ServiceName>>) {
+    let Some(spec) = state.project(project).map(|project| Arc::clone(project.spec())) else { return };
     let Some(settings) = state.settings_of(Some(&spec.name)).filter(|settings| !settings.pulled.is_empty()) else {
         return;
     };
     let mut settings = settings.clone();
-    for service in spec.services.values() {
+    let others = spec.services.iter().filter(|(name, _)| only.is_some_and(|only| !only.contains(*name)));
+    let awaited = BTreeSet::from_iter(others.map(|(_, service)| &service.container.image));
+    for service in spec.services.values().filter(|service| !awaited.contains(&service.container.image)) {
         settings.pulled.get_mut(&service.container.image).into_iter().for_each(String::clear);
     }
     put(state, Some(&spec.name), settings);

@@ -62,9 +62,6 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     notices.extend(crate::replaced_data::in_project(state, &spec.name).map(|replaced| replaced.notice()));
     notices.extend(admission::recovered_volumes::notices(state, &spec));
     notices.extend(admission::routes::notices(&before, state, &spec));
-    if origin == Origin::Applied {
-        super::project_settings::forget_pulled(state, &spec);
-    }
     notices.extend(super::canary_start::begin(state, &before, &spec.name, &origin));
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
@@ -277,6 +274,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     let number = next_release(present);
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();
     let name = spec.name.clone();
+    let (source, service_sources) = present.map(|p| super::sources::inherited(p, &spec, &origin)).unwrap_or_default();
     let spec = Arc::new(spec);
     releases.push(Release {
         number,
@@ -286,6 +284,8 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
         outcomes: BTreeMap::new(),
         accepted: false,
         author: String::new(),
+        source,
+        service_sources,
     });
     if releases.len() > RELEASES_KEPT {
         releases.remove(0);

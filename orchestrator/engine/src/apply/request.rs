@@ -17,6 +17,7 @@ pub(super) fn of(stamped: &Stamped) -> Option<Request> {
 fn content(command: &Command) -> u64 {
     match command {
         Command::PutProject { .. }
+        | Command::PutRelease { .. }
         | Command::DeleteProject { .. }
         | Command::DeleteService { .. }
         | Command::ScaleService { .. }

@@ -43,7 +43,7 @@ fn judged(
             }
             return outcome;
         }
-        Command::PutProject { spec, .. } => {
+        Command::PutProject { spec, .. } | Command::PutRelease { spec, .. } => {
             let unknown = isolation::unknown_contents(state, spec);
             if !unknown.is_empty() {
                 return Outcome::Rejected(Rejection::Inadmissible(unknown));

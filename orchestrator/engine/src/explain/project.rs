@@ -2,7 +2,7 @@
 //!
 //! Pure. Reuses the explanations of the individual services. Called by `api`.
 
-use proto_model::id::ProjectName;
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
@@ -121,4 +121,9 @@ fn origin(project: &Project) -> &'static str {
         Some(Origin::RolledBack { .. }) => "rolled back",
         _ => "applied",
     }
+}
+
+/// The line that alerts and `ctl why` add about a service's commit.
+pub fn deployed_from(state: &State, key: &ServiceKey) -> Option<String> {
+    Some(format!("deployed from {}", state.project(&key.project)?.source_of(&key.service)?))
 }

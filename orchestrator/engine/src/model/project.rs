@@ -1,14 +1,21 @@
 //! The unit of apply, rollback and naming.
 
 use proto_model::id::{ProjectName, ServiceName};
+use proto_model::release_source::ReleaseSource;
 use proto_model::revision::{Revision, Uid, Wall};
 use proto_model::spec::{ProjectSpec, VolumeSpec};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::is_default;
 use super::service::volumes_used;
+
+/// Different sources among the services of one release. The source of any further service is unknown.
+pub const SOURCES_MAX: usize = 32;
+
+/// Each source with the services that come from it. The one that was applied or restored last comes first.
+pub type ServiceSources = Vec<(ReleaseSource, BTreeSet<ServiceName>)>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -55,6 +62,12 @@ pub struct Release {
     /// Who made it, as in the audit; empty if the cluster did. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub author: String,
+    /// What it was made from. Since State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub source: Option<ReleaseSource>,
+    /// Unlike `source`, these follow a later apply of the same files. Since State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub service_sources: ServiceSources,
 }
 
 /// The operation that created a release.
@@ -105,10 +118,43 @@ pub struct Deletion {
     pub volumes: bool,
 }
 
+impl Release {
+    pub fn source_of(&self, service: &ServiceName) -> Option<&ReleaseSource> {
+        self.service_sources.iter().find(|(_, services)| services.contains(service)).map(|(source, _)| source)
+    }
+
+    pub fn main_source(&self) -> Option<&ReleaseSource> {
+        self.service_sources.first().map(|(source, _)| source)
+    }
+
+    /// Whether some services do not come from the main source.
+    pub fn has_mixed_sources(&self) -> bool {
+        self.service_sources.first().is_some_and(|(_, services)| services.len() < self.spec.services.len())
+    }
+}
+
 impl Project {
     /// The present release's spec.
     pub fn spec(&self) -> &Arc<ProjectSpec> {
         &self.releases.last().expect("a project is made with its first release").spec
+    }
+
+    /// A release, if it is still kept.
+    pub fn numbered(&self, number: u64) -> Option<&Release> {
+        self.releases.iter().find(|release| release.number == number)
+    }
+
+    /// `release 7`, or `release 7 (3f2a1bc on main, "Fix the cart")`.
+    pub fn release_in_words(&self, number: u64) -> String {
+        match self.numbered(number).and_then(|release| release.source.as_ref()) {
+            Some(source) => format!("release {number} ({source})"),
+            None => format!("release {number}"),
+        }
+    }
+
+    /// What a service of the present release comes from.
+    pub fn source_of(&self, service: &ServiceName) -> Option<&ReleaseSource> {
+        self.releases.last()?.source_of(service)
     }
 
     /// The present release's volumes.

@@ -19,6 +19,7 @@ mod sample_pools;
 mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;
+mod sample_sources;
 
 use std::path::Path;
 use std::time::Duration;

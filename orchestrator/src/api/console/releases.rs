@@ -58,6 +58,7 @@ fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::
         number: release.number,
         at_unix_ms: release.at.0,
         who: release.author.clone(),
+        source: release.source.as_ref().map(Into::into),
         what: origin_words(&release.origin),
         services,
         changes_unknown,

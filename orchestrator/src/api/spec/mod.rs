@@ -11,12 +11,15 @@ mod values;
 
 use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
+use crate::engine::command::Omitted;
 use crate::engine::explain::gateway_ports;
 use crate::engine::model::Asker;
 use proto::command;
+use proto::compat::versions::RELEASE_SOURCES;
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
+use proto::release_source::ReleaseSource;
 use proto::route::FEWER_PATTERNS;
 use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
 use proto::v1;
@@ -41,7 +44,11 @@ pub(super) fn admit(
     call: &CallContext,
 ) -> Result<(Command, Vec<String>), Status> {
     let caller = call.caller();
-    let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, .. } = request;
+    let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, partial, source, .. } = request;
+    let omitted = omitted(prune, partial)?;
+    let source = source.map(|source| required("source", Some(source))).transpose();
+    let source: Option<ReleaseSource> = source.map_err(|error| errors::invalid(unreadable(error).collect()))?;
+    let mut source = source.filter(|source| !source.is_empty());
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
     let mut notices = fill_defaults(&mut wire);
     let mut problems = values::check(&wire);
@@ -73,7 +80,14 @@ pub(super) fn admit(
     if let Err(message) = fits_gateway(&spec.name, &services, state) {
         return Err(errors::invalid(vec![errors::problem("project.services", &message, FEWER_PATTERNS)]));
     }
-    let command = Command::PutProject { spec: Box::new(spec.for_version(state.version())), expected_release, prune };
+    if source.take_if(|_| state.version() < RELEASE_SOURCES).is_some() {
+        notices.push("the commit and message are not recorded until all servers are upgraded".to_owned());
+    }
+    let spec = Box::new(spec.for_version(state.version()));
+    let command = match partial || source.is_some() {
+        true => Command::PutRelease { spec, expected_release, omitted, source },
+        false => Command::PutProject { spec, expected_release, prune },
+    };
     let bytes = crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))?;
     if bytes > PROJECT_MAX_BYTES {
         return Err(errors::too_large(&format!(
@@ -86,6 +100,14 @@ pub(super) fn admit(
     }
     problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
+}
+
+fn omitted(prune: bool, partial: bool) -> Result<Omitted, Status> {
+    match (prune, partial) {
+        (true, true) => Err(refusal::wrong_field("partial", "cannot be combined with `prune`", "omit one of them")),
+        (false, true) => Ok(Omitted::Untouched),
+        (_, false) => Ok(Omitted::of_prune(prune)),
+    }
 }
 
 /// What is wrong with the jobs, copies, discovery and scaling of a project, whoever applies it.
@@ -196,7 +218,7 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
 
 /// The notices about a port that the gateway needs, and about databases without a copy, except on a laptop.
 pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
-    let Command::PutProject { spec, .. } = command else { return Vec::new() };
+    let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return Vec::new() };
     let mut notices = if is_dev { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
     notices.extend(gateway_ports::notice(state, spec));
     notices

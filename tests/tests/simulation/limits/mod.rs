@@ -4,6 +4,7 @@ mod batches;
 mod histories;
 mod jobs;
 mod sizes;
+mod sources;
 mod tables;
 
 use orchestrator::engine::model::{Asker, Content, Grant, Ranges, Task, Token};

@@ -35,6 +35,7 @@ export function projectFrame(snapshot, page, content) {
       summary: [
         `${count(servicesOf(snapshot, name).length, "service")} · release ${release}, `,
         age(project.applied_at_unix_ms),
+        project.source && ` · ${project.mixed_sources ? "in part " : ""}${project.source.summary}`,
       ],
       actions: may("Control/UndoProject") && button("Undo", () => undoProject(name), "undo"),
     }),

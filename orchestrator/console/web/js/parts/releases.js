@@ -28,7 +28,7 @@ function outcomeOf({ services, what }) {
 }
 
 /** @param {Api.ProjectRelease} release */
-const origin = ({ what, who }) => [prose(what), who && ` by ${who}`];
+const origin = ({ what, who, source }) => [prose(what), who && ` by ${who}`, source && ` · ${source.summary}`];
 
 /**
  * A line for each release.

@@ -62,6 +62,7 @@ function definition(service, container) {
       Scaling: service.scaling && `${service.scaling.min} to ${service.scaling.max} replicas`,
       "Last scaled": service.scaling?.last_change,
       Image: literal(service.image),
+      Source: service.source?.summary,
       Command: literal(shellLine([...entrypoint, ...command])),
       User: literal(user),
       Routes: lines(

@@ -61,6 +61,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
     let changes_tasks = matches!(
         command,
         Command::PutProject { .. }
+            | Command::PutRelease { .. }
             | Command::DeleteProject { .. }
             | Command::DeleteService { .. }
             | Command::ScaleService { .. }

@@ -62,7 +62,8 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
     let command = command!("ctl why {}", key).into();
     let next =
         if told.next == explain::NOTHING_TO_DO { format!("see `{}`", command!("ctl logs {}", key)) } else { told.next };
-    let words = Words { summary: format!("{key} {what}"), cause: told.cause, next, command };
+    let source = explain::project::deployed_from(state, key).map(|words| format!(" ({words})")).unwrap_or_default();
+    let words = Words { summary: format!("{key} {what}"), cause: told.cause + source.as_str(), next, command };
     Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
 }
 
@@ -173,7 +174,11 @@ fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
     let Origin::RolledBack { of, to, cause } = &last.origin else { return None };
     let name = Some(&project.name).filter(|_| project.deletion.is_none())?;
     let words = Words {
-        summary: format!("release {of} of {name} failed and was rolled back to release {to}"),
+        summary: format!(
+            "{} of {name} failed and was rolled back to {}",
+            project.release_in_words(*of),
+            project.release_in_words(*to)
+        ),
         cause: cause.clone(),
         next: "the failed release is not retried; correct the app or its Compose file, and apply again".to_owned(),
         command: command!("ctl rollout history {}/{}", name, cause.split('.').next().unwrap_or_default()).into(),

@@ -1,10 +1,13 @@
 //! Makes up projects, and what deployers do to them.
 
+use orchestrator::engine::command::Omitted;
 use orchestrator::engine::model::{Content, LifecycleAction, RunOptions};
 use orchestrator::engine::{Command, Steer};
+use proto::compat::versions::RELEASE_SOURCES;
 use proto::discovery::DiscoveryApi;
 use proto::id::{BlobDigest, ProjectName, ServiceName};
 use proto::limits::REPLICAS_MAX;
+use proto::release_source::ReleaseSource;
 use proto::route::{Middleware, Route};
 use proto::spec::{
     BackupPolicy, BlobKind, CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, CopyPolicy, Cron,
@@ -34,6 +37,14 @@ pub(super) fn put(draw: &Draw<'_>) -> Command {
         None => (0..if present.is_some() { 1 } else { 3 }).for_each(|_| add(draw, &mut spec, draw.one(&KINDS))),
     }
     let expected_release = draw.maybe(200, || present.map_or(0, |present| present.release) + u64::from(draw.is_odd()));
+    if draw.state.version() >= RELEASE_SOURCES && draw.chance(400) {
+        let omitted = draw.one(&[Omitted::Kept, Omitted::Pruned, Omitted::Untouched]);
+        spec.services.retain(|_, _| omitted != Omitted::Untouched || draw.chance(700));
+        let source = draw.maybe(800, || {
+            ReleaseSource { commit: draw.hex(), message: draw.text(), ..ReleaseSource::default() }.bounded()
+        });
+        return Command::PutRelease { spec: Box::new(spec), expected_release, omitted, source };
+    }
     Command::PutProject { spec: Box::new(spec.for_version(draw.state.version())), expected_release, prune: draw.flip() }
 }
 
