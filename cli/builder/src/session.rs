@@ -24,6 +24,7 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::io::AsyncWriteExt;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -38,9 +39,13 @@ const WAITING: usize = 64;
 
 type Packets = ReceiverStream<Result<Packet, Status>>;
 
-/// The trees that a build may ask for, by name.
 #[derive(Debug)]
-pub struct FileService(pub BTreeMap<String, Arc<Tree>>);
+pub struct FileService {
+    /// The trees that a build may ask for, by name.
+    pub trees: BTreeMap<String, Arc<Tree>>,
+    /// Set once the build has asked for all of a tree, with a `.git` directory that is not ignored.
+    pub has_sent_git: Arc<AtomicBool>,
+}
 
 /// The build's secrets, by id.
 #[derive(Debug)]
@@ -62,12 +67,16 @@ impl FileSync for FileService {
     async fn diff_copy(&self, request: Request<Streaming<Packet>>) -> Result<Response<Packets>, Status> {
         let options = request.metadata();
         let name = values(options, "dir-name").pop().unwrap_or_default();
-        let tree = self.0.get(&name).ok_or_else(|| {
+        let tree = self.trees.get(&name).ok_or_else(|| {
             Status::not_found(format!(
                 "the build has no context named `{name}`; define it under `build.additional_contexts`"
             ))
         })?;
         let (tree, wanted) = (tree.clone(), wanted(options)?);
+        let has_git = tree.root.as_ref().is_some_and(|root| root.join(".git").is_dir());
+        if has_git && wanted.paths.is_empty() && !wanted.ignore.ignores(".git/index") {
+            self.has_sent_git.store(true, Ordering::Relaxed);
+        }
         let (sender, receiver) = mpsc::channel(WAITING);
         let (ask, asked) = mpsc::unbounded_channel();
         tokio::task::spawn_blocking({

@@ -22,6 +22,7 @@ use shipping::platform::LocalStream;
 use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
@@ -62,10 +63,17 @@ pub(super) async fn solve(
     let ended = CancellationToken::new();
     let _end = ended.clone().drop_guard();
     let stream = open_session(engine, spec, &session).await?;
-    tokio::spawn(serve(stream, trees(spec, recipe, texts), spec.clone(), RegistryAuth(logins), ended));
+    let files = trees(spec, recipe, texts);
+    let has_sent_git = Arc::clone(&files.has_sent_git);
+    tokio::spawn(serve(stream, files, spec.clone(), RegistryAuth(logins), ended));
     let control = control(engine).await?;
     let mut progress = Progress::default();
     let solved = follow(control, request, &mut |news| progress.take(news, say)).await?;
+    if has_sent_git.load(Ordering::Relaxed) {
+        let text = "the build copies .git, so every commit or clone can change the image and replace its containers; \
+                    add .git to .dockerignore unless the build needs it";
+        say(BuildLine::Notice(text.to_owned()));
+    }
     let Err(status) = solved else { return Ok(()) };
     if std::error::Error::source(&status).is_some() {
         return Err(BuildError::Broken(format!("the connection to the Docker Engine was lost: {}", status.message())));
@@ -184,7 +192,7 @@ fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>)
         let texts = ignore.into_iter().chain([(recipe.name, recipe.text.into_bytes())]).collect();
         trees.insert(DOCKERFILE.to_owned(), Arc::new(Tree { root: None, texts }));
     }
-    FileService(trees)
+    FileService { trees, has_sent_git: Arc::default() }
 }
 
 /// Prefixes an additional context's name, so that it cannot clash with `context` or `dockerfile`.
