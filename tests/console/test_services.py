@@ -19,7 +19,7 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
     with cluster.running(blog(IDLE, is_healthy=True)):
         bob = open_tab(published.link("bob --role deployer"))
         expect(bob.role("heading", "All is well")).to_be_visible()
-        cluster.apply(blog("echo no table named posts; exit 3", is_healthy=False), "--no-wait")
+        cluster.apply(blog("echo no table named posts; exit 3", is_healthy=False), "--no-wait -m '<b>posts</b>'")
         problem = bob.role("article").filter(has_text="blog/app").filter(has_text="paused").first
         expect(problem).to_contain_text(re.compile(r"exit\D*3"))
         expect(problem).to_contain_text("no table named posts")
@@ -30,7 +30,7 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
         assert bob.barriers() == []
         bob.role("link", "Releases").click()
         newest = bob.role("list", "Releases").get_by_role("listitem").first
-        expect(newest).to_contain_text(re.compile("Release 2.*by operator/ada.*exit 3"))
+        expect(newest).to_contain_text(re.compile("Release 2.*by operator/ada · <b>posts</b>.*exit 3"))
 
         bob.role("button", "Undo").click()
         expect(bob.dialog.get_by_role("radio", name="Release 1")).to_be_checked()

@@ -40,6 +40,7 @@ use proto_model::id::{BlobDigest, ProjectName, ServiceName};
 use proto_model::spec::{BlobKind, ProjectSpec};
 use zeroize::Zeroizing;
 
+pub use assemble::profiles::PROFILES_OF_SERVICE;
 pub use canonical::{Config, Document, config};
 pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
 pub use cron::{CronError, read_cron, six_fields_warning};

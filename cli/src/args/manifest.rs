@@ -29,6 +29,9 @@ pub struct ApplyArgs {
     /// Fail unless the current release is N, as shown by `ctl plan` (0 means a new project)
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
+    /// Record this text with the release, beside its Git commit
+    #[arg(long, short, value_name = "TEXT")]
+    pub message: Option<String>,
     #[command(flatten)]
     pub ship: ShipArgs,
     #[command(flatten)]
@@ -80,9 +83,12 @@ pub struct PlanArgs {
     pub output: Output,
 }
 
-/// The answers that `apply` would otherwise ask for, and whether it builds.
+/// Which services `apply` ships, whether it builds, and the answers that it would otherwise ask for.
 #[derive(Debug, Clone, Default, ClapArgs)]
 pub struct ShipArgs {
+    /// Only these services and their dependencies [default: all services]
+    #[arg(value_name = "SERVICE", conflicts_with_all = ["prune", "take_over"])]
+    pub services: Vec<String>,
     /// Build images even if they already exist
     #[arg(long, conflicts_with = "no_build")]
     pub build: bool,
@@ -107,6 +113,13 @@ pub struct ShipArgs {
 }
 
 impl ShipArgs {
+    /// `manifest` with the profiles of the named services.
+    pub fn with_profiles(&self, manifest: &ManifestArgs) -> ManifestArgs {
+        let mut manifest = manifest.clone();
+        manifest.profile.extend(self.services.iter().map(|name| format!("{}{name}", compose::PROFILES_OF_SERVICE)));
+        manifest
+    }
+
     pub fn leaves(&self, data: &str) -> bool {
         self.leave_data.iter().any(|name| Path::new(name) == Path::new(data))
     }
@@ -217,6 +230,7 @@ pub struct ConfigPart {
 const APPLY_HELP: &str = "\
 EXAMPLES
   ctl apply                    apply the Compose file in this directory
+  ctl apply db                 apply only db and the services it depends on
   ctl apply -f shop.yaml -f prod.yaml --timeout 2m
   ctl apply --profile debug    also start the services of the debug profile
   ctl apply --prune            also remove services no longer in the file

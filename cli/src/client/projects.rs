@@ -32,21 +32,8 @@ impl Client {
 
     /// Creates or updates a project. `prune` removes services that the spec lacks. With `expected_release`, fails
     /// unless that is the current release (0 for a new project).
-    pub async fn apply(
-        &self,
-        project: v1::ProjectSpec,
-        prune: bool,
-        expected_release: Option<u64>,
-    ) -> Result<v1::ApplyProjectResponse, CallError> {
-        let (request, project) = (self.next_id(), Some(project));
-        let request = v1::ApplyProjectRequest {
-            request,
-            project,
-            expected_release,
-            prune,
-            wait_for_capacity: true,
-            ..Default::default()
-        };
+    pub async fn apply(&self, request: v1::ApplyProjectRequest) -> Result<v1::ApplyProjectResponse, CallError> {
+        let request = v1::ApplyProjectRequest { request: self.next_id(), wait_for_capacity: true, ..request };
         self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
     }
 
@@ -59,14 +46,11 @@ impl Client {
     /// A dry run of `apply`.
     pub async fn plan(
         &self,
-        project: v1::ProjectSpec,
-        prune: bool,
-        take_over: bool,
+        request: v1::ApplyProjectRequest,
         grant: &Grants,
     ) -> Result<v1::PlanProjectResponse, CallError> {
-        let (project, grant) = (Some(project), grant.iter().map(ToString::to_string).collect());
-        let request =
-            v1::ApplyProjectRequest { project, prune, wait_for_capacity: true, take_over, grant, ..Default::default() };
+        let grant = grant.iter().map(ToString::to_string).collect();
+        let request = v1::ApplyProjectRequest { wait_for_capacity: true, grant, ..request };
         self.read("planning the project", request, async |mut c, r| c.plan_project(r).await).await
     }
 

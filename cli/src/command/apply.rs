@@ -7,26 +7,29 @@ use std::collections::BTreeSet;
 
 use compose::Loaded;
 use proto::id::ServiceName;
+use proto::release_source::ReleaseSource;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
-use proto::states::{ServiceChange, VolumeState};
+use proto::states::ServiceChange;
 use proto::{command, v1};
 
 use crate::args::{ApplyArgs, DataFormat, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
-use crate::output::{jobs, views};
+use crate::output::{data_notes, jobs, views};
 use crate::session::Session;
 use crate::ship::{Purpose, submit};
 use crate::wait::readiness::{ONCE_MS, WaitGoal};
 use crate::wait::{self, WaitOutcome, report};
+use crate::{checkout, manifest_loader};
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
     if args.dry_run {
         return super::plan::run(session, &args.plan()).await;
     }
-    let loaded = manifest_loader::load(session, &args.manifest)?;
+    let loaded = manifest_loader::load(session, &args.ship.with_profiles(&args.manifest))?;
+    // Before the build, during which the user may go on working.
+    let source = checkout::source(&loaded.dir, &session.env, args.message.as_deref().unwrap_or_default());
     let client = session.client().await?;
     let asked = ApplyOptions {
         waiting: args.waiting,
@@ -36,9 +39,9 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
         cluster_since_unix_ms: None,
     };
     if !args.take_over {
-        return Box::pin(send(session, &client, loaded, &args.ship, asked)).await;
+        return Box::pin(send(session, &client, loaded, &args.ship, source, asked)).await;
     }
-    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, args)).await?;
+    let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, args, source)).await?;
     match Box::pin(await_release(session, &client, &spec, &answer, asked)).await {
         Ok(exit) => Ok(retired.explain(session, exit)),
         Err(failure) => Err(Box::pin(retired.undo(session, &client, answer.release, failure)).await),
@@ -74,6 +77,7 @@ pub async fn send(
     client: &Client,
     loaded: Loaded,
     ship: &ShipArgs,
+    source: Option<ReleaseSource>,
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
     let prepared =
@@ -83,8 +87,10 @@ pub async fn send(
         prepared.plan(client, &loaded, asked.prune, false).await?;
         prepared.grant(session, client).await?;
     }
-    let answer = client.apply((&prepared.spec).into(), asked.prune, asked.expected_release).await;
-    let answer = answer.map_err(|error| submit::locate(error, &loaded))?;
+    let ApplyOptions { prune, expected_release, .. } = asked;
+    let request = v1::ApplyProjectRequest { prune, expected_release, ..prepared.request(session, source) };
+    let mut answer = client.apply(request).await.map_err(|error| submit::locate(error, &loaded))?;
+    prepared.omit_unselected(&mut answer);
     session.terminal.server_notes(&answer.notices);
     await_release(session, client, &prepared.spec, &answer, asked).await
 }
@@ -101,7 +107,16 @@ async fn await_release(
         say_awaited_exits(session, spec, answer);
     }
     if let After::Report(format) = asked.after {
-        return Box::pin(report::after_waiting(session, client, goal(spec, answer), answer, waiting, format)).await;
+        let exit =
+            Box::pin(report::after_waiting(session, client, goal(spec, answer), answer, waiting, format)).await?;
+        if exit == Exit::Done
+            && answer.changed
+            && !waiting.no_wait
+            && let Ok(snapshot) = client.snapshot(spec.name.as_str(), 0).await
+        {
+            data_notes::say(&mut session.terminal, spec, answer, &snapshot);
+        }
+        return Ok(exit);
     }
     say_changes(session, spec, answer)?;
     if waiting.no_wait {
@@ -115,15 +130,12 @@ async fn await_release(
         ));
         return Ok(Exit::Done);
     }
-    let changed =
-        answer.services.iter().filter(|s| matches!(s.change(), Some(ServiceChange::Created | ServiceChange::Replaced)));
-    let changed: BTreeSet<String> = changed.map(|s| s.service.clone()).collect();
     let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(spec, answer) };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
         let routed = Box::pin(super::get::routes::urls(session, client, spec)).await;
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
-        say_anonymous_volumes(session, spec, snapshot, &changed);
+        data_notes::say(&mut session.terminal, spec, answer, snapshot);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if asked.after == After::Return {
             suggest(session, spec, answer);
@@ -214,36 +226,6 @@ fn show_result(session: &mut Session, snapshot: &v1::Snapshot, urls: &[(String, 
         session.terminal.line(&format!("  {name:width$}  {}", paint(BOLD, url)))?;
     }
     Ok(())
-}
-
-/// Points out the anonymous volumes of new or changed services, and how to name them without losing data.
-fn say_anonymous_volumes(
-    session: &mut Session,
-    spec: &ProjectSpec,
-    snapshot: &v1::Snapshot,
-    changed: &BTreeSet<String>,
-) {
-    let is_told = |v: &&v1::Volume| {
-        let service = v.service.as_ref().filter(|key| key.project == spec.name.as_str());
-        let is_named = |other: &v1::Volume| other.service.is_none() && other.docker_name == v.docker_name;
-        v.slot == 1
-            && !snapshot.volumes.iter().any(is_named)
-            && v.state() == Some(VolumeState::InUse)
-            && service.is_some_and(|key| changed.contains(&key.service))
-    };
-    for volume in snapshot.volumes.iter().filter(is_told) {
-        let service = volume.service.as_ref().map(|key| key.service.as_str()).unwrap_or_default();
-        let (path, name) = (&volume.path, &volume.docker_name);
-        session.terminal.notes([format!(
-            "{service} keeps {path} in an anonymous volume (Docker volume `{name}`). The data is kept across \
-             updates. An update stops the old container first, so that only one container writes to the volume"
-        )]);
-        let hint = format!(
-            "  optional: to make it a named volume, add `volumes: [data:{path}]` in {service}, and `volumes: \
-             {{data: {{name: {name}}}}}` at the top level of the Compose file"
-        );
-        session.terminal.say(&paint(DIM, &hint));
-    }
 }
 
 /// Suggests a `ctl logs` command for the project's main service.

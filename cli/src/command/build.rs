@@ -1,6 +1,5 @@
 //! `ctl build`: builds a Compose file's images and stores them in the cluster. Nothing is rolled out.
 
-use compose::Loaded;
 use proto::id::ServiceName;
 
 use crate::args::{BuildArgs, ShipArgs};
@@ -9,6 +8,7 @@ use crate::manifest_loader;
 use crate::session::Session;
 use crate::ship::builds::{self, LocalEngine};
 use crate::ship::cluster::Deployment;
+use crate::ship::selection::chosen;
 use crate::ship::{Purpose, Shipment, build_order};
 
 pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failure> {
@@ -35,15 +35,4 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
         session.terminal.line(&format!("{}  {id}", build.spec.tag()))?;
     }
     Ok(Exit::Done)
-}
-
-/// The services of these names, or all if there are none.
-pub(super) fn chosen<'a>(loaded: &'a Loaded, names: &[String]) -> Result<Vec<&'a ServiceName>, Failure> {
-    let all = || loaded.spec.services.keys();
-    if let Some(unknown) = names.iter().find(|name| all().all(|service| service.as_str() != *name)) {
-        let known = Vec::from_iter(all().map(ServiceName::as_str)).join(", ");
-        return Err(Failure::usage(format!("the file has no service `{unknown}`"))
-            .hint(format!("the file defines these services: {known}")));
-    }
-    Ok(all().filter(|service| names.is_empty() || names.iter().any(|name| name == service.as_str())).collect())
 }

@@ -187,6 +187,7 @@ fn project(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     page.title("Project", &project.name, "");
     page.state(&project.state);
     page.field("Release", project.release.to_string());
+    page.field("Source", views::project_source(project));
     page.moment("Applied", snapshot.at_unix_ms, project.applied_at_unix_ms);
     page.field("Uid", &project.uid);
     let mut part = snapshot.clone();
@@ -237,6 +238,7 @@ fn service_page(key: &v1::ServiceKey, snapshot: &v1::Snapshot) -> Page {
         page.state(&service.state);
         page.field("Reason", one_line(&service.reason));
         page.field("Image", &service.image);
+        page.field("Source", views::source(service.source.as_ref()));
         page.field("Address", &service.address);
         page.field("Networks", service.networks.join(", "));
         page.field(
@@ -290,6 +292,7 @@ fn job_page(service: &v1::Service, snapshot: &v1::Snapshot) -> Page {
     page.field("Retries", spec.retries.to_string());
     page.field("Nodes", if spec.every_node { "one run on every eligible node" } else { "" });
     page.field("Image", &service.image);
+    page.field("Source", views::source(service.source.as_ref()));
     page.moment("Created", snapshot.at_unix_ms, service.created_at_unix_ms);
     page.section("Runs", jobs::runs_table(name::runs::of(service), snapshot.at_unix_ms));
     let own = Vec::from_iter(name::runs::of(service).map(|run| full(&run.key())));

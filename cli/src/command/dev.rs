@@ -162,6 +162,7 @@ async fn beside(
         client,
         loaded,
         &Default::default(),
+        None,
         ApplyOptions { after, cluster_since_unix_ms, ..OPTIONS },
     )
     .await?;
@@ -246,7 +247,7 @@ async fn live(
     };
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let asked = ApplyOptions { after: After::Follow, cluster_since_unix_ms: Some(started_unix_ms), ..OPTIONS };
-    match apply::send(session, &client, loaded, &Default::default(), asked).await {
+    match apply::send(session, &client, loaded, &Default::default(), None, asked).await {
         // The caller receives the same signal and stops the cluster.
         Ok(Exit::Interrupted) => return std::future::pending().await,
         Ok(_) => {}

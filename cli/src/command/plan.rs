@@ -34,12 +34,13 @@ struct Document<'a> {
 }
 
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
-    let loaded = manifest_loader::load(session, &args.manifest)?;
+    let loaded = manifest_loader::load(session, &args.ship.with_profiles(&args.manifest))?;
     let client = session.client().await?;
     let prepared =
         Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true, args.take_over)).await?;
     let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await;
     let mut answer = answer.inspect_err(|_| session.terminal.notes(submit::open_paths(&prepared.paths)))?;
+    answer.apply.iter_mut().for_each(|applied| prepared.omit_unselected(applied));
     omit_replicas_of_jobs(&mut answer, &prepared.spec);
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
     if !answer.compose_node.is_empty() {
@@ -113,6 +114,7 @@ fn show(
 /// Suggests the matching `ctl apply`, with `--expect-release` to guard against concurrent changes.
 fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     let mut words = vec![session.ctl(), command!("apply")];
+    words.extend(args.ship.services.iter().map(|service| command!("{}", service)));
     words.extend(args.manifest.file.iter().map(|file| command!("-f {}", file.display())));
     words.extend(args.manifest.project.iter().map(|project| command!("-p {}", project)));
     words.extend(args.manifest.profile.iter().map(|profile| command!("--profile {}", profile)));

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use proto::spec::PullPolicy;
 use proto::v1;
 
-use super::build::chosen;
 use crate::args::PullArgs;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
+use crate::ship::selection::chosen;
 
 pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure> {
     let loaded = manifest_loader::load(session, &args.manifest)?;

@@ -154,15 +154,24 @@ async fn history(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, 
         Format::Json => json::to_json(&list()),
         Format::Yaml => json::to_yaml(&list()),
         Format::Name => answer.releases.iter().map(|r| format!("{}\n", r.number)).collect(),
-        Format::Table => releases(&answer).render(session.terminal.width),
-        Format::Wide => releases(&answer).render(None),
+        Format::Table => releases(&answer).render(session.terminal.width) + &reapplied(&answer, &service),
+        Format::Wide => releases(&answer).render(None) + &reapplied(&answer, &service),
     };
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }
 
+/// A commit that has left the service as it was has no row.
+fn reapplied(answer: &v1::GetHistoryResponse, service: &v1::Service) -> String {
+    let last = answer.releases.last().and_then(|release| release.source.as_ref());
+    let later = service.source.as_ref().filter(|source| Some(*source) != last);
+    later
+        .map(|source| format!("\nlast applied, without changes, from {}\n", one_line(&source.summary)))
+        .unwrap_or_default()
+}
+
 fn releases(answer: &v1::GetHistoryResponse) -> Table {
-    let mut table = Table::new(&["RELEASE", "AGE", "WHAT", "IMAGE", "REPLICAS", "OUTCOME", "CAUSE"]);
+    let mut table = Table::new(&["RELEASE", "AGE", "WHAT", "IMAGE", "REPLICAS", "OUTCOME", "SOURCE", "CAUSE"]);
     for release in &answer.releases {
         table.row(vec![
             release.number.to_string().into(),
@@ -171,6 +180,7 @@ fn releases(answer: &v1::GetHistoryResponse) -> Table {
             Cell::image(&release.image),
             if release.global { "global".into() } else { release.replicas.to_string().into() },
             Cell::state(outcome(release)),
+            views::source(release.source.as_ref()).into(),
             release.cause.as_str().into(),
         ]);
     }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::try_join_all;
 use proto::command;
 use proto::inventory::leaving_by_hand;
+use proto::release_source::ReleaseSource;
 use proto::spec::ProjectSpec;
 use proto::v1::{self, TakeOverStep};
 
@@ -45,6 +46,7 @@ pub async fn begin(
     client: &Client,
     loaded: Loaded,
     args: &ApplyArgs,
+    source: Option<ReleaseSource>,
 ) -> Result<(ProjectSpec, v1::ApplyProjectResponse, Retired), Failure> {
     let prepared = Box::pin(submit::prepare(session, client, &loaded, &args.ship, Purpose::Apply, false, true)).await?;
     let (spec, plan) = (prepared.spec.clone(), prepared.plan(client, &loaded, false, true).await?);
@@ -66,6 +68,7 @@ pub async fn begin(
     session.terminal.say("pulling images while Docker Compose still runs the project");
     pull(client, &spec, &plan, &snapshot).await?;
     prepared.grant(session, client).await?;
+    let request = prepared.request(session, source);
     session.terminal.say(&format!("stopping the Docker Compose containers on {}", retired.host));
     let applied = async {
         let depends_on = spec.services.iter().map(|(name, service)| {
@@ -74,7 +77,7 @@ pub async fn begin(
         client
             .take_over(v1::TakeOverAction { depends_on: depends_on.collect(), ..retired.step(TakeOverStep::Retire) })
             .await?;
-        apply_when_reported(client, &spec).await.map_err(|error| submit::locate(error, &loaded))
+        apply_when_reported(client, request).await.map_err(|error| submit::locate(error, &loaded))
     };
     match applied.await {
         Ok(answer) => {
@@ -117,21 +120,29 @@ async fn pull(
 
 /// Until the node has reported that the containers are retired, the cluster refuses a project with data, and says of
 /// any other that Compose runs it too. From then on, a plain plan says the same as that of a take-over.
-async fn apply_when_reported(client: &Client, spec: &ProjectSpec) -> Result<v1::ApplyProjectResponse, CallError> {
+async fn apply_when_reported(
+    client: &Client,
+    request: v1::ApplyProjectRequest,
+) -> Result<v1::ApplyProjectResponse, CallError> {
     let end = Instant::now() + REPORTED_WITHIN;
     while Instant::now() < end {
-        match (notices(client, spec, false).await, notices(client, spec, true).await) {
+        match (notices(client, &request, false).await, notices(client, &request, true).await) {
             (Err(CallError::Refused { .. }), _) => {}
             (Ok(now), Ok(when_retired)) if now != when_retired => {}
             _ => break,
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
-    client.apply(spec.into(), false, Some(0)).await
+    client.apply(v1::ApplyProjectRequest { expected_release: Some(0), ..request }).await
 }
 
-async fn notices(client: &Client, spec: &ProjectSpec, take_over: bool) -> Result<Vec<String>, CallError> {
-    Ok(client.plan(spec.into(), false, take_over, &Default::default()).await?.apply.unwrap_or_default().notices)
+async fn notices(
+    client: &Client,
+    request: &v1::ApplyProjectRequest,
+    take_over: bool,
+) -> Result<Vec<String>, CallError> {
+    let request = v1::ApplyProjectRequest { take_over, ..request.clone() };
+    Ok(client.plan(request, &Default::default()).await?.apply.unwrap_or_default().notices)
 }
 
 pub async fn hand_back(session: &mut Session, args: &HandBackArgs) -> Result<Exit, Failure> {

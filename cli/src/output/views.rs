@@ -53,19 +53,41 @@ fn ports_text(service: &v1::Service) -> String {
     texts.join(", ")
 }
 
+/// Empty if the source is unknown.
+pub fn source(source: Option<&v1::ReleaseSource>) -> &str {
+    source.map_or("", |source| &source.summary)
+}
+
+pub fn project_source(project: &v1::Project) -> String {
+    format!("{}{}", if project.mixed_sources { "in part " } else { "" }, source(project.source.as_ref()))
+}
+
+/// `3f2a1bc` or `3f2a1bc-dirty`, as `git describe` writes it.
+fn commit(source: &v1::ReleaseSource) -> String {
+    format!("{:.7}{}", source.commit, if source.dirty() { "-dirty" } else { "" })
+}
+
 pub fn projects(snapshot: &v1::Snapshot) -> Table {
-    let mut table = Table::new(&["NAME", "STATE", "RELEASE", "SERVICES", "APPLIED"]);
+    let mut table = Table::new(&["NAME", "STATE", "RELEASE", "SERVICES", "APPLIED", "SOURCE"]);
     for p in &snapshot.projects {
         let applied = age_since(snapshot.at_unix_ms, p.applied_at_unix_ms);
         let numbers = [p.release.to_string(), p.services.to_string()];
         let [release, services] = numbers.map(Cell::from);
-        table.row(vec![p.name.as_str().into(), Cell::state(&p.state), release, services, applied.into()]);
+        table.row(vec![
+            p.name.as_str().into(),
+            Cell::state(&p.state),
+            release,
+            services,
+            applied.into(),
+            project_source(p).into(),
+        ]);
     }
     table
 }
 
 pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
-    let titles = ["NAME", "STATE", "READY", "SCALE", "IMAGE", "PORTS", "GENERATION", "CURRENT", "AGE", "REASON"];
+    let titles =
+        ["NAME", "STATE", "READY", "SCALE", "IMAGE", "PORTS", "GENERATION", "CURRENT", "AGE", "COMMIT", "REASON"];
     let mut table = Table::new(&titles);
     for s in snapshot.services.iter().filter(|s| s.job.is_none()) {
         let key = s.key.clone().unwrap_or_default();
@@ -79,6 +101,7 @@ pub fn services(snapshot: &v1::Snapshot, wide: bool) -> Table {
             only(wide, s.generation.to_string()),
             only(wide, format!("{}/{}", s.current, s.replicas)),
             age_since(snapshot.at_unix_ms, s.created_at_unix_ms).into(),
+            s.source.as_ref().map(commit).unwrap_or_default().into(),
             s.reason.as_str().into(),
         ]);
     }

@@ -4,6 +4,7 @@
 //! chooses where each image comes from, `build_order` what is built when, `builds` builds, `node_engine` on a node, and
 //! `upload` sends layers.
 //! `permissions` and `logins` ask for what the project lacks, and `host_paths` finds what its nodes lack.
+//! `selection` leaves out the services that were not named.
 //! `submit` puts them in order, and `obstacles` collects their refusals.
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
@@ -18,6 +19,7 @@ mod node_engine;
 mod obstacles;
 pub mod paths;
 pub mod permissions;
+pub mod selection;
 pub(crate) mod submit;
 mod upload;
 

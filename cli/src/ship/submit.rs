@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::{CONTENTS, LAST_DAY};
+use proto::compat::versions::{CONTENTS, LAST_DAY, RELEASE_SOURCES};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
+use proto::release_source::ReleaseSource;
 use proto::spec::{BlobKind, ProjectSpec};
+use proto::states::ServiceChange;
 use proto::{command, v1};
 
 use crate::args::ShipArgs;
@@ -21,7 +23,7 @@ use crate::session::Session;
 use crate::ship::cluster::Deployment;
 use crate::ship::obstacles::{Obstacles, note, problem_at, without_relative_paths, without_uploads};
 use crate::ship::paths::{PathReport, Paths};
-use crate::ship::{Purpose, Shipment, host_paths, images, permissions};
+use crate::ship::{Purpose, Shipment, host_paths, images, permissions, selection};
 
 /// A spec whose images are pinned, and whose configs, secrets and uploads are referenced by digest.
 #[derive(Debug)]
@@ -33,9 +35,24 @@ pub struct Prepared {
     pub grants: Grants,
     /// The missing permissions and host paths that only got a note, as they do in a plan.
     pub noted: Vec<Failure>,
+    /// The spec has only the services that were selected.
+    partial: bool,
+    /// The cluster records commits and messages.
+    takes_source: bool,
 }
 
 impl Prepared {
+    /// The request that applies it. Says what will be recorded of the `source`.
+    pub fn request(&self, session: &mut Session, mut source: Option<ReleaseSource>) -> v1::ApplyProjectRequest {
+        if source.take_if(|_| !self.takes_source).is_some_and(|source| !source.message.is_empty()) {
+            session.terminal.notes(["this cluster is too old to record a release's commit and message"]);
+        }
+        if let Some(source) = &source {
+            session.terminal.say(&paint(DIM, &format!("source: {source}")));
+        }
+        v1::ApplyProjectRequest { source: source.as_ref().map(Into::into), ..request(&self.spec, self.partial) }
+    }
+
     /// A dry run of the apply, as if the grants had been made.
     pub async fn plan(
         &self,
@@ -44,7 +61,14 @@ impl Prepared {
         prune: bool,
         take_over: bool,
     ) -> Result<v1::PlanProjectResponse, Failure> {
-        client.plan((&self.spec).into(), prune, take_over, &self.grants).await.map_err(|error| locate(error, loaded))
+        let request = v1::ApplyProjectRequest { prune, take_over, ..request(&self.spec, self.partial) };
+        client.plan(request, &self.grants).await.map_err(|error| locate(error, loaded))
+    }
+
+    /// "Unchanged" would be misleading for a service that was not compared with the file.
+    pub fn omit_unselected(&self, answer: &mut v1::ApplyProjectResponse) {
+        let is_selected = |name: &str| !self.partial || self.spec.services.keys().any(|own| own.as_str() == name);
+        answer.services.retain(|one| is_selected(&one.service) || one.change() != Some(ServiceChange::Unchanged));
     }
 
     pub async fn grant(&self, session: &mut Session, client: &Client) -> Result<(), Failure> {
@@ -60,6 +84,10 @@ impl Prepared {
     }
 }
 
+fn request(spec: &ProjectSpec, partial: bool) -> v1::ApplyProjectRequest {
+    v1::ApplyProjectRequest { project: Some(spec.into()), partial, ..Default::default() }
+}
+
 /// `may_wait`: a task may be left waiting for an image that its registry refuses, or for a host path.
 pub async fn prepare(
     session: &mut Session,
@@ -70,13 +98,15 @@ pub async fn prepare(
     may_wait: bool,
     take_over: bool,
 ) -> Result<Prepared, Failure> {
+    let (whole, selected) = (loaded, selection::of_project(loaded, &args.services)?);
+    let (loaded, partial) = (&*selected, !args.services.is_empty());
     session.terminal.notes(&loaded.notices);
     if purpose == Purpose::Apply {
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args, purpose, take_over };
-    check_fields_are_known(client, cluster, &loaded.spec).await?;
+    check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
     let mut obstacles = Obstacles::default();
     obstacles.check(check_files_fit(cluster, loaded));
     let stored = obstacles.check(stored_secrets(session, cluster, loaded)).unwrap_or_default();
@@ -96,7 +126,8 @@ pub async fn prepare(
         session.terminal.notes(["--directory has no effect on a dev cluster, or on one that is too old for \
          uploads. Directories are mounted directly from the host"]);
     }
-    let decided = obstacles.check(cluster.can_ship.then(|| Paths::decide(session, shipment, loaded)).transpose());
+    let decided =
+        obstacles.check(cluster.can_ship.then(|| Paths::decide(session, shipment, whole, loaded)).transpose());
     let outline = without_uploads(match &decided {
         Some(Some(paths)) if paths.refusal.is_some() => without_relative_paths(loaded, &paths.on_host()),
         Some(Some(paths)) => paths.rewritten(&loaded.spec),
@@ -109,10 +140,9 @@ pub async fn prepare(
     let (grants, noted) = Box::pin(check_nodes(session, shipment, loaded, &outline, may_wait, &mut obstacles)).await;
     if !obstacles.is_empty() {
         obstacles.add(open_paths(&reports).map(Failure::refused));
+        let request = v1::ApplyProjectRequest { prune: !partial, ..request(&outline, partial) };
         // The rules of a take-over compare all mounts with Compose's, and the outline lacks some.
-        if !take_over
-            && let Err(error @ CallError::Refused { .. }) = client.plan((&outline).into(), true, false, &grants).await
-        {
+        if !take_over && let Err(error @ CallError::Refused { .. }) = client.plan(request, &grants).await {
             obstacles.add([locate(error, loaded)]);
         }
     }
@@ -125,7 +155,14 @@ pub async fn prepare(
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
-    Ok(Prepared { spec, paths: reports, grants, noted })
+    Ok(Prepared {
+        spec,
+        paths: reports,
+        grants,
+        noted,
+        partial,
+        takes_source: cluster.state_version >= RELEASE_SOURCES,
+    })
 }
 
 /// Checks permissions and host paths. Returns what to grant, and the obstacles that only got a note.
@@ -167,7 +204,12 @@ pub fn open_paths(reports: &[PathReport]) -> impl Iterator<Item = String> {
 }
 
 /// An older server would ignore these fields: no job would run, no copy be made, and no discovery API answer.
-async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &ProjectSpec) -> Result<(), Failure> {
+async fn check_fields_are_known(
+    client: &Client,
+    cluster: &Deployment,
+    spec: &ProjectSpec,
+    partial: bool,
+) -> Result<(), Failure> {
     let has_some = !spec.copies.is_empty() || spec.services.values().any(|service| service.job.is_some());
     let has_discovery = spec.services.values().any(|service| !service.discovery.is_empty());
     let has_gateway_keys = spec.services.values().any(|service| {
@@ -179,6 +221,7 @@ async fn check_fields_are_known(client: &Client, cluster: &Deployment, spec: &Pr
     let has_last_day = spec.schedules().iter().any(|(_, _, cron)| cron.has_last_day());
     let what = match spec.version() {
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",
+        _ if partial && cluster.state_version < RELEASE_SOURCES => "applying only some services",
         _ if has_last_day && cluster.state_version < LAST_DAY => "`L` in a schedule",
         _ if lacks_11 && has_some => "jobs, standby copies and backups",
         _ if lacks_11 => "`x-wherry.discovery`",

@@ -53,7 +53,10 @@ async fn apply(site: &Site, services: &[(&str, &str, u32)]) {
     let project =
         v1::ProjectSpec { name: "shop".into(), services: services.iter().map(service).collect(), ..Default::default() };
     let client = Client::connect(&site.dir.path().join("api.sock")).await.expect("connects");
-    client.apply(project, true, None).await.expect("is applied");
+    client
+        .apply(v1::ApplyProjectRequest { project: Some(project), prune: true, ..Default::default() })
+        .await
+        .expect("is applied");
 }
 
 async fn running(site: &Site, count: usize) -> Vec<v1::Task> {
@@ -191,7 +194,10 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
     // By a server that stays: it passes on what only the leader can answer.
     let stays = (0..3).find(|at| *at != leader).expect("there are three");
     let client = Client::connect(&council.socket(stays)).await.expect("connects");
-    client.apply(shop(Vec::new()), false, None).await.expect("is applied");
+    client
+        .apply(v1::ApplyProjectRequest { project: Some(shop(Vec::new())), ..Default::default() })
+        .await
+        .expect("is applied");
     let task = until("it runs", async || {
         let tasks = council.snapshot(stays).await.ok()?.tasks;
         tasks.iter().find(|task| task.state == "ready").map(|task| TaskId(task.id))

@@ -236,7 +236,10 @@ async fn settled(site: &Site) -> Client {
         mode: 0o400,
         ..Default::default()
     };
-    client.apply(shop(vec![file]), false, None).await.expect("is applied");
+    client
+        .apply(v1::ApplyProjectRequest { project: Some(shop(vec![file])), ..Default::default() })
+        .await
+        .expect("is applied");
     client
 }
 

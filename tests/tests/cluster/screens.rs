@@ -110,7 +110,9 @@ impl Screen {
     fn session(&self, screen: &Buffer) -> Session {
         let mut terminal = Terminal::on(screen.clone(), screen.clone());
         terminal.width = Some(COLUMNS);
-        let env = [("WHERRY_SOCKET", "set"), ("SHOP_PORT", &self.port)];
+        // The screens must not show the commit of this repository, in which the examples are.
+        let ceiling = root().display().to_string();
+        let env = [("WHERRY_SOCKET", "set"), ("SHOP_PORT", &self.port), ("GIT_CEILING_DIRECTORIES", &ceiling)];
         Session {
             terminal,
             target: Target { socket: Some(self.dir.path().join("api.sock")), cluster: None, context: None },

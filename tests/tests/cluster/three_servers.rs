@@ -315,7 +315,9 @@ async fn a_change_whose_answer_is_lost_is_sent_to_another_server() {
         relaying.abort();
     };
     // Under another request id it would be refused, since the project exists.
-    let (answer, ()) = tokio::join!(client.apply(shop(Vec::new()), false, Some(0)), breaking);
+    let first =
+        v1::ApplyProjectRequest { project: Some(shop(Vec::new())), expected_release: Some(0), ..Default::default() };
+    let (answer, ()) = tokio::join!(client.apply(first), breaking);
     assert!(answer.expect("it is sent again").changed);
     assert!(remote.turn() > 0, "no server was passed over");
     council.shutdown().await;

@@ -6,7 +6,7 @@
 mod extends;
 mod include;
 pub(super) mod merge;
-mod profiles;
+pub mod profiles;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

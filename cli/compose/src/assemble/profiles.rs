@@ -9,6 +9,8 @@ use crate::context::{Context, Field};
 
 /// The variable with active profiles, separated by commas.
 const VARIABLE: &str = "COMPOSE_PROFILES";
+/// Among the profiles that are asked for, `service:NAME` stands for those of that service. No profile has such a name.
+pub const PROFILES_OF_SERVICE: &str = "service:";
 /// Maximum number of names in the notice about skipped services.
 const SHOWN: usize = 8;
 
@@ -22,7 +24,9 @@ struct Skipped {
 
 /// Removes the services and jobs without an active profile. Returns all profiles that the manifest mentions.
 pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSet<String> {
-    let active = active(cx, asked);
+    let (named, asked): (Vec<_>, Vec<_>) =
+        asked.iter().cloned().partition(|word| word.starts_with(PROFILES_OF_SERVICE));
+    let (active, implied) = (active(cx, &asked), of_services(root, &named));
     let mut known = BTreeSet::new();
     let Value::Map(top) = &mut root.value else { return known };
     let (mut left_out, mut before, mut first_section) = (Vec::new(), 0, None);
@@ -40,7 +44,9 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
             known.extend(profiles.iter().filter(|profile| !profile.is_empty()).cloned());
             // The empty name is the profile that is active while none is chosen.
             let is_default = profiles.is_empty() || active.is_empty() && profiles.iter().any(String::is_empty);
-            let wanted = is_default || active.contains("*") || profiles.iter().any(|p| active.contains(p));
+            let wanted = is_default
+                || active.contains("*")
+                || profiles.iter().any(|p| active.contains(p) || implied.contains(p));
             if !wanted {
                 left_out.push(Skipped { kind, name: entry.key.clone(), at: entry.at, profiles: profiles.clone() });
                 cx.left_out.insert(entry.key.clone(), profiles);
@@ -55,6 +61,15 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
         cx.remark(Mark::default(), format!("no service has the profile `{}`", shorten(profile)));
     }
     known
+}
+
+/// As in Compose, naming a service activates its profiles, so that its dependencies in those profiles are found.
+fn of_services(root: &Node, named: &[String]) -> Vec<String> {
+    let sections = ["services", "jobs"].into_iter().filter_map(|section| root.get(section));
+    let is_named = |entry: &&Entry| named.contains(&format!("{PROFILES_OF_SERVICE}{}", entry.key));
+    let services = sections.flat_map(|section| section.value.entries()).filter(is_named);
+    let lists = services.filter_map(|service| service.value.child("profiles"));
+    lists.flat_map(|list| list.name_marks().into_keys()).map(str::to_owned).collect()
 }
 
 fn active(cx: &Context<'_>, asked: &[String]) -> BTreeSet<String> {

@@ -372,7 +372,7 @@ fn structured(kind: Kind, s: &v1::Snapshot, form: Form) -> String {
         Kind::Audit | Kind::Routes | Kind::Alerts => String::new(),
         Kind::Events => write(form, "EventList", at, s.events.iter().map(json::Event::from).collect()),
         Kind::All => {
-            let projects = s.projects.iter().map(|p| json::Any::Project(p.into()));
+            let projects = s.projects.iter().map(|p| json::Any::Project(Box::new(p.into())));
             let jobs = runs::jobs(s).map(|job| json::Any::Job(Box::new(job.into())));
             let services = services(s).map(|v| json::Any::Service(Box::new(v.into())));
             let tasks = s.tasks.iter().map(|t| json::Any::Task(Box::new(t.into())));

@@ -83,6 +83,16 @@ async fn apply_of_the_same_changes_nothing_and_still_looks_whether_it_runs() {
 }
 
 #[tokio::test]
+async fn an_old_server_gets_no_selection_of_services_and_no_message() {
+    let mut world = empty_world();
+    assert_eq!(world.ctl("apply web").await, 1);
+    assert!(world.err.text().contains("too old for applying only some services"), "{}", world.err.text());
+    assert!(world.script(|s| s.applies.is_empty()));
+    assert_eq!(world.ctl("apply -m hotfix").await, 0, "{}", world.err.text());
+    assert!(world.err.text().contains("too old to record"), "{}", world.err.text());
+}
+
+#[tokio::test]
 async fn apply_suggests_the_logs_of_a_service_that_it_has_changed() {
     let mut snapshot = running();
     snapshot.services.push(service("shop/api", "running", 1, 1));

@@ -37,6 +37,10 @@ pub struct Project {
     services: u32,
     #[serde(skip_serializing_if = "Option::is_none")]
     applied_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<Source>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    mixed_sources: bool,
     uid: String,
 }
 
@@ -50,6 +54,8 @@ pub struct Service {
     replicas: u32,
     ready: u32,
     current: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<Source>,
     generation: u64,
     image: String,
     ports: Vec<Port>,
@@ -75,6 +81,15 @@ struct Scaling {
     limit: String,
 }
 
+#[derive(Debug, Clone, Serialize)]
+struct Source {
+    commit: String,
+    branch: String,
+    subject: String,
+    dirty: Option<bool>,
+    message: String,
+}
+
 /// One entry in a service's release history.
 #[derive(Debug, Clone, Serialize)]
 pub struct Release {
@@ -84,6 +99,8 @@ pub struct Release {
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<String>,
     what: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<Source>,
     image: String,
     mode: &'static str,
     replicas: u32,
@@ -242,7 +259,7 @@ impl Missed {
 #[derive(Debug, Clone, Serialize)]
 #[serde(tag = "kind")]
 pub enum Any {
-    Project(Project),
+    Project(Box<Project>),
     Service(Box<Service>),
     Task(Box<Task>),
     Volume(Box<Volume>),
@@ -257,6 +274,8 @@ impl From<&v1::Project> for Project {
             release: p.release,
             services: p.services,
             applied_at: rfc3339(p.applied_at_unix_ms),
+            source: p.source.clone().map(Source::from),
+            mixed_sources: p.mixed_sources,
             uid: p.uid.clone(),
         }
     }
@@ -278,6 +297,7 @@ impl From<&v1::Service> for Service {
             replicas: s.replicas,
             ready: s.ready,
             current: s.current,
+            source: s.source.clone().map(Source::from),
             generation: s.generation,
             image: s.image.clone(),
             address: Some(s.address.clone()).filter(|address| !address.is_empty()),
@@ -298,6 +318,12 @@ impl From<&v1::Service> for Service {
     }
 }
 
+impl From<v1::ReleaseSource> for Source {
+    fn from(v1::ReleaseSource { commit, branch, subject, dirty, message, .. }: v1::ReleaseSource) -> Source {
+        Source { commit, branch, subject, dirty, message }
+    }
+}
+
 impl From<&v1::Release> for Release {
     fn from(r: &v1::Release) -> Release {
         Release {
@@ -306,6 +332,7 @@ impl From<&v1::Release> for Release {
             release: r.number,
             at: rfc3339(r.at_unix_ms),
             what: r.what.clone(),
+            source: r.source.clone().map(Source::from),
             image: r.image.clone(),
             mode: mode(r.global),
             replicas: r.replicas,

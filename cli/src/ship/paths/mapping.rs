@@ -1,6 +1,6 @@
 //! Finds what every relative path is mapped to: collects the facts for `decide`, and asks the user where it must.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use compose::Loaded;
@@ -35,8 +35,13 @@ impl Mapping {
     }
 }
 
-/// A `Decision::Ask` is left where nobody has answered.
-pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Result<Vec<Mapping>, Failure> {
+/// A `Decision::Ask` is left where nobody has answered. `selected` are the paths of the services that are applied.
+pub fn all(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    loaded: &Loaded,
+    selected: &BTreeSet<String>,
+) -> Result<Vec<Mapping>, Failure> {
     let (cluster, paths) = (shipment.cluster, found::all(loaded));
     let answers = answers(shipment, loaded, &paths)?;
     let remembered = cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
@@ -44,7 +49,7 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
     let mut holders: BTreeMap<PathBuf, (String, DirectoryMode)> =
         remembered.iter().map(|(key, known)| (found::absolute(&loaded.dir, key), (key.clone(), known.mode))).collect();
     let (mut mappings, mut may_ask) = (Vec::new(), shipment.purpose == Purpose::Apply);
-    for path in paths {
+    for path in paths.into_iter().filter(|path| affects(path, selected)) {
         let above = path.absolute.ancestors().skip(1).find_map(|parent| {
             let (key, mode) = holders.get(parent).filter(|(_, mode)| *mode != DirectoryMode::Send)?;
             Some((key.clone(), *mode, path.absolute.strip_prefix(parent).ok()?.to_owned()))
@@ -87,6 +92,13 @@ pub fn all(session: &mut Session, shipment: Shipment<'_>, loaded: &Loaded) -> Re
         mappings.push(mapping);
     }
     Ok(mappings)
+}
+
+/// Whether a path is selected, or may become a volume around or within one that is.
+fn affects(path: &RelativePath, selected: &BTreeSet<String>) -> bool {
+    selected.iter().map(Path::new).any(|own| {
+        own == path.absolute || path.is_written && (own.starts_with(&path.absolute) || path.absolute.starts_with(own))
+    })
 }
 
 /// Whether the project can mount paths of this node, or its admin grants that with `--allow`.

@@ -60,8 +60,15 @@ pub struct Paths {
 
 impl Paths {
     /// Decides and checks everything, and sends nothing.
-    pub fn decide(session: &mut Session, shipment: Shipment<'_>, loaded: &compose::Loaded) -> Result<Paths, Failure> {
-        let mappings = mapping::all(session, shipment, loaded)?;
+    ///
+    /// `loaded` is the selected part of the `whole` file. What a path becomes depends on all services that mount it.
+    pub fn decide(
+        session: &mut Session,
+        shipment: Shipment<'_>,
+        whole: &compose::Loaded,
+        loaded: &compose::Loaded,
+    ) -> Result<Paths, Failure> {
+        let mappings = mapping::all(session, shipment, whole, &loaded.relative_paths)?;
         let mut failures =
             Vec::from_iter(mapping::unanswered(&mappings).filter(|_| shipment.purpose == Purpose::Apply));
         let directories =
@@ -70,7 +77,7 @@ impl Paths {
         for mapping in paths.mappings.clone() {
             let key = &mapping.path.key;
             let was_volume = paths.directories.get(key).is_some_and(|known| known.mode.is_volume());
-            let (action, detail) = match paths.prepare(session, shipment, loaded, &mapping) {
+            let (action, detail) = match paths.prepare(session, shipment, whole, &mapping) {
                 Ok(report) => report,
                 Err(failure) => {
                     failures.push(failure);
@@ -99,10 +106,14 @@ impl Paths {
         if paths.refusal.is_some() {
             return Ok(paths);
         }
-        let rewritten = paths.rewritten(&loaded.spec);
+        let (mut rewritten, is_partial) = (paths.rewritten(&loaded.spec), !shipment.args.services.is_empty());
+        for (name, kept) in shipment.cluster.release.iter().filter(|_| is_partial).flat_map(|release| &release.services)
+        {
+            rewritten.services.entry(name.clone()).or_insert_with(|| kept.clone());
+        }
         left_data::refuse(shipment, &paths.mappings, loaded, &rewritten)?;
         // The nodes need not keep the first content of a volume that is no longer mounted.
-        for (key, known) in &mut paths.directories {
+        for (key, known) in paths.directories.iter_mut().filter(|_| !is_partial) {
             known.seed = known.seed.take().filter(|_| rewritten.volumes.contains_key(&known.volume(key)));
         }
         for (name, volume) in loaded.spec.volumes.iter().filter(|_| shipment.cluster.here().is_none()) {

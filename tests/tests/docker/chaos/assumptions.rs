@@ -76,9 +76,14 @@ async fn ctl_resends_a_change_whose_connection_broke() {
         let (mut from, mut to) = next().await;
         tokio::io::copy_bidirectional(&mut from, &mut to).await
     };
+    let request = proto::v1::ApplyProjectRequest {
+        project: Some(shop(Vec::new())),
+        expected_release: Some(0),
+        ..Default::default()
+    };
     tokio::select! {
         // Under another request id it would be refused, since the project exists.
-        answer = client.apply(shop(Vec::new()), false, Some(0)) => assert!(answer.expect("it is sent again").changed),
+        answer = client.apply(request) => assert!(answer.expect("it is sent again").changed),
         ended = relaying => panic!("{ended:?}"),
     }
     site.shutdown().await;

@@ -68,7 +68,7 @@ fn a_path_is_no_name_of_a_volume(host: &Host) {
     spec.volumes.insert("data".to_owned(), volume);
     let apply = async {
         let client = Client::connect(host.path("run/api.sock").as_ref()).await.expect("it answers");
-        client.apply(spec, false, None).await
+        client.apply(proto::v1::ApplyProjectRequest { project: Some(spec), ..Default::default() }).await
     };
     let refused = tokio::runtime::Runtime::new().expect("a runtime").block_on(apply).expect_err("it is refused");
     assert!(format!("{refused:?}").contains("volumes.data.docker_name"), "{refused:?}");

@@ -7,5 +7,6 @@ mod obstacles;
 mod paths;
 mod podman;
 mod registry;
+mod releases;
 mod rights;
 mod swarm;
