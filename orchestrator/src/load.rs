@@ -4,13 +4,13 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use proto::id::{NodeId, ServiceKey};
+use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::load::LoadReport;
 use proto::revision::Time;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::load::Observer;
+use crate::engine::load::{Observer, UpdateErrors};
 use crate::engine::{Command, State};
 use crate::leading;
 use crate::raft::RaftHandle;
@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 pub struct LoadControl {
     raft: RaftHandle,
     observer: Arc<Mutex<Observer>>,
-    /// A client waits for a sleeping service.
+    /// A client waits for a sleeping service, or requests have begun to fail.
     urgent: Arc<Notify>,
 }
 
@@ -39,6 +39,10 @@ impl LoadControl {
     /// The present figures of a service, as lines for `ctl why`.
     pub fn describe(&self, state: &State, key: &ServiceKey) -> Vec<String> {
         self.observer().describe(state, key, self.now(state))
+    }
+
+    pub fn errors_during(&self, state: &State, project: &ProjectName, release: u64) -> UpdateErrors {
+        self.observer().errors_during(state, project, release, self.now(state))
     }
 
     pub async fn run(self, stop: CancellationToken) {

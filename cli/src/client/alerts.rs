@@ -12,9 +12,8 @@ use super::{CallError, Client};
 const TEST_DEADLINE: Duration = Duration::from_secs(45);
 
 impl Client {
-    /// Of one project, or of all and of the cluster if it is empty.
-    pub async fn alerts(&self, project: &str) -> Result<v1::GetAlertsResponse, CallError> {
-        let (this, request) = (self.clone(), v1::GetAlertsRequest { project: project.to_owned() });
+    pub async fn alerts(&self, request: v1::GetAlertsRequest) -> Result<v1::GetAlertsResponse, CallError> {
+        let this = self.clone();
         self.read("reading the alerts", request, async move |_, r| this.alerts_client().get_alerts(r).await).await
     }
 

@@ -137,6 +137,9 @@ async fn await_release(
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
         data_notes::say(&mut session.terminal, spec, answer, snapshot);
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
+        if answer.changed && spec.services.values().any(|service| !service.routes.is_empty()) {
+            Box::pin(wait::errors::warn(&mut session.terminal, client, spec.name.as_str(), answer.release)).await;
+        }
         if asked.after == After::Return {
             suggest(session, spec, answer);
         }

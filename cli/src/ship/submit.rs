@@ -219,7 +219,11 @@ async fn check_fields_are_known(
     let lacks_11 = (has_some || has_discovery)
         && (!cluster.is_recent || cluster.is_admin && client.backup_targets().await?.is_none());
     let has_last_day = spec.schedules().iter().any(|(_, _, cron)| cron.has_last_day());
+    let has_error_keys = spec.services.values().any(|service| {
+        service.update.rollback_on_errors || service.routes.iter().any(|route| route.error_percent.is_some())
+    });
     let what = match spec.version() {
+        Some(needed) if has_error_keys && cluster.state_version < needed => "`error_threshold` and `on_errors`",
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",
         _ if partial && cluster.state_version < RELEASE_SOURCES => "applying only some services",
         _ if has_last_day && cluster.state_version < LAST_DAY => "`L` in a schedule",

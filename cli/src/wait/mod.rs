@@ -2,6 +2,7 @@
 //!
 //! Read-only: the cluster continues if the wait ends early. Called by `apply`, `scale`, `delete` and `dev`.
 
+pub mod errors;
 pub mod readiness;
 #[cfg(test)]
 mod readiness_tests;

@@ -339,8 +339,7 @@ impl Judge {
         if self.goal.once.contains(name) && self.current(snapshot, name).any(is_young) {
             return false;
         }
-        let counts =
-            service.state() == Some(ServiceState::Running) && service.ready >= *wanted && service.current >= *wanted;
+        let counts = service.runs() && service.ready >= *wanted && service.current >= *wanted;
         let ports = service.ports.iter().all(is_published);
         counts && ports && self.current(snapshot, name).all(|t| self.holds(t, snapshot.at_unix_ms, now_ms))
     }

@@ -32,12 +32,18 @@ pub async fn after_waiting(
     format: DataFormat,
 ) -> Result<Exit, Failure> {
     let (mut document, what) = (accepted(&goal.project, answer), format!("project {}", goal.project));
-    let mut result = Ok(Exit::Done);
+    let (mut result, project) = (Ok(Exit::Done), goal.project.clone());
     if !waiting.no_wait {
         result = wait::until(&mut session.terminal, client, goal, waiting.timeout).await.and_then(|ended| {
             add_outcome(&mut document, &ended);
             wait::conclude(session, ended, waiting.timeout, &what)
         });
+    }
+    if answer.changed && document["state"] == "done" {
+        let warnings = Box::pin(wait::errors::warn(&mut session.terminal, client, &project, answer.release)).await;
+        if !warnings.is_empty() {
+            document["warnings"] = warnings.into();
+        }
     }
     if let Err(failure) = &result {
         document["reason"] = json!(failure.message);

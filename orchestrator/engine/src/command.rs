@@ -26,8 +26,8 @@ use super::model::{
 use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
-    IMAGES, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING,
-    SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
+    RELEASE_SOURCES, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -311,6 +311,9 @@ impl Command {
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { .. } => CONSOLE,
+            Command::StepLoad { steps } if steps.iter().any(|(_, step)| matches!(step, LoadStep::Errors(_))) => {
+                INCIDENTS
+            }
             Command::StepLoad { steps } if steps.iter().any(|(_, step)| step.has_client_errors()) => CLIENT_ERRORS,
             Command::StepLoad { .. } | Command::SteerRollout { how: Steer::Promote { .. } | Steer::Abort, .. } => {
                 SCALING

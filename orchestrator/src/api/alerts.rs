@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use proto::compat::versions::INCIDENTS;
 use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::states::{AlertState, ChannelType};
@@ -12,7 +13,7 @@ use tonic::{Request, Response, Status};
 
 use super::changes::{changed, invalid};
 use super::refusal::wrong_field;
-use super::{Answer, Api};
+use super::{Answer, Api, incidents};
 use crate::access::{admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
 use crate::engine::explain::alerts::{conditions, is_ending, state_of};
@@ -26,7 +27,8 @@ const SILENCE_MAX_MS: u64 = 366 * 86_400_000;
 #[tonic::async_trait]
 impl Alerts for Api {
     async fn get_alerts(&self, request: Request<v1::GetAlertsRequest>) -> Answer<v1::GetAlertsResponse> {
-        let project = project(&admit(request)?.project)?;
+        let request = admit(request)?;
+        let project = project(&request.project)?;
         self.read_barrier().await?;
         let (state, now) = (self.present(), self.clock.wall());
         let is_own =
@@ -42,6 +44,14 @@ impl Alerts for Api {
                 .collect(),
             revision: state.revision().0,
             at_unix_ms: now.0,
+            incidents: request
+                .incidents_since_unix_ms
+                .filter(|_| state.version() >= INCIDENTS)
+                .map(|since| incidents::since(&state, project.as_ref(), since)),
+            update_errors: project
+                .as_ref()
+                .zip(request.release)
+                .map(|(project, release)| incidents::during_update(&self.load.errors_during(&state, project, release))),
         }))
     }
 

@@ -21,6 +21,7 @@ mod history;
 mod host_paths;
 mod identities;
 mod images;
+mod incidents;
 mod logs;
 mod many;
 pub mod metrics;

@@ -82,6 +82,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         replicas: SlotSet::of(state, service).count(),
         global: service.is_global(),
         one_off: service.is_one_off(),
+        only_requests_fail: explain::only_requests_fail(state, service),
         job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,

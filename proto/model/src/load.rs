@@ -3,13 +3,17 @@
 //! Reports never enter the log. Each covers the time since the one before, so a lost one leaves only a gap.
 
 use serde::{Deserialize, Serialize};
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use crate::id::{ServiceKey, TaskId};
 pub use crate::route::answers::Answers;
+use crate::route::traffic::{OTHER_PATHS, RequestCounts, RouteTraffic};
 use crate::spec::ScaleMetric;
 
 pub const REPORT_EVERY_MS: u64 = 1_000;
+/// Of one route in one report.
+pub const REPORTED_PATHS_MAX: usize = 16;
 /// How long a client is held while its service wakes.
 pub const WAKE_WITHIN_MS: u64 = 60_000;
 
@@ -41,6 +45,62 @@ pub struct LoadReport {
     pub services: Vec<ServiceLoad>,
     /// The sleeping services that a client waits for.
     pub wake: Vec<ServiceKey>,
+    /// The routes that had requests. The agent adds them, so they are not in the data plane's reports.
+    #[serde(skip)]
+    pub routes: Vec<RouteResponses>,
+}
+
+/// How one node's gateway has answered the requests of a route.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RouteResponses {
+    pub service: ServiceKey,
+    pub route: String,
+    /// With a status below 400.
+    pub succeeded: u32,
+    pub client_errors: u32,
+    pub failures: Vec<StatusCount>,
+    /// The folded paths with the most failures, and those with the most successes.
+    pub paths: Vec<PathResponses>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StatusCount {
+    pub status: u32,
+    pub count: u32,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PathResponses {
+    pub path: String,
+    pub succeeded: u32,
+    pub failed: u32,
+}
+
+impl RouteResponses {
+    pub fn of(service: ServiceKey, route: String, traffic: &RouteTraffic) -> RouteResponses {
+        let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
+        let succeeded = |counts: &RequestCounts| narrow(counts.requests.saturating_sub(counts.statuses.values().sum()));
+        let named = traffic.paths.iter().filter(|(path, _)| *path != OTHER_PATHS).map(|(path, counts)| PathResponses {
+            path: path.clone(),
+            succeeded: succeeded(counts),
+            failed: narrow(counts.errors()),
+        });
+        let mut paths = Vec::from_iter(named.filter(|one| one.succeeded > 0 || one.failed > 0));
+        paths.sort_by_key(|one| Reverse((one.failed, one.succeeded)));
+        paths.get_mut(REPORTED_PATHS_MAX / 2..).unwrap_or_default().sort_by_key(|one| Reverse(one.succeeded));
+        paths.truncate(REPORTED_PATHS_MAX);
+        let total = traffic.total();
+        let failures = total.statuses.range(500..);
+        RouteResponses {
+            service,
+            route,
+            succeeded: succeeded(&total),
+            // 499 stands for a client that has left.
+            client_errors: narrow(total.statuses.range(400..499).map(|(_, count)| count).sum()),
+            failures: failures.map(|(status, n)| StatusCount { status: (*status).into(), count: narrow(*n) }).collect(),
+            paths,
+        }
+    }
 }
 
 /// What one node has seen of a service that is awake.

@@ -29,6 +29,7 @@ pub(crate) fn encoded_bytes(route: &Route) -> usize {
         + number(route.from_labels)
         + number(route.port_from_image)
         + route.monitor.as_ref().map_or(0, |rule| 1 + delimited(rule.len()))
+        + route.error_percent.map_or(0, |percent| 1 + varint(percent.into()))
         + route.idle_timeout_ms.map_or(0, varint)
 }
 

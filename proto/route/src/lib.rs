@@ -26,6 +26,8 @@ pub use values::*;
 
 pub const ROUTES_PER_SERVICE_MAX: usize = 100;
 pub const MIDDLEWARES_MAX: usize = 32;
+/// Low enough to notice one broken replica of four.
+pub const ERROR_PERCENT_DEFAULT: u32 = 20;
 /// The name on the certificate that clients get when no other fits.
 pub const FALLBACK_CERTIFICATE: &str = "localhost";
 /// How a node begins a problem with one certificate, whose name follows. Servers recognise it, so it may never change.
@@ -66,6 +68,10 @@ pub struct Route {
     /// version 12.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub monitor: Option<String>,
+    /// The share of failed requests from which the route counts as failing; 0 is never. Nodes are not told. Since State
+    /// version 12.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_percent: Option<u32>,
     /// The version of the PROXY header sent on passed-through connections; 0 sends none.
     pub proxy_protocol: u32,
     /// Secrets that together hold a certificate chain and its key as PEM. Empty: the cluster gets a certificate.
@@ -147,6 +153,7 @@ impl Route {
             ),
             (self.middlewares.len() > MIDDLEWARES_MAX, "the route has too many middlewares"),
             (self.idle_timeout_ms.is_some_and(|ms| ms < 1_000), "the idle timeout must be at least 1s"),
+            (self.error_percent > Some(100), "the error threshold must be at most 100%"),
             (self.proxy_protocol > 2, "the PROXY protocol version must be 1 or 2"),
             (self.proxy_protocol > 0 && !passes_through, "only TLS passthrough can send a PROXY header"),
             (
@@ -155,6 +162,7 @@ impl Route {
                         || self.h2c
                         || self.backend_tls
                         || self.monitor.is_some()
+                        || self.error_percent > Some(0)
                         || self.sticky_cookie.is_some()
                         || self.idle_timeout_ms.is_some()),
                 "TLS passthrough sees only the host and the client's address, so remove the route's HTTP \
@@ -166,6 +174,12 @@ impl Route {
             ),
         ];
         faults.iter().find(|(applies, _)| *applies).map_or(Ok(rule), |(_, fault)| Err((*fault).to_owned()))
+    }
+
+    /// In percent; `None` if its errors are not watched.
+    pub fn error_threshold(&self) -> Option<u32> {
+        let percent = self.error_percent.unwrap_or(ERROR_PERCENT_DEFAULT);
+        (percent > 0 && self.scheme != RouteScheme::Passthrough).then_some(percent)
     }
 
     pub fn monitor_rule(&self) -> Result<Option<Rule>, String> {

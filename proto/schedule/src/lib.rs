@@ -112,6 +112,11 @@ pub fn utc(unix_ms: u64) -> String {
     display(unix_ms, &TimeZone::UTC)
 }
 
+/// A time as commands take it, rounded down to the second: `2027-03-28T01:00:00Z`.
+pub fn rfc3339(unix_ms: u64) -> String {
+    timestamp(unix_ms / 1000 * 1000).unwrap_or(Timestamp::MAX).to_string()
+}
+
 fn display(unix_ms: u64, zone: &TimeZone) -> String {
     let time = timestamp(unix_ms).unwrap_or(Timestamp::MAX).to_zoned(zone.clone());
     time.strftime(if time.second() == 0 { "%Y-%m-%d %H:%M %Z" } else { "%Y-%m-%d %H:%M:%S %Z" }).to_string()

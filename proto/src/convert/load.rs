@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::{ConvertError, required};
 use crate::id::TaskId;
-use crate::load::{Answers, LoadPolicy, LoadReport, ServiceLoad, TaskLoad, TrafficSplit};
+use crate::load::{
+    Answers, LoadPolicy, LoadReport, PathResponses, RouteResponses, ServiceLoad, StatusCount, TaskLoad, TrafficSplit,
+};
 use crate::spec::{CanarySpec, ScaleMetric, ScaleSpec};
 use crate::v1;
 
@@ -22,7 +24,17 @@ mirror!(ScaleMetric { port: port, path: same, name: same, target: same });
 mirror!(CanarySpec { steps: same, each_ms: same, manual: same, reject_4xx: same });
 mirror!(LoadPolicy { measures_cpu: same, metric: message_if, can_sleep: same, is_asleep: same, split: message_if });
 mirror!(TrafficSplit { round: same, percent: same, new_tasks: via(tasks_to, tasks_from) });
-mirror!(LoadReport { services: list, wake: list });
+mirror!(LoadReport { services: list, wake: list, routes: list });
+mirror!(RouteResponses {
+    service: message,
+    route: same,
+    succeeded: same,
+    client_errors: same,
+    failures: list,
+    paths: list
+});
+mirror!(StatusCount { status: same, count: same });
+mirror!(PathResponses { path: same, succeeded: same, failed: same });
 mirror!(ServiceLoad {
     service: message,
     requests_millis: same,

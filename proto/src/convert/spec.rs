@@ -67,6 +67,7 @@ mirror!(UpdateSpec {
     on_failure: word,
     max_failures_per_mille: same,
     deadline_ms: same,
+    rollback_on_errors: same,
 });
 mirror!(PlacementSpec { constraints: list, spread: same, max_per_node: same });
 mirror!(Affinity { beside: texts, away_from: texts });

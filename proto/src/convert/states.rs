@@ -25,6 +25,13 @@ accessors! {
     ServiceChange.change: ServiceChange,
 }
 
+impl v1::Service {
+    /// Whether its tasks are in the desired state, even if its requests fail.
+    pub fn runs(&self) -> bool {
+        self.only_requests_fail || self.state() == Some(states::ServiceState::Running)
+    }
+}
+
 impl v1::Task {
     /// False once it was told to stop.
     pub fn is_wanted(&self) -> bool {

@@ -89,7 +89,7 @@ impl World {
             let entering =
                 if index == 0 { self.requests(service, traffic, rng) } else { ServiceLoad::idle(service.clone()) };
             let services = vec![ServiceLoad { tasks: self.task_loads(service, node, cpu, traffic), ..entering }];
-            self.observer.report(&self.state, node, LoadReport { services, wake: Vec::new() }, self.now);
+            self.observer.report(&self.state, node, LoadReport { services, ..LoadReport::default() }, self.now);
         }
         let (seen, shown) = (self.state.events_made(), self.transcript.len());
         let steps = self.observer.steps(&self.state, self.now);

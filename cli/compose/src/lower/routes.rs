@@ -58,6 +58,7 @@ fn route(
         middlewares: [protections(cx, &mut keys), changes(cx, &mut keys, prefix)].concat(),
         sticky_cookie: is_on(cx, &mut keys, "sticky").then(|| sticky_cookie(&field.path)),
         idle_timeout_ms: keys.take("idle_timeout").and_then(|f| cx.duration_ms(&f)),
+        error_percent: keys.take("error_threshold").and_then(|f| error_percent(cx, &f)),
         proxy_protocol: keys.take("proxy_protocol").and_then(|f| cx.whole(&f, 1, 2)).unwrap_or(0) as u32,
         certificate: ["certificate", "key"]
             .into_iter()
@@ -135,6 +136,16 @@ fn protections(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Vec<Middleware> {
         }
     }
     checked
+}
+
+/// `off` is 0. A bare number is refused, because `1` could mean all requests.
+fn error_percent(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {
+    cx.word(field, "a percentage", |scalar| {
+        let percent = scalar.text.strip_suffix('%').and_then(|number| number.trim().parse::<u32>().ok());
+        let off = (scalar.text == "off" || scalar.text == "false").then_some(0);
+        let hint = || "write a whole percentage from `1%` to `100%`, or `off`".to_owned();
+        percent.filter(|percent| (1..=100).contains(percent)).or(off).ok_or_else(hint)
+    })
 }
 
 fn max_body(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {

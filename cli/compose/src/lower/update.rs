@@ -109,8 +109,17 @@ pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
         updates.update.deadline_ms = ms;
         updates.rollback.deadline_ms = ms;
     }
+    updates.update.rollback_on_errors = keys.take("on_errors").and_then(|f| rolls_back(cx, &f)).unwrap_or_default();
     updates.canary = super::scaling::canary(cx, &mut keys);
     keys.finish(cx, &[]);
+}
+
+fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
+    cx.word(field, "an action", |scalar| match &*scalar.text {
+        "warn" => Ok(false),
+        "rollback" => Ok(true),
+        _ => Err("write `warn` or `rollback`".to_owned()),
+    })
 }
 
 /// Warns if `order: start-first` is impossible because the old and the new container would conflict.

@@ -477,6 +477,15 @@ fn updates() {
 }
 
 #[test]
+fn errors() {
+    let keys = "x-wherry: {update: {on_errors: rollback}, \
+                http: [{host: a.test, error_threshold: 5%}, {host: b.test, error_threshold: off}]}";
+    check(keys, "/update/rollback_on_errors", json!(true));
+    check(keys, "/routes/0/error_percent", json!(5));
+    check(keys, "/routes/1/error_percent", json!(0));
+}
+
+#[test]
 fn an_order_that_cannot_be_had_is_said() {
     let manifest = |more: &str| {
         format!(

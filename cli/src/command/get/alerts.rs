@@ -11,9 +11,12 @@ use crate::output::json::{List, to_json, to_yaml};
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table, one_line};
 use crate::session::Session;
-use crate::time::{age, age_since, rfc3339};
+use crate::time::{age, age_since, ago, rfc3339};
 
 const WATCH_EVERY: Duration = Duration::from_secs(1);
+/// The newest incidents that have ended within this time get a note.
+const MENTIONED_MS: u64 = 86_400_000;
+const MENTIONED: usize = 5;
 
 pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure> {
     if args.stale {
@@ -25,7 +28,9 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         crate::name::object::project(project, &client.snapshot("", 0).await?)?;
     }
     loop {
-        let mut answer = client.alerts(project).await?;
+        let incidents_since_unix_ms = Some(proto::peer::now_ms().saturating_sub(MENTIONED_MS));
+        let request = v1::GetAlertsRequest { project: project.to_owned(), incidents_since_unix_ms, release: None };
+        let mut answer = client.alerts(request).await?;
         answer
             .alerts
             .retain(|alert| args.name.as_ref().is_none_or(|name| [&alert.subject, &alert.project].contains(&name)));
@@ -65,6 +70,12 @@ fn show(session: &mut Session, answer: &v1::GetAlertsResponse, format: Format) -
         .iter()
         .map(|channel| format!("alerts cannot be sent to channel {}: {}", channel.name, channel.last_error));
     session.terminal.notes(failing);
+    let ended = answer.incidents.iter().flat_map(|list| &list.items).filter(|incident| incident.ended_unix_ms > 0);
+    session.terminal.notes(ended.rev().take(MENTIONED).map(|incident| {
+        let name = incident.service.as_ref().map(crate::name::full).unwrap_or_default();
+        let when = ago(answer.at_unix_ms, incident.ended_unix_ms);
+        format!("requests to {name} failed until {when}; see `{}`", incident.command)
+    }));
     if format == Format::Table && !answer.alerts.is_empty() {
         let ctl = session.ctl();
         session.terminal.say(&format!("{} {ctl} get alerts -o wide", paint(DIM, "more:")));

@@ -67,9 +67,7 @@ pub(super) fn running_services(snapshot: &v1::Snapshot, volumes: &[ChosenVolume]
             matches!(volumes, [one] if one.volume.services.contains(&name) && is_blocked(&one.volume))
                 && snapshot.volumes.iter().filter(|v| v.services.contains(&name) && is_blocked(v)).count() == 1
         };
-        let is_due = |s: &v1::Service| {
-            s.state() == Some(ServiceState::Running) || s.state() == Some(ServiceState::Failed) && mounts(s)
-        };
+        let is_due = |s: &v1::Service| s.runs() || s.state() == Some(ServiceState::Failed) && mounts(s);
         // The others are not stopped, and one that crashes is `running` now and then.
         let is_stopped = |s: &v1::Service| {
             let name = s.key.as_ref().map(crate::name::full).unwrap_or_default();

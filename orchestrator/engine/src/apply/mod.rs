@@ -35,6 +35,7 @@ mod identity_tests;
 mod image;
 #[cfg(test)]
 mod image_tests;
+mod incidents;
 mod jobs;
 #[cfg(test)]
 mod label_tests;

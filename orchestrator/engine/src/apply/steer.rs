@@ -2,7 +2,7 @@
 
 use proto_model::id::ServiceKey;
 
-use super::{canary, done, refusal, release, rollout, scaling, undo};
+use super::{canary, done, incidents, refusal, release, rollout, scaling, undo};
 use crate::command::Steer;
 use crate::model::LoadStep;
 use crate::outcome::{Outcome, Rejection};
@@ -26,8 +26,10 @@ pub(super) fn by_operator(state: &mut State, key: &ServiceKey, how: Steer) -> Ou
 
 pub(super) fn by_load(state: &mut State, steps: &[(ServiceKey, LoadStep)]) -> Outcome {
     for (key, step) in steps {
-        let Some(service) = state.service(key).filter(|service| service.is_active()).cloned() else { continue };
+        let Some(service) = state.service(key).cloned() else { continue };
         match step {
+            LoadStep::Errors(step) => incidents::step(state, key, step),
+            _ if !service.is_active() => {}
             LoadStep::Scale { from, to, cause } => scaling::scale(state, &service, [*from, *to], cause),
             LoadStep::Limit(limit) => scaling::note_limit(state, &service, limit.as_ref()),
             LoadStep::Canary { round, step } => canary::step(state, &service, *round, step),

@@ -30,6 +30,7 @@ pub mod export;
 pub mod gateway_ports;
 mod global;
 pub mod host_loss;
+pub mod incidents;
 pub mod job;
 mod lost;
 pub mod lost_data;
@@ -213,6 +214,19 @@ pub fn counts(state: &State, service: &Service) -> Counts {
 
 /// A service's status and reason.
 pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
+    let summary = by_tasks(state, service);
+    match incidents::present(state, service).filter(|_| summary.state == ServiceState::Running) {
+        Some(incident) => Summary::new(ServiceState::Degraded, incident.latest.to_string()),
+        None => summary,
+    }
+}
+
+/// Whether the service would be `running` if its requests did not fail.
+pub fn only_requests_fail(state: &State, service: &Service) -> bool {
+    incidents::present(state, service).is_some() && by_tasks(state, service).state == ServiceState::Running
+}
+
+fn by_tasks(state: &State, service: &Service) -> Summary<ServiceState> {
     if service.removing {
         return Summary::new(ServiceState::Deleting, removing_reason(state, service));
     }

@@ -162,6 +162,9 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| all.conflict(key, route))
         .or_else(|| of_port(state, key, route))
         .or_else(|| of_nodes(state, key, route))
+        .or_else(|| {
+            super::incidents::of_route(state, key, route).map(|(cause, next)| verdict("degraded", &cause, &next))
+        })
         .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .or_else(|| {

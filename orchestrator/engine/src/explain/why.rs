@@ -33,6 +33,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         true => of_removed(state, service),
         false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
     };
+    super::incidents::add_to(&mut explained, state, service, wall);
     explained.detail.extend(crate::artifacts::at_risk(state, service));
     explained.detail.extend(crate::admission::registrations::unlisted(state, service));
     super::copies::add_to(&mut explained, state, service, wall);

@@ -3,7 +3,7 @@
 //! # Flow
 //! `policy` tells nodes what to measure. The leader gives their reports to an `Observer`, asks it for steps a few times
 //! a second, and proposes those. `readings` adds a service's reports up, `autoscaler` turns them into a count, and
-//! `canary` paces the steps of an update, whose answers `comparison` judges.
+//! `canary` paces the steps of an update, whose answers `comparison` judges. `errors` finds the routes that fail.
 //!
 //! # Guarantees
 //! Only decisions enter the log. A new leader starts with an empty `Observer`, so it waits a full period before it
@@ -12,11 +12,12 @@
 mod autoscaler;
 mod canary;
 pub mod comparison;
+mod errors;
 mod readings;
 mod wakefulness;
 
-use proto_model::compat::versions::CLIENT_ERRORS;
-use proto_model::id::{NodeId, ServiceKey};
+use proto_model::compat::versions::{CLIENT_ERRORS, INCIDENTS};
+use proto_model::id::{NodeId, ProjectName, ServiceKey};
 use proto_model::load::{LoadPolicy, LoadReport, TrafficSplit};
 use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,8 @@ use crate::state::State;
 use autoscaler::Autoscaler;
 use canary::CanaryWatch;
 pub use canary::PROLONGED_MAX;
+use errors::ErrorWatch;
+pub use errors::{ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX, UpdateErrors};
 pub use readings::VALUE_MAX;
 
 /// Keeps a command well below the limit of a log entry. The other decisions are made again.
@@ -37,10 +40,11 @@ pub struct Observer {
     autoscalers: BTreeMap<ServiceKey, Autoscaler>,
     canaries: BTreeMap<ServiceKey, CanaryWatch>,
     to_wake: BTreeSet<ServiceKey>,
+    errors: ErrorWatch,
 }
 
 impl Observer {
-    /// Takes a node's report. Returns whether a client waits for the next `steps`.
+    /// Takes a node's report. Returns whether `steps` is due: a client waits, or requests have begun to fail.
     pub fn report(&mut self, state: &State, node: NodeId, report: LoadReport, now: Time) -> bool {
         // A node may have served a request just before it learned that the service sleeps.
         let used = report.services.iter().filter(|load| load.is_used).map(|load| &load.service);
@@ -58,11 +62,13 @@ impl Observer {
                 autoscaler.report(node, load, now);
             }
         }
-        !self.to_wake.is_empty()
+        let has_failures = state.version() >= INCIDENTS && self.errors.report(state, report.routes, now);
+        has_failures || !self.to_wake.is_empty()
     }
 
     pub fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, LoadStep)> {
-        let Observer { mut autoscalers, mut canaries, to_wake } = std::mem::take(self);
+        let Observer { mut autoscalers, mut canaries, to_wake, errors } = std::mem::take(self);
+        self.errors = errors;
         let wake = |key, cause| (key, LoadStep::Scale { from: 0, to: 1, cause });
         let mut steps =
             Vec::from_iter(to_wake.into_iter().map(|key| wake(key, "a client tried to reach the service".to_owned())));
@@ -84,13 +90,18 @@ impl Observer {
                 self.canaries.insert(key.clone(), watch);
             }
         }
+        steps.extend(self.errors.steps(state, now).into_iter().map(|(key, step)| (key, LoadStep::Errors(step))));
         steps.truncate(STEPS_MAX);
         steps
     }
 
-    /// Whether only a change of State or a waiting client can lead to a step.
+    /// Whether only a change of State or an urgent report can lead to a step.
     pub fn is_idle(&self) -> bool {
-        self.autoscalers.is_empty() && self.canaries.is_empty()
+        self.autoscalers.is_empty() && self.canaries.is_empty() && self.errors.is_idle()
+    }
+
+    pub fn errors_during(&self, state: &State, project: &ProjectName, release: u64, now: Time) -> UpdateErrors {
+        self.errors.during(state, project, release, now)
     }
 
     /// The present figures of a service, as lines for `ctl why`.

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Queue;
+use super::{Incident, Queue};
 
 /// A slot whose task fails this often within `FAILURES_WITHIN_MS` is in a crash loop.
 pub const FAILURES_COUNTED: usize = 3;
@@ -30,6 +30,9 @@ pub struct Alerts {
     /// By channel: how many notifications its full queue has dropped since it was last told. Since State version 12.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub dropped: OrdMap<String, u64>,
+    /// Oldest first; only the last one of a service can be open. They need no channel. Since State version 12.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub incidents: OrdMap<ServiceKey, Vec<Arc<Incident>>>,
 }
 
 /// Something that needs a person, in the words of `ctl why`.
@@ -169,6 +172,10 @@ pub fn service_alert_key(service: &ServiceKey) -> String {
 }
 
 impl Alerts {
+    pub fn open_incident(&self, service: &ServiceKey) -> Option<&Incident> {
+        self.incidents.get(service)?.last().map(|last| &**last).filter(|last| last.ended.is_none())
+    }
+
     /// Whether the channels were last told that this service is in a crash loop.
     pub fn has_told_of_crashes(&self, service: &ServiceKey) -> bool {
         let told = self.tracked.get(&service_alert_key(service)).and_then(|tracked| tracked.fired.as_ref());

@@ -6,6 +6,8 @@ use proto_model::spec::CanarySpec;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+use super::ErrorStep;
+
 /// The replica count of an autoscaled service. It is apart from the spec, so no release resets it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -71,6 +73,8 @@ pub enum LoadStep {
     Scale { from: u32, to: u32, cause: String },
     Limit(Option<ScaleLimit>),
     Canary { round: Revision, step: CanaryStep },
+    // Since version 12.
+    Errors(ErrorStep),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

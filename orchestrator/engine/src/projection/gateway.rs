@@ -123,7 +123,7 @@ fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute
     ServiceRoute {
         service: key.clone(),
         auth_services: resolved.forward_auths().filter_map(service_of).collect(),
-        route: Route { port: port(state, key, &resolved), ..resolved },
+        route: Route { port: port(state, key, &resolved), error_percent: None, ..resolved },
     }
 }
 

@@ -25,6 +25,7 @@ use super::moves;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node, overdue_at, serves, slots};
 use super::worklist::Worklist;
 use crate::failover;
+use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
 use crate::plan::{Change, Requires, Unplaceable};
@@ -286,6 +287,7 @@ fn is_release_finished(state: &State, service: &Service, now: Time) -> bool {
             let set = SlotSet::of(state, other);
             let slots = slots(state, other, &set);
             set.iter().all(|slot| slots.get(&slot).is_some_and(|tasks| tasks.done(other, now).is_some()))
+                && watched_until(other, &slots).is_none_or(|at| at <= now)
         })
 }
 
@@ -455,6 +457,9 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
             }
         }
     }
+    if undone == 0 && watched_until(service, slots).is_some_and(|at| at > now) {
+        return;
+    }
     let key = service.key.clone();
     let is_whole = undone == 0 && (done > 0 || *set == SlotSet::Replicas(0));
     if is_whole && !slots.values().any(|t| !t.outdated.is_empty() || !t.misplaced.is_empty()) {
@@ -467,6 +472,13 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
 }
 
 // --- Shared functions ---
+
+/// Until when an update stays open, so that rising errors can still roll it back.
+fn watched_until(service: &Service, slots: &Slots<'_>) -> Option<Time> {
+    service.guarded_rollout()?;
+    let last_ready = slots.values().flat_map(|tasks| &tasks.current).filter_map(|task| task.ready_since).max()?;
+    Some(last_ready.after_ms(UPDATE_WATCHED_MS))
+}
 
 /// Asks a task to stop. It drains first if it is receiving traffic and another task takes over.
 fn stop(draft: &mut Draft<'_>, service: &Service, old: &Task, takes_over: Option<&Task>, reason: Reason) {
@@ -496,6 +508,7 @@ fn deadlines(state: &State, service: &Service, now: Time) -> BTreeSet<Time> {
         deadlines.extend(overdue_at(service, task));
     }
     deadlines.extend(delayed_until(service, &slots, now));
+    deadlines.extend(watched_until(service, &slots));
     let held = service.rollout.iter().flat_map(|r| r.unplaced.values());
     deadlines.extend(held.map(|since| since.after_ms(service.policy().deadline_ms)));
     deadlines

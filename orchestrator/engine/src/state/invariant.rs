@@ -27,6 +27,7 @@ pub fn violations(state: &State) -> Vec<String> {
     labels_are_within_limits(state, &mut found);
     removed_members_are_absent(state, &mut found);
     jobs_have_records(state, &mut found);
+    only_last_incidents_are_open(state, &mut found);
     found.extend(state.audit.violations());
     found
 }
@@ -35,6 +36,14 @@ fn jobs_have_records(state: &State, found: &mut Vec<String>) {
     let jobs = state.services().filter(|service| service.spec.job.is_some() && !service.removing);
     if !jobs.map(|service| &service.key).eq(state.jobs().map(|(key, _)| key)) {
         found.push("the records of jobs are not those of the services that are jobs".to_owned());
+    }
+}
+
+fn only_last_incidents_are_open(state: &State, found: &mut Vec<String>) {
+    for (key, all) in &state.alerts.incidents {
+        if state.service(key).is_none() || all.iter().rev().skip(1).any(|incident| incident.ended.is_none()) {
+            found.push(format!("the incidents of {key} have no service, or an earlier one is open"));
+        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The commands of autoscaling, canary updates and quotas, known since version 11, under the names of their fixtures.
 
-use orchestrator_engine::model::{CanaryStep, LoadStep, Quota, ScaleLimit, SettingsChange};
+use orchestrator_engine::model::{CanaryStep, ErrorStep, FailedRequests, LoadStep, Quota, ScaleLimit, SettingsChange};
 use orchestrator_engine::{Command, Leases, Stamped, State, Steer, apply, reconcile};
 use proto::id::ServiceKey;
 use proto::load::Answers;
@@ -79,4 +79,29 @@ pub(super) fn commands_of_12() -> [(&'static str, Command); 2] {
     let step = Command::StepLoad { steps: vec![(web(), LoadStep::Canary { round: Revision(1), step })] };
     assert_eq!([put.version(), step.version()], [12; 2]);
     [("put-monitored-project-12", put), ("step-load-12", step)]
+}
+
+/// The commands about failing requests, which version 12 brought, and a State with an incident.
+pub(super) fn incidents() -> (Vec<(&'static str, Command)>, State) {
+    let mut put = release("app:3");
+    let Command::PutProject { spec, .. } = &mut put else { unreachable!() };
+    let service = spec.services.get_mut(&web().service).unwrap();
+    service.update.rollback_on_errors = true;
+    service.routes.push(Route { error_percent: Some(5), ..Route::default() });
+    let (routes, paths) = (vec!["main".to_owned()], vec!["/orders/:id".to_owned()]);
+    let figures = FailedRequests { routes, failed: 30, requests: 40, statuses: vec![500], paths };
+    let steps = [
+        ErrorStep::Begin { ago_ms: 2, figures: figures.clone() },
+        ErrorStep::Revise(figures.clone()),
+        ErrorStep::End { ago_ms: 1 },
+        ErrorStep::RollBack { since: Revision(1), figures },
+    ];
+    let step = Command::StepLoad { steps: steps.map(|step| (web(), LoadStep::Errors(step))).into() };
+    assert_eq!([put.version(), step.version()], [12; 2]);
+    let (_, mut state) = history();
+    for command in [Command::RaiseVersion { to: 12 }, step.clone()] {
+        apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
+    }
+    assert_eq!(state.alerts().incidents.len(), 1);
+    (vec![("put-project-error-keys-12", put), ("step-errors-12", step)], state)
 }

@@ -13,7 +13,7 @@ use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 49] = [
+const WORDS: [(&str, &str); 50] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -36,6 +36,7 @@ const WORDS: [(&str, &str); 49] = [
     ("update.on_failure", "deploy.update_config.failure_action"),
     ("update.max_failures_per_mille", "deploy.update_config.max_failure_ratio"),
     ("update.deadline_ms", "x-wherry.update.deadline"),
+    ("update.rollback_on_errors", "x-wherry.update.on_errors (rollback)"),
     ("update", "deploy.update_config"),
     ("rollback.delay_ms", "deploy.rollback_config.delay"),
     ("rollback.monitor_ms", "deploy.rollback_config.monitor"),

@@ -22,16 +22,26 @@ pub(super) fn notice(spec: &ProjectSpec, state: &State) -> Option<String> {
     Some(format!("{why}, so no service scales down automatically until you upgrade the agent"))
 }
 
-/// Names a node whose gateway does not know a key that the project uses.
+/// Names a node whose gateway does not know a key that the project uses, and services on which a key has no effect.
 pub(super) fn ignored_keys(spec: &ProjectSpec, state: &State) -> Vec<String> {
     let rejects = spec.services.values().flat_map(|service| &service.canary).any(|canary| canary.reject_4xx);
     let monitors = spec.services.values().flat_map(|service| &service.routes).any(|route| route.monitor.is_some());
-    let keys = [("reject_4xx", FEATURE_CLIENT_ERRORS, rejects), ("scale.monitor", FEATURE_MONITORS, monitors)];
+    let guards = spec.services.values().any(|service| service.update.rollback_on_errors);
+    // The agents that count 4xx responses also report failing requests.
+    let keys = [
+        ("on_errors", FEATURE_CLIENT_ERRORS, guards),
+        ("reject_4xx", FEATURE_CLIENT_ERRORS, rejects),
+        ("scale.monitor", FEATURE_MONITORS, monitors),
+    ];
     let notices = keys.into_iter().filter_map(|(key, feature, is_used)| {
         let node = state.nodes().find(|node| is_used && node.is_up() && !node.info.features.contains(feature))?;
         Some(format!("node {} ignores `{key}`; upgrade the agent there", node.info.hostname))
     });
-    notices.collect()
+    let is_unwatched = |service: &ServiceSpec| service.routes.iter().all(|route| route.error_threshold().is_none());
+    let unwatched =
+        spec.services.iter().filter(|(_, service)| service.update.rollback_on_errors && is_unwatched(service));
+    let why = "it has no route whose errors the gateway counts";
+    notices.chain(unwatched.map(|(name, _)| format!("`on_errors` has no effect on {name}, because {why}"))).collect()
 }
 
 fn old_agent(state: &State) -> Option<(String, String)> {

@@ -85,6 +85,8 @@ pub const FILE_TIMES: u32 = 12;
 pub const RELEASE_SOURCES: u32 = 12;
 /// A canary update counts 4xx responses.
 pub const CLIENT_ERRORS: u32 = 12;
+/// Failing requests are recorded as incidents, and can roll an update back.
+pub const INCIDENTS: u32 = 12;
 /// A completed task records the data that it ran on, and a move through ctl keeps a volume's content.
 pub const COMPLETIONS: u32 = 12;
 /// A schedule can have `L`, the last day of the month.

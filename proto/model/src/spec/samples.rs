@@ -241,8 +241,10 @@ pub fn service() -> ServiceSpec {
             on_failure: FailureAction::Pause,
             max_failures_per_mille: 6,
             deadline_ms: 7,
+            rollback_on_errors: true,
         },
         rollback: UpdateSpec {
+            rollback_on_errors: true,
             delay_ms: 1,
             max_failures_per_mille: 2,
             on_failure: FailureAction::Continue,
@@ -294,6 +296,7 @@ pub fn service() -> ServiceSpec {
             h2c: true,
             sticky_cookie: text("id"),
             monitor: text("Path(`/up`)"),
+            error_percent: Some(5),
             idle_timeout_ms: Some(9_000),
             proxy_protocol: 2,
             certificate: vec![crate::route::RouteSecret { name: "pem".into(), digest: "ab".repeat(32) }],

@@ -26,6 +26,9 @@ pub struct UpdateSpec {
     pub max_failures_per_mille: u32,
     /// How long a started task may take until it is ready, in milliseconds.
     pub deadline_ms: u64,
+    /// The update is rolled back if far more requests fail than before it. Otherwise ctl only warns.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub rollback_on_errors: bool,
 }
 
 /// Which task of a slot runs first.
@@ -61,6 +64,7 @@ impl Default for UpdateSpec {
             on_failure: FailureAction::default(),
             max_failures_per_mille: 0,
             deadline_ms: UPDATE_DEADLINE_DEFAULT_MS,
+            rollback_on_errors: false,
         }
     }
 }

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::{FILE_TIMES, LAST_DAY};
+use crate::compat::versions::{FILE_TIMES, INCIDENTS, LAST_DAY};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -57,9 +57,11 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
     ("services.*.restart.unless_stopped", UNLESS_STOPPED),
+    ("services.*.rollback.rollback_on_errors", INCIDENTS),
     ("services.*.routes", 10),
     ("services.*.scale", 11),
     ("services.*.shared_storage", 11),
+    ("services.*.update.rollback_on_errors", INCIDENTS),
     ("volumes.*.driver", 10),
     ("volumes.*.driver_opts", 10),
     ("volumes.*.seed", 11),
@@ -72,6 +74,7 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
     let mut names = spec.services.iter().flat_map(|(name, service)| service.depends_on.keys().chain([name]));
     let mut routes = spec.services.values().flat_map(|service| &service.routes);
     let of_monitors = routes.clone().any(|route| route.monitor.is_some()).then_some(MONITORS);
+    let of_thresholds = routes.clone().any(|route| route.error_percent.is_some()).then_some(INCIDENTS);
     let of_routes = routes.any(|route| route.needs_state_11()).then_some(NEWER_ROUTES);
     let mounted = spec.services.values().flat_map(|service| service.container.uploads());
     let has_times = mounted.chain(spec.initial_contents()).any(|upload| !upload.times.is_empty());
@@ -81,6 +84,7 @@ pub(super) fn needed(spec: &ProjectSpec) -> Option<u32> {
         .chain(of_routes)
         .chain(has_times.then_some(FILE_TIMES))
         .chain(of_monitors)
+        .chain(of_thresholds)
         .chain(spec.schedules().iter().any(|(_, _, cron)| cron.has_last_day()).then_some(LAST_DAY))
         .max()
 }

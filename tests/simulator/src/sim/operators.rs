@@ -205,6 +205,7 @@ impl World {
             on_failure,
             max_failures_per_mille: if self.rng.chance(200) { 500 } else { 0 },
             deadline_ms: self.rng.range(5, 60) * 1_000,
+            rollback_on_errors: false,
         }
     }
 

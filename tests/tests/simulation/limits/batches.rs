@@ -76,7 +76,7 @@ fn steps_of_load() {
         cluster.accept(Command::ScaleService { service: key(name), replicas: 0 });
     }
     for count in [load::STEPS_MAX, 7, 0] {
-        let report = LoadReport { services: Vec::new(), wake: names.iter().map(key).collect() };
+        let report = LoadReport { wake: names.iter().map(key).collect(), ..LoadReport::default() };
         observer.report(&cluster.state, NodeId(1), report, cluster.now);
         let steps = observer.steps(&cluster.state, cluster.now);
         assert_eq!(steps.len(), count);

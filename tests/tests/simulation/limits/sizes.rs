@@ -99,7 +99,12 @@ fn the_registrations_on_a_node() {
 }
 
 fn report_load(observer: &mut Observer, cluster: &Cluster, load: ServiceLoad) {
-    observer.report(&cluster.state, NodeId(1), LoadReport { services: vec![load], wake: Vec::new() }, cluster.now);
+    observer.report(
+        &cluster.state,
+        NodeId(1),
+        LoadReport { services: vec![load], ..LoadReport::default() },
+        cluster.now,
+    );
 }
 
 #[test]

@@ -10,7 +10,7 @@ use proto_model::states::Severity::{self, Critical, Warning};
 use std::collections::BTreeMap;
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, Words, hosts};
-use crate::explain::{self, crashes, lost, ports};
+use crate::explain::{self, crashes, incidents, lost, ports};
 use crate::model::alert::service_alert_key as key;
 use crate::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
 use crate::placement::filter::check_eligible;
@@ -53,6 +53,9 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
 
 fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
     let key = &service.key;
+    if let Some(failing) = failing_requests(state, service, moment) {
+        return Some(failing);
+    }
     let (grade, what) = crash_loop(state, service, moment)
         .or_else(|| shortage(state, service))
         .or_else(|| stuck(service))
@@ -65,6 +68,20 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
     let source = explain::project::deployed_from(state, key).map(|words| format!(" ({words})")).unwrap_or_default();
     let words = Words { summary: format!("{key} {what}"), cause: told.cause + source.as_str(), next, command };
     Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
+}
+
+/// It has no delay, because an incident has lasted for a while when it is recorded.
+fn failing_requests(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
+    let incident = incidents::present(state, service).filter(|_| crash_loop(state, service, moment).is_none())?;
+    let key = &service.key;
+    let closed_port = ports::closed_in(state, key, None).into_iter().next();
+    let words = Words {
+        summary: format!("{key} fails {}% of its requests", incident.latest.percent()),
+        cause: incidents::cause(state, key, incident),
+        next: closed_port.map_or_else(|| incidents::next(service, incident), |why| format!("{why}; {}", ports::REMEDY)),
+        command: incidents::command(key, incident).into(),
+    };
+    Some(Condition::new((AlertKind::RequestsFailing, Critical, AT_ONCE), key.to_string(), Some(&key.project), words))
 }
 
 fn crash_loop(state: &State, service: &Service, moment: &Moment) -> Option<Trouble> {

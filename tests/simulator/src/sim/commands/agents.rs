@@ -7,7 +7,7 @@ use proto::discovery::{DiscoveryApi, Registration};
 use proto::export::ExportStatus;
 use proto::id::{NodeId, SessionId};
 use proto::inventory::{ComposeContainer, ForeignUser, Found, Inventory};
-use proto::load::{Answers, LoadReport, ServiceLoad, TaskLoad};
+use proto::load::{Answers, LoadReport, PathResponses, RouteResponses, ServiceLoad, StatusCount, TaskLoad};
 use proto::node::{ClosedPort, ForwardStatus, NodeConditions, OrphanedContainer};
 use proto::revision::Wall;
 use proto::spec::{MountSource, RestartPolicy};
@@ -113,7 +113,25 @@ pub(super) fn load(draw: &Draw<'_>, node: NodeId) -> LoadReport {
             ..ServiceLoad::idle(service.key.clone())
         }
     });
-    LoadReport { services: services.collect(), wake: Vec::from_iter(draw.maybe(100, || draw.service())) }
+    LoadReport {
+        services: services.collect(),
+        wake: Vec::from_iter(draw.maybe(100, || draw.service())),
+        routes: responses(draw),
+    }
+}
+
+fn responses(draw: &Draw<'_>) -> Vec<RouteResponses> {
+    let routes =
+        draw.state.services().flat_map(|service| service.spec.routes.iter().map(|route| (&service.key, route)));
+    let reports = routes.map(|(key, route)| RouteResponses {
+        service: key.clone(),
+        route: route.name.clone(),
+        succeeded: draw.count(50),
+        client_errors: draw.count(5),
+        failures: vec![StatusCount { status: draw.one(&[500, 503, 0]), count: draw.count(10) }],
+        paths: vec![PathResponses { path: draw.text(), succeeded: draw.count(50), failed: draw.count(10) }],
+    });
+    reports.collect()
 }
 
 /// What a node tells a restored cluster, if `lost` gave it its last assignments.

@@ -2,7 +2,7 @@
 
 use orchestrator::engine::Command;
 use orchestrator::engine::model::job::JobStep;
-use orchestrator::engine::model::{CanaryStep, LoadStep, ScaleLimit};
+use orchestrator::engine::model::{CanaryStep, ErrorStep, FailedRequests, LoadStep, ScaleLimit};
 use proto::revision::Wall;
 
 use super::agents::answers;
@@ -46,4 +46,24 @@ pub(super) fn load(draw: &Draw<'_>) -> Command {
         false => LoadStep::Limit(draw.one(&limits)),
     };
     Command::StepLoad { steps: vec![(key, step)] }
+}
+
+pub(super) fn errors(draw: &Draw<'_>) -> Command {
+    let figures = FailedRequests {
+        routes: vec![draw.word(&["web", "api"])],
+        failed: draw.number(100),
+        requests: draw.number(100),
+        statuses: vec![draw.count(599)],
+        paths: vec![draw.text()],
+    };
+    let (key, ago_ms) = (draw.service_that(|service| !service.spec.routes.is_empty()), draw.number(60_000));
+    let rollout = draw.state.service(&key).and_then(|service| service.rollout.as_ref());
+    let begin = ErrorStep::Begin { ago_ms, figures: figures.clone() };
+    let then = match (draw.range(0, 2), rollout) {
+        (0, Some(rollout)) => ErrorStep::RollBack { since: draw.revision(rollout.since), figures },
+        (1, _) => ErrorStep::Revise(figures),
+        _ => ErrorStep::End { ago_ms },
+    };
+    let steps = draw.maybe(700, || begin).into_iter().chain([then]);
+    Command::StepLoad { steps: steps.map(|step| (key.clone(), LoadStep::Errors(step))).collect() }
 }

@@ -50,7 +50,7 @@ const FIRST_WALL: Wall = Wall(1_700_000_000_000);
 /// Makes up a command about one topic.
 type Topic = fn(&Draw<'_>) -> Command;
 
-const TOPICS: [Topic; 21] = [
+const TOPICS: [Topic; 22] = [
     projects::put,
     projects::put,
     projects::put,
@@ -71,6 +71,7 @@ const TOPICS: [Topic; 21] = [
     settings::export,
     leader::job,
     leader::load,
+    leader::errors,
     agents::odd_report,
 ];
 

@@ -147,6 +147,7 @@ fn policy(draw: &Draw<'_>) -> UpdateSpec {
         on_failure: draw.one(&[Rollback, Rollback, Pause, Continue]),
         max_failures_per_mille: draw.one(&[0, 0, 0, 1_000]),
         deadline_ms: duration(draw, 60_000),
+        rollback_on_errors: draw.state.version() >= proto::compat::versions::INCIDENTS && draw.chance(300),
     }
 }
 

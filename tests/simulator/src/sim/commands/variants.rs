@@ -7,8 +7,8 @@ use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::job::JobStep;
 use orchestrator::engine::model::{
-    AlertChange, AlertStep, ArtifactChange, CanaryStep, Grant, Grantee, LifecycleAction, LoadStep, RecoveryStep,
-    SealedPart, SettingsChange,
+    AlertChange, AlertStep, ArtifactChange, CanaryStep, ErrorStep, Grant, Grantee, LifecycleAction, LoadStep,
+    RecoveryStep, SealedPart, SettingsChange,
 };
 use orchestrator::engine::plan::Change;
 use orchestrator::engine::{Command, Outcome, State, Steer};
@@ -42,6 +42,7 @@ impl Kind for Variant {
             all_of::<CopyChange>,
             all_of::<CopyKind>,
             all_of::<Enrolling>,
+            all_of::<ErrorStep>,
             all_of::<ExportChange>,
             all_of::<GatewayChange>,
             all_of::<Grant>,
@@ -83,10 +84,16 @@ pub(super) fn effective(before: &State, command: &Command, outcome: &Outcome, af
             found.extend(steps.iter().filter(|(key, _)| before.job(key) != after.job(key)).map(|(_, step)| of(step)));
         }
         Command::StepLoad { steps } => {
-            for (_, step) in steps.iter().filter(|(key, _)| before.service(key) != after.service(key)) {
+            let has_changed = |key: &proto::id::ServiceKey| {
+                before.service(key) != after.service(key)
+                    || before.alerts().incidents.get(key) != after.alerts().incidents.get(key)
+            };
+            for (_, step) in steps.iter().filter(|(key, _)| has_changed(key)) {
                 found.push(of(step));
-                if let LoadStep::Canary { step, .. } = step {
-                    found.push(of(step));
+                match step {
+                    LoadStep::Canary { step, .. } => found.push(of(step)),
+                    LoadStep::Errors(step) => found.push(of(step)),
+                    LoadStep::Scale { .. } | LoadStep::Limit(_) => {}
                 }
             }
         }

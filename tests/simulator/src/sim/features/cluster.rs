@@ -110,7 +110,7 @@ impl<'a> Cluster<'a> {
             let tasks = here.map(|task| TaskLoad { task: task.id.0, cpu_millis, ..TaskLoad::default() }).collect();
             ServiceLoad { tasks, is_used: self.has_load, ..ServiceLoad::idle(service.key.clone()) }
         });
-        LoadReport { services: services.collect(), wake: Vec::new() }
+        LoadReport { services: services.collect(), ..LoadReport::default() }
     }
 
     fn lead(&mut self) {

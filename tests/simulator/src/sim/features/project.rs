@@ -285,6 +285,7 @@ impl Edit {
                     on_failure: self.one([FailureAction::Rollback, FailureAction::Pause, FailureAction::Continue]),
                     max_failures_per_mille: self.one([0, 500]),
                     deadline_ms: 60_000,
+                    rollback_on_errors: self.service.is_multiple_of(2),
                 };
                 service.rollback = service.update.clone();
                 (service.drain_ms, service.drain_fixed) = (self.one([0, 5_000]), true);

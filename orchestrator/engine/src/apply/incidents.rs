@@ -1,0 +1,86 @@
+//! Records when a service's requests begin and cease to fail, and rolls back an update that has made them fail.
+
+use proto_model::id::{ProjectName, ServiceKey, Slot};
+use proto_model::revision::Wall;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::rollout;
+use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT};
+use crate::model::{ErrorStep, FailedRequests, Incident, Origin};
+use crate::reason::Reason;
+use crate::state::State;
+use crate::words::span;
+
+/// Errors that begin within this time after a release was rolled out are said to have begun with it.
+const WITH_RELEASE_MS: u64 = 120_000;
+/// The start of an incident is known to one report.
+const START_UNCERTAIN_MS: u64 = 5_000;
+
+pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
+    let Some(service) = state.service(key).cloned() else { return };
+    let wall = state.wall;
+    let before = |ms: &u64| Wall(wall.0.saturating_sub(*ms));
+    match (step, state.alerts.open_incident(key).cloned()) {
+        (ErrorStep::Begin { ago_ms, figures }, None) if service.is_active() => {
+            begin(state, key, before(ago_ms), figures)
+        }
+        (ErrorStep::Revise(figures), Some(open)) => {
+            let worst = if figures.percent() > open.worst.percent() { figures } else { &open.worst }.clone();
+            replace_open(state, key, Incident { latest: figures.clone(), worst, ..open });
+        }
+        (ErrorStep::End { ago_ms }, Some(open)) => {
+            let ended = before(ago_ms).max(open.began);
+            state.record(key, "errors-ended", format!("requests failed for {}", span(ended.0 - open.began.0)));
+            replace_open(state, key, Incident { ended: Some(ended), ..open });
+            forget_oldest(state);
+        }
+        (ErrorStep::RollBack { since, figures }, _) if service.guarded_rollout().is_some_and(|r| r.since == *since) => {
+            // Neither can be refused: a guarded rollout has a release to go back to.
+            let _ = rollout::fail_slot(state, key, Slot(1), None, &format!("errors rose during the update: {figures}"));
+            let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
+        }
+        _ => {}
+    }
+}
+
+fn begin(state: &mut State, key: &ServiceKey, began: Wall, figures: &FailedRequests) {
+    let release = release_before(state, &key.project, began);
+    let with = release.map(|number| format!("; this began with release {number}")).unwrap_or_default();
+    state.record(key, "errors-began", format!("{figures}{with}"));
+    let incident = Incident { began, ended: None, release, latest: figures.clone(), worst: figures.clone() };
+    state.alerts.incidents.entry(key.clone()).or_default().push(Arc::new(incident));
+}
+
+/// The release that was being rolled out at that time, or just before. It may have changed only another service.
+fn release_before(state: &State, project: &ProjectName, began: Wall) -> Option<u64> {
+    let release = state.project(project)?.releases.iter().rfind(|release| {
+        release.at.0 <= began.0.saturating_add(START_UNCERTAIN_MS) && !matches!(release.origin, Origin::Scaled { .. })
+    })?;
+    let rollouts = state.services_of(project).filter_map(|service| service.rollout.as_ref());
+    let own = rollouts.filter(|rollout| rollout.release == release.number);
+    let ended = own.filter_map(|rollout| rollout.ended_at.or(rollout.is_running().then_some(began))).max();
+    (began.0.saturating_sub(ended.unwrap_or(release.at).0) <= WITH_RELEASE_MS).then_some(release.number)
+}
+
+fn replace_open(state: &mut State, key: &ServiceKey, incident: Incident) {
+    if let Some(last) = state.alerts.incidents.get_mut(key).and_then(|all| all.last_mut()) {
+        *last = Arc::new(incident);
+    }
+}
+
+/// Over either limit, the project with the most ended incidents loses its oldest.
+fn forget_oldest(state: &mut State) {
+    let mut ended = BTreeMap::<_, Vec<_>>::new();
+    for (key, all) in &state.alerts.incidents {
+        ended.entry(&key.project).or_default().extend(all.iter().filter_map(|one| Some((one.ended?, key))));
+    }
+    let is_full = ended.values().map(Vec::len).sum::<usize>() > INCIDENTS_KEPT;
+    let largest = ended.values().max_by_key(|own| (own.len(), std::cmp::Reverse(own.iter().min())));
+    let oldest = largest.filter(|own| is_full || own.len() > PROJECT_INCIDENTS_KEPT).and_then(|own| own.iter().min());
+    let Some(key) = oldest.map(|(_, key)| (*key).clone()) else { return };
+    let rest = Vec::from_iter(state.alerts.incidents.remove(&key).into_iter().flatten().skip(1));
+    if !rest.is_empty() {
+        state.alerts.incidents.insert(key, rest);
+    }
+}

@@ -1,0 +1,75 @@
+//! The words for a service whose requests fail, or have failed.
+
+use proto_model::command;
+use proto_model::hint::CommandLine;
+use proto_model::id::ServiceKey;
+use proto_model::revision::Wall;
+use proto_model::route::Route;
+use proto_schedule::{rfc3339, utc};
+
+use super::{Explanation, NOTHING_TO_DO, counts};
+use crate::model::{Incident, Service};
+use crate::state::State;
+use crate::words::{ago, span};
+
+/// How long `ctl why` mentions an incident that has ended.
+const MENTIONED_MS: u64 = 86_400_000;
+
+/// The open incident, unless the service has since been stopped or has gone down, which then explains it.
+pub fn present<'a>(state: &'a State, service: &Service) -> Option<&'a Incident> {
+    let incident = state.alerts().open_incident(&service.key)?;
+    (service.is_active() && !service.is_asleep() && counts(state, service).ready > 0).then_some(incident)
+}
+
+/// The share, the statuses, the paths, the start and the release.
+pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
+    let figures = if incident.ended.is_some() { &incident.worst } else { &incident.latest };
+    let has_several = state.service(key).is_some_and(|service| service.spec.routes.len() > 1);
+    let routes = if has_several { format!(" (route {})", figures.routes.join(", ")) } else { String::new() };
+    let release = incident.release.zip(state.project(&key.project));
+    let release =
+        release.map(|(number, project)| format!(" with {}", project.release_in_words(number))).unwrap_or_default();
+    format!("{figures}{routes}; this began at {}{release}", utc(incident.began.0))
+}
+
+/// Shows the incident's paths and log lines, also after its end.
+pub fn command(key: &ServiceKey, incident: &Incident) -> CommandLine {
+    command!("ctl why {} --since {}", key, rfc3339(incident.began.0))
+}
+
+pub(super) fn next(service: &Service, incident: &Incident) -> String {
+    let look = format!("`{}` shows the failing paths and the log lines", command(&service.key, incident));
+    let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == incident.release);
+    match rollout.filter(|rollout| rollout.back.is_none() && rollout.from.is_some()) {
+        Some(_) => {
+            format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", service.key))
+        }
+        None => look,
+    }
+}
+
+/// The cause and the next step, if this route's requests fail.
+pub(super) fn of_route(state: &State, key: &ServiceKey, route: &Route) -> Option<(String, String)> {
+    let service = state.service(key)?;
+    let incident = present(state, service).filter(|incident| incident.latest.routes.contains(&route.name))?;
+    Some((cause(state, key, incident), next(service, incident)))
+}
+
+/// Failing requests are the cause if nothing else is wrong, and otherwise a detail.
+pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, wall: Wall) {
+    let key = &service.key;
+    match present(state, service) {
+        Some(open) if told.next == NOTHING_TO_DO => {
+            (told.cause, told.next) = (cause(state, key, open), next(service, open))
+        }
+        Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(service, open))),
+        None => told.detail.extend(last_ended(state, key, wall)),
+    }
+}
+
+fn last_ended(state: &State, key: &ServiceKey, wall: Wall) -> Option<String> {
+    let last = state.alerts().incidents.get(key)?.last()?;
+    let ended = last.ended.filter(|at| wall.0.saturating_sub(at.0) < MENTIONED_MS)?;
+    let (lasted, when) = (span(ended.0.saturating_sub(last.began.0)), ago(ended, wall));
+    Some(format!("requests failed for {lasted}, until {when}; see `{}`", command(key, last)))
+}

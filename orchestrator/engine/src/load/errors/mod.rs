@@ -1,0 +1,253 @@
+//! Decides from the responses that all gateways report whether a service's requests fail, and whether an update has
+//! made them fail. `window` judges one route.
+//!
+//! # Guarantees
+//! Only the start of an incident, its end, and at most one revision a minute enter the log. A new leader keeps an open
+//! incident until it has seen the service recover, or has heard of no failure for `SILENCE_MS`.
+
+mod tally;
+mod window;
+
+use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::load::RouteResponses;
+use proto_model::revision::Time;
+use std::collections::BTreeMap;
+
+use crate::model::incident::UPDATE_WATCHED_MS;
+use crate::model::{ErrorStep, FailedRequests, Incident, Service};
+use crate::state::State;
+pub use tally::ROUTES_NAMED_MAX;
+use tally::{Tally, figures};
+use window::RouteWindow;
+
+/// Further routes of a project are judged by their totals alone, which bounds the leader's memory.
+pub const ROUTES_WITH_PATHS_MAX: usize = 100;
+const SILENCE_MS: u64 = 180_000;
+const REVISED_EVERY_MS: u64 = 60_000;
+/// A smaller change of the share is not recorded.
+const MATERIAL_PERCENT: u64 = 20;
+/// A report covers less time than this.
+const REPORT_MS: u64 = 6_000;
+const JUDGED_EVERY_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct ErrorWatch {
+    services: BTreeMap<ServiceKey, ServiceWatch>,
+    judged_at: Time,
+    /// Time alone may lead to a step.
+    is_busy: bool,
+}
+
+#[derive(Debug, Default)]
+struct ServiceWatch {
+    routes: BTreeMap<String, RouteWindow>,
+    /// When this leader first saw the open incident, and when it last revised it.
+    open: Option<(Time, Time)>,
+    update: Option<Update>,
+    /// The latest release during which errors rose.
+    rise: Option<(u64, FailedRequests)>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Update {
+    release: u64,
+    /// Otherwise, only other services of the project have new tasks so far.
+    is_own: bool,
+}
+
+/// How the requests of a project have fared during one release.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct UpdateErrors {
+    pub risen: Vec<(ServiceKey, FailedRequests)>,
+    /// The next reports may still show a rise.
+    pub is_undecided: bool,
+}
+
+impl ErrorWatch {
+    /// Returns whether `steps` has work again.
+    pub(super) fn report(&mut self, state: &State, routes: Vec<RouteResponses>, now: Time) -> bool {
+        let (was_busy, mut releases) = (self.is_busy, BTreeMap::new());
+        for mut report in routes {
+            let Some(service) = state.service(&report.service) else { continue };
+            let Some(threshold) = threshold(service, &report.route) else { continue };
+            if is_from_downtime(state, service, &report, now) {
+                continue;
+            }
+            let project = &service.key.project;
+            let of_any = || state.services_of(project).filter_map(|other| serving_release(state, other, now)).max();
+            let own = serving_release(state, service, now);
+            let release = own.or_else(|| *releases.entry(project).or_insert_with(of_any));
+            let update = release.map(|release| Update { release, is_own: own.is_some() });
+            let window = self.window(&service.key, &report.route, update, now);
+            if window.ignores_paths {
+                report.paths.clear();
+            }
+            window.threshold = threshold;
+            window.add(&Tally::of(&report), now);
+            let is_troubled = is_recent(window.last_trouble(), 2 * REPORT_MS, now);
+            self.is_busy |= is_troubled;
+        }
+        self.is_busy && !was_busy
+    }
+
+    fn window(&mut self, key: &ServiceKey, route: &str, update: Option<Update>, now: Time) -> &mut RouteWindow {
+        let is_new = self.services.get(key).is_none_or(|watch| !watch.routes.contains_key(route));
+        let own = self.services.iter().filter(|(other, _)| other.project == key.project);
+        let ignores_paths = is_new && own.map(|(_, watch)| watch.routes.len()).sum::<usize>() >= ROUTES_WITH_PATHS_MAX;
+        let watch = self.services.entry(key.clone()).or_default();
+        if std::mem::replace(&mut watch.update, update) != update && update.is_some() {
+            watch.routes.values_mut().for_each(|window| window.begin_update(now));
+        }
+        let window = watch.routes.entry(route.to_owned()).or_default();
+        window.ignores_paths |= ignores_paths;
+        window
+    }
+
+    pub(super) fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, ErrorStep)> {
+        if state.is_paused() || self.is_busy && now.since_ms(self.judged_at) < JUDGED_EVERY_MS {
+            return Vec::new();
+        }
+        for key in state.alerts().incidents.keys().filter(|key| state.alerts().open_incident(key).is_some()) {
+            self.services.entry(key.clone()).or_default();
+        }
+        let (mut steps, mut is_busy) = (Vec::new(), false);
+        self.services.retain(|key, watch| {
+            let Some(service) = state.service(key) else { return false };
+            let open = state.alerts().open_incident(key);
+            watch.catch_up(service, open.is_some(), now);
+            if open.is_some() || is_recent(watch.last_trouble(), 2 * REPORT_MS, now) {
+                is_busy = true;
+                let of_incident = match open {
+                    Some(open) => watch.end(service, open, now).or_else(|| watch.revise(open, now)),
+                    None => watch.begin(now),
+                };
+                let of_update = watch.judge_update(state, service);
+                steps.extend(of_incident.into_iter().chain(of_update).map(|step| (key.clone(), step)));
+            }
+            open.is_some() || !watch.routes.is_empty()
+        });
+        (self.judged_at, self.is_busy) = (now, is_busy);
+        steps
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        !self.is_busy
+    }
+
+    pub(super) fn during(&self, state: &State, project: &ProjectName, release: u64, now: Time) -> UpdateErrors {
+        let mut found = UpdateErrors::default();
+        let is_watched = state.services_of(project).any(|one| serving_release(state, one, now) == Some(release));
+        for service in state.services_of(project) {
+            let Some(watch) = self.services.get(&service.key) else { continue };
+            match &watch.rise {
+                Some((of, figures)) if *of == release => found.risen.push((service.key.clone(), figures.clone())),
+                _ => found.is_undecided |= is_watched && watch.is_undecided(state, service, release, now),
+            }
+        }
+        found
+    }
+}
+
+impl ServiceWatch {
+    fn catch_up(&mut self, service: &Service, is_open: bool, now: Time) {
+        let has_ended = self.open.is_some() && !is_open;
+        self.open = is_open.then(|| self.open.unwrap_or((now, now)));
+        self.routes.retain(|name, window| {
+            window.expire(now);
+            if has_ended {
+                window.forget_failures();
+            }
+            threshold(service, name).is_some() && (has_ended || window.last_response().is_some())
+        });
+    }
+
+    fn last_trouble(&self) -> Option<Time> {
+        self.routes.values().filter_map(RouteWindow::last_trouble).max()
+    }
+
+    /// Since when some routes fail, and their figures.
+    fn failure(&self, now: Time) -> Option<(Time, FailedRequests)> {
+        let in_use = self.routes.iter().filter(|(_, window)| is_recent(window.last_trouble(), SILENCE_MS, now));
+        let failing = Vec::from_iter(in_use.filter_map(|(name, window)| Some((name, window.failure()?))));
+        let since = failing.iter().map(|(_, (since, _))| *since).min()?;
+        Some((since, figures(failing.into_iter().map(|(name, (_, tally))| (name, tally)))?))
+    }
+
+    fn begin(&self, now: Time) -> Option<ErrorStep> {
+        self.failure(now).map(|(since, figures)| ErrorStep::Begin { ago_ms: now.since_ms(since), figures })
+    }
+
+    fn revise(&mut self, open: &Incident, now: Time) -> Option<ErrorStep> {
+        let (seen, _) = self.open.filter(|(_, revised)| now.since_ms(*revised) >= REVISED_EVERY_MS)?;
+        let ((_, new), old) = (self.failure(now)?, &open.latest);
+        let is_material = new.percent().abs_diff(old.percent()) >= MATERIAL_PERCENT
+            || new.routes != old.routes
+            || new.statuses.first().is_some_and(|status| !old.statuses.contains(status))
+            || new.paths != old.paths && !new.paths.iter().any(|path| old.paths.contains(path));
+        is_material.then(|| {
+            self.open = Some((seen, now));
+            ErrorStep::Revise(new)
+        })
+    }
+
+    fn end(&self, service: &Service, open: &Incident, now: Time) -> Option<ErrorStep> {
+        let (seen, _) = self.open?;
+        let is_over = |name: &String| {
+            let window = self.routes.get(name);
+            threshold(service, name).is_none()
+                || window.is_some_and(|window| window.has_recovered(open.latest.percent().min(100) * 10))
+                || !is_recent(window.and_then(RouteWindow::last_trouble).or(Some(seen)), SILENCE_MS, now)
+        };
+        let ago_ms = self.last_trouble().map_or(0, |at| now.since_ms(at));
+        (open.latest.routes.iter().all(is_over) && self.failure(now).is_none()).then_some(ErrorStep::End { ago_ms })
+    }
+
+    fn judge_update(&mut self, state: &State, service: &Service) -> Option<ErrorStep> {
+        let update = self.update?;
+        // A new leader has no responses from before the update, but State knows which routes failed then.
+        let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
+        let routes =
+            self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
+        let figures = figures(routes.filter_map(|(name, window)| Some((name, window.rise()?))))?;
+        self.rise = Some((update.release, figures.clone()));
+        let rollout = service.guarded_rollout().filter(|rollout| update.is_own && rollout.release == update.release)?;
+        Some(ErrorStep::RollBack { since: rollout.since, figures })
+    }
+
+    fn is_undecided(&self, state: &State, service: &Service, release: u64, now: Time) -> bool {
+        let update = self.update.filter(|update| update.release == release);
+        let new = state.tasks_of(&service.key).filter(|task| task.spec_hash == service.spec_hash);
+        let is_young = is_recent(new.filter_map(|task| task.ready_since).min(), 2 * REPORT_MS, now);
+        let mut in_use = self.routes.values().filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
+        in_use.any(|window| match update {
+            Some(update) => window.may_rise() || is_young && !(update.is_own && window.has_tried_update()),
+            None => is_young,
+        })
+    }
+}
+
+fn is_recent(at: Option<Time>, within_ms: u64, now: Time) -> bool {
+    at.is_some_and(|at| now.since_ms(at) < within_ms)
+}
+
+/// In thousandths; `None` if the route's errors are not watched.
+fn threshold(service: &Service, route: &str) -> Option<u64> {
+    let percent = service.spec.routes.iter().find(|known| known.name == route)?.error_threshold()?;
+    (service.is_active() && !service.is_asleep()).then_some(u64::from(percent) * 10)
+}
+
+/// Whether the gateway had no task to send these requests to. That is intended, or has an alert of its own.
+fn is_from_downtime(state: &State, service: &Service, report: &RouteResponses, now: Time) -> bool {
+    let serving = state.tasks_of(&service.key).filter(|task| !state.is_task_lost(task));
+    report.failures.iter().any(|one| (502..=504).contains(&one.status))
+        && serving.filter_map(|task| task.ready_since).all(|since| now.since_ms(since) < REPORT_MS)
+}
+
+/// The release of the service's update, from when a new task is ready until shortly after the update's end.
+fn serving_release(state: &State, service: &Service, now: Time) -> Option<u64> {
+    let rollout = service.rollout.as_ref().filter(|rollout| rollout.back.is_none())?;
+    let wall = state.wall().0.saturating_add(now.since_ms(state.clock()));
+    let has_just_ended = rollout.ended_at.is_some_and(|at| wall.saturating_sub(at.0) < UPDATE_WATCHED_MS);
+    let serves = || state.tasks_of(&service.key).any(|task| task.spec_hash == service.spec_hash && task.is_satisfied());
+    ((rollout.is_running() || has_just_ended) && serves()).then_some(rollout.release)
+}

@@ -1,0 +1,108 @@
+//! Adds up the responses of routes.
+
+use proto_model::load::{REPORTED_PATHS_MAX, RouteResponses};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use crate::model::FailedRequests;
+
+/// The statuses and the paths that an incident names.
+const NAMED: usize = 3;
+pub const ROUTES_NAMED_MAX: usize = 10;
+const PATH_CHARS: usize = 100;
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Outcomes {
+    pub(super) succeeded: u64,
+    pub(super) failed: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    pub(super) all: Outcomes,
+    pub(super) client_errors: u64,
+    statuses: BTreeMap<u32, u64>,
+    /// Only the most frequent ones.
+    pub(super) paths: BTreeMap<String, Outcomes>,
+}
+
+impl Outcomes {
+    pub(super) fn plus(self, other: Outcomes) -> Outcomes {
+        Outcomes { succeeded: self.succeeded + other.succeeded, failed: self.failed + other.failed }
+    }
+
+    pub(super) fn sum(all: impl Iterator<Item = Outcomes>) -> Outcomes {
+        all.fold(Outcomes::default(), Outcomes::plus)
+    }
+
+    pub(super) fn total(self) -> u64 {
+        self.succeeded + self.failed
+    }
+
+    /// The share of failures, in thousandths.
+    pub(super) fn share(self) -> u64 {
+        self.failed * 1000 / self.total().max(1)
+    }
+}
+
+impl Tally {
+    pub(super) fn of(report: &RouteResponses) -> Tally {
+        let failures = report.failures.iter().filter(|one| (500..1000).contains(&one.status));
+        let statuses = BTreeMap::from_iter(failures.map(|one| (one.status, u64::from(one.count))));
+        let paths = report.paths.iter().take(REPORTED_PATHS_MAX).map(|one| {
+            // Any visitor chooses a path, and messages put commands between backticks.
+            let plain = one.path.chars().map(|c| if c.is_ascii_graphic() && c != '`' { c } else { '_' });
+            (plain.take(PATH_CHARS).collect(), Outcomes { succeeded: one.succeeded.into(), failed: one.failed.into() })
+        });
+        Tally {
+            all: Outcomes { succeeded: report.succeeded.into(), failed: statuses.values().sum() },
+            client_errors: report.client_errors.into(),
+            statuses,
+            paths: paths.collect(),
+        }
+    }
+
+    pub(super) fn add(&mut self, other: &Tally) {
+        self.all = self.all.plus(other.all);
+        self.client_errors += other.client_errors;
+        other.statuses.iter().for_each(|(status, count)| *self.statuses.entry(*status).or_default() += count);
+        for (path, outcomes) in &other.paths {
+            match self.paths.get_mut(path) {
+                Some(known) => *known = known.plus(*outcomes),
+                None => _ = self.paths.insert(path.clone(), *outcomes),
+            }
+        }
+    }
+
+    /// Keeps the busiest paths, so that the size does not depend on the number of nodes.
+    pub(super) fn trim(&mut self) {
+        if self.paths.len() > 2 * REPORTED_PATHS_MAX {
+            let mut paths = Vec::from_iter(std::mem::take(&mut self.paths));
+            paths.sort_by_key(|(_, outcomes)| Reverse(outcomes.total()));
+            self.paths.extend(paths.into_iter().take(2 * REPORTED_PATHS_MAX));
+        }
+    }
+}
+
+/// The sum of these routes; `None` if there are none.
+pub(super) fn figures<'a>(routes: impl Iterator<Item = (&'a String, Tally)>) -> Option<FailedRequests> {
+    let (mut names, mut sum) = (Vec::new(), Tally::default());
+    for (name, tally) in routes {
+        names.push(name.clone());
+        sum.add(&tally);
+    }
+    names.truncate(ROUTES_NAMED_MAX);
+    (!names.is_empty()).then(|| FailedRequests {
+        routes: names,
+        failed: sum.all.failed,
+        requests: sum.all.total(),
+        statuses: most_frequent(sum.statuses.into_iter()),
+        paths: most_frequent(sum.paths.into_iter().map(|(path, outcomes)| (path, outcomes.failed))),
+    })
+}
+
+fn most_frequent<T>(counts: impl Iterator<Item = (T, u64)>) -> Vec<T> {
+    let mut counts = Vec::from_iter(counts.filter(|(_, count)| *count > 0));
+    counts.sort_by_key(|(_, count)| Reverse(*count));
+    counts.into_iter().take(NAMED).map(|(item, _)| item).collect()
+}

@@ -1,0 +1,204 @@
+//! The recent responses of one route across all nodes, and whether they mean that the route fails.
+//!
+//! The window holds the last intervals in which there were requests: a minute of a busy route, and more of a quiet one.
+//! All shares and thresholds are in thousandths.
+
+use proto_model::revision::Time;
+use std::collections::BTreeMap;
+
+use super::tally::{Outcomes, Tally};
+
+/// A little less than the time between two reports of a node.
+const INTERVAL_MS: u64 = 4_500;
+/// The window has at least this many intervals, and this many responses, unless they are too old.
+const INTERVALS: usize = 12;
+const RESPONSES: u64 = 50;
+const FORGOTTEN_AFTER_MS: u64 = 900_000;
+/// The paths that are remembered to have worked.
+const WORKING_PATHS: usize = 32;
+/// A scanner asks for a path less often than this.
+const REPEATED: u64 = 3;
+/// A route has recovered when this many failures were to be expected, and have not come.
+const SPARED_FAILURES: u64 = 15;
+/// The responses before an update that its own are compared with.
+const BASELINE_RESPONSES: u64 = 20;
+
+/// How much must have failed.
+#[derive(Debug, Clone, Copy)]
+struct Evidence {
+    failures: u64,
+    intervals: usize,
+}
+
+/// About 40 seconds, which is longer than a failover or a restart.
+const FOR_INCIDENT: Evidence = Evidence { failures: 10, intervals: 8 };
+const FOR_RISE: Evidence = Evidence { failures: 5, intervals: 2 };
+const TO_GO_ON: Evidence = Evidence { failures: 1, intervals: 1 };
+
+#[derive(Debug)]
+struct Interval {
+    at: Time,
+    tally: Tally,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct RouteWindow {
+    pub(super) threshold: u64,
+    pub(super) ignores_paths: bool,
+    /// Oldest first.
+    intervals: Vec<Interval>,
+    /// When each path last had only successes.
+    worked: BTreeMap<String, Time>,
+    /// Since when each path of the window has had failures in every report.
+    failing: BTreeMap<String, Time>,
+    /// When the latest update began to get requests, and the share that failed before.
+    update: (Time, u64),
+}
+
+impl RouteWindow {
+    pub(super) fn add(&mut self, tally: &Tally, now: Time) {
+        self.expire(now);
+        let is_over = |last: &Interval| now.since_ms(last.at) >= INTERVAL_MS || last.at < self.update.0;
+        if tally.all.total() > 0 && self.intervals.last().is_none_or(is_over) {
+            while self.intervals.len() >= INTERVALS && outcomes(&self.intervals[1..]).total() >= RESPONSES {
+                self.intervals.remove(0);
+            }
+            self.failing.retain(|path, _| self.intervals.iter().any(|one| one.tally.paths.contains_key(path)));
+            self.intervals.push(Interval { at: now, tally: Tally::default() });
+        }
+        self.note_paths(tally, now);
+        if let Some(last) = self.intervals.last_mut() {
+            last.tally.add(tally);
+            last.tally.trim();
+        }
+    }
+
+    fn note_paths(&mut self, tally: &Tally, now: Time) {
+        for (path, outcomes) in &tally.paths {
+            if outcomes.failed == 0 {
+                self.worked.insert(path.clone(), now);
+                self.failing.remove(path);
+            } else if tally.all.failed > 0 {
+                self.failing.entry(path.clone()).or_insert(now);
+            }
+        }
+        while self.worked.len() > WORKING_PATHS
+            && let Some(oldest) = self.worked.iter().min_by_key(|(_, at)| **at).map(|(path, _)| path.clone())
+        {
+            self.worked.remove(&oldest);
+        }
+    }
+
+    pub(super) fn expire(&mut self, now: Time) {
+        self.intervals.retain(|interval| now.since_ms(interval.at) < FORGOTTEN_AFTER_MS);
+        self.worked.retain(|_, at| now.since_ms(*at) < FORGOTTEN_AFTER_MS);
+    }
+
+    /// The failures of an incident that has ended must not begin the next one.
+    pub(super) fn forget_failures(&mut self) {
+        let last = self.intervals.iter().rposition(|interval| interval.tally.all.failed > 0);
+        self.intervals.drain(..last.map_or(0, |last| last + 1));
+    }
+
+    pub(super) fn last_response(&self) -> Option<Time> {
+        self.intervals.last().map(|interval| interval.at)
+    }
+
+    /// The last interval in which a notable share failed.
+    pub(super) fn last_trouble(&self) -> Option<Time> {
+        self.intervals.iter().rfind(|one| one.tally.all.share() >= self.threshold / 2).map(|one| one.at)
+    }
+
+    /// If the route fails: since when, and its responses since then.
+    pub(super) fn failure(&self) -> Option<(Time, Tally)> {
+        let since_onset = self.since_onset();
+        let tally = self.judge(since_onset, self.threshold, FOR_INCIDENT).filter(|_| self.fails_now())?;
+        Some((since_onset.first()?.at, tally))
+    }
+
+    fn fails_now(&self) -> bool {
+        self.last_trouble() == self.last_response()
+    }
+
+    /// The end of the window in which failures most exceed half their mean share. A stray earlier one is left out.
+    fn since_onset(&self) -> &[Interval] {
+        let level = outcomes(&self.intervals).share() / 2;
+        let ends = (0..self.intervals.len()).map(|first| &self.intervals[first..]);
+        let excess = |sum: Outcomes| (sum.failed * 1000).saturating_sub(sum.total() * level);
+        ends.max_by_key(|end| excess(outcomes(end))).unwrap_or_default()
+    }
+
+    /// Whether a route that has failed with this share is shown to work again.
+    pub(super) fn has_recovered(&self, share: u64) -> bool {
+        let clean = self.intervals.rsplit(|one| one.tally.all.share() >= self.threshold / 4).next().unwrap_or_default();
+        let expected_failures = outcomes(clean).total() * share / 1000;
+        clean.len() >= 3 && expected_failures >= SPARED_FAILURES
+            || self.intervals.len() >= INTERVALS && self.judge(&self.intervals, self.threshold / 4, TO_GO_ON).is_none()
+    }
+
+    pub(super) fn begin_update(&mut self, now: Time) {
+        self.expire(now);
+        let mut ends = (0..self.intervals.len()).rev().map(|first| outcomes(&self.intervals[first..]));
+        // Errors that began just before the update are not its fault either.
+        let enough = ends.find(|sum| sum.total() >= BASELINE_RESPONSES || sum.failed >= REPEATED);
+        self.update = (now, enough.unwrap_or_else(|| outcomes(&self.intervals)).share());
+    }
+
+    fn since_update(&self) -> &[Interval] {
+        &self.intervals[self.intervals.partition_point(|interval| interval.at < self.update.0)..]
+    }
+
+    fn rise_threshold(&self) -> u64 {
+        self.threshold + self.update.1 * 3 / 2
+    }
+
+    /// The responses since the update began, if far more of them fail than before.
+    pub(super) fn rise(&self) -> Option<Tally> {
+        self.judge(self.since_update(), self.rise_threshold(), FOR_RISE).filter(|_| self.fails_now())
+    }
+
+    /// Whether more responses may show a rise.
+    pub(super) fn may_rise(&self) -> bool {
+        outcomes(self.since_update()).share() >= self.update.1 + self.threshold / 4
+    }
+
+    /// Whether there are enough responses since the update began. The first interval also has earlier ones.
+    pub(super) fn has_tried_update(&self) -> bool {
+        outcomes(self.since_update().get(1..).unwrap_or_default()).total() >= BASELINE_RESPONSES
+    }
+
+    /// The sum of the intervals, if it shows that the route fails.
+    fn judge(&self, intervals: &[Interval], threshold: u64, needed: Evidence) -> Option<Tally> {
+        let all = outcomes(intervals);
+        // The share during the typical failure. Stray failures around a short outage are far below it.
+        let typical =
+            intervals.iter().map(|one| one.tally.all.failed * one.tally.all.share()).sum::<u64>() / all.failed.max(1);
+        let bad = intervals.iter().filter(|one| one.tally.all.share() >= typical / 2);
+        if all.failed < needed.failures || all.share() < threshold || bad.count() < needed.intervals {
+            return None;
+        }
+        let mut sum = Tally::default();
+        intervals.iter().for_each(|interval| sum.add(&interval.tally));
+        (!self.is_confined(&sum, threshold, needed)).then_some(sum)
+    }
+
+    /// Whether one broken path among healthy ones, or the paths that a scanner has made up, explain the failures.
+    fn is_confined(&self, sum: &Tally, threshold: u64, needed: Evidence) -> bool {
+        let worst = sum.paths.iter().max_by_key(|(_, outcomes)| outcomes.failed);
+        let Some((worst, of_worst)) = worst else { return false };
+        // A path that last worked before the failures began may be broken too. A single one may be a health check's.
+        let began = self.failing.get(worst).map_or(Time(0), |since| since.after_ms(INTERVAL_MS));
+        let still_working = self.worked.iter().filter(|(path, at)| *path != worst && **at > began).count();
+        let other_successes = sum.all.succeeded.saturating_sub(of_worst.succeeded);
+        let others_work = still_working >= 2 || other_successes * 4 >= sum.all.total();
+        let is_scanned = sum.client_errors > sum.all.failed;
+        let is_real = |path: &String, own: &Outcomes| own.total() >= REPEATED || self.worked.contains_key(path);
+        let counted = sum.paths.iter().filter(|(path, own)| is_real(path, own) && !(others_work && *path == worst));
+        let rest = Outcomes::sum(counted.map(|(_, outcomes)| *outcomes));
+        (others_work || is_scanned) && (rest.failed < needed.failures * 3 / 4 || rest.share() < threshold * 3 / 4)
+    }
+}
+
+fn outcomes(intervals: &[Interval]) -> Outcomes {
+    Outcomes::sum(intervals.iter().map(|interval| interval.tally.all))
+}

@@ -1,0 +1,78 @@
+//! Incidents: the periods in which a large share of a service's requests failed. See
+//! `docs/decisions/0059-errors-as-a-state.md`.
+
+use proto_model::revision::{Revision, Wall};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The ended incidents that State keeps of one project, and of all.
+pub const PROJECT_INCIDENTS_KEPT: usize = 50;
+pub const INCIDENTS_KEPT: usize = 500;
+/// How long an update's requests are watched after its last new task has become ready.
+pub const UPDATE_WATCHED_MS: u64 = 30_000;
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Incident {
+    pub began: Wall,
+    pub ended: Option<Wall>,
+    /// The release with which it began.
+    pub release: Option<u64>,
+    pub latest: FailedRequests,
+    /// The figures with the highest share.
+    pub worst: FailedRequests,
+}
+
+/// A sample of about a minute from the failing routes of a service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FailedRequests {
+    /// By `Route::name`.
+    pub routes: Vec<String>,
+    pub failed: u64,
+    /// Without those that got a 4xx status.
+    pub requests: u64,
+    /// The most frequent ones, in that order.
+    pub statuses: Vec<u32>,
+    /// The folded paths with the most failures, in that order.
+    pub paths: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum ErrorStep {
+    Begin {
+        ago_ms: u64,
+        figures: FailedRequests,
+    },
+    Revise(FailedRequests),
+    End {
+        ago_ms: u64,
+    },
+    /// Errors have risen during the rollout that has this `since`.
+    RollBack {
+        since: Revision,
+        figures: FailedRequests,
+    },
+}
+
+impl FailedRequests {
+    pub fn percent(&self) -> u64 {
+        self.failed.saturating_mul(100) / self.requests.max(1)
+    }
+}
+
+/// `100% of requests (40 of 40) failed with status 500, mainly for /cart, /orders/:id`. Events contain this text.
+impl fmt::Display for FailedRequests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let statuses = Vec::from_iter(self.statuses.iter().map(u32::to_string)).join(" or ");
+        write!(
+            f,
+            "{}% of requests ({} of {}) failed with status {statuses}",
+            self.percent(),
+            self.failed,
+            self.requests
+        )?;
+        if self.paths.is_empty() { Ok(()) } else { write!(f, ", mainly for {}", self.paths.join(", ")) }
+    }
+}
