@@ -31,7 +31,7 @@ rotation: ## certificates of a minute replaced for MINUTES (60) under calls of e
 	@tests/scripts/rotation
 
 # === The Docker tests of one topic at full length ===
-.PHONY: network gateway hosts jobs copies scaling stacks export discovery api console update-load builds
+.PHONY: network gateway hosts jobs copies scaling errors stacks export discovery api console update-load builds
 
 network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 600 faults, 10 minutes without agents; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_FAULTS=200 WHERRY_AWAY_SECONDS=600 \
@@ -57,6 +57,9 @@ copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and fa
 scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root
 	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
 	  tests/scripts/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests)'
+
+errors: ## 200 simulated weeks of ordinary traffic with deploys, and 1 000 simulated outages
+	WHERRY_WEEKS=200 WHERRY_SEEDS=200 cargo test --workspace --test simulation errors_sim:: -- --nocapture
 
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root
 	WHERRY_STACKS="$(or $(STACKS),redis postgres rabbitmq nats)" tests/scripts/test --profile long -E 'test(clustered_software)'

@@ -19,6 +19,7 @@ impl World {
                 return self.settle();
             }
             ["recovery", ref rest @ ..] => return self.obey_about_recovery(rest),
+            ["requests", ref rest @ ..] => return self.obey_about_requests(rest),
             ["alerts", ref rest @ ..] => return self.obey_about_alerts(rest),
             ["jobs" | "copies", ..] => return self.obey_about_schedules(words),
             ["load" | "split" | "promote" | "abort" | "quota", ..] => return self.obey_about_load(words),

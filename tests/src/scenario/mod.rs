@@ -1,6 +1,6 @@
 //! Text in, transcript out: a script drives the production engine with a clock of its own.
 //!
-//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `load` and `alerts`. No Docker, no log: the
+//! A line is a command; `>` echoes it in the transcript. Commands are listed in `World::obey`, `hosts`, `recovery`, `schedules`, `load`, `requests` and `alerts`. No Docker, no log: the
 //! agents' reports are lines of the script too.
 
 mod alerts;
@@ -8,6 +8,7 @@ mod data;
 mod hosts;
 mod load;
 mod recovery;
+mod requests;
 mod schedules;
 mod show;
 mod spec;

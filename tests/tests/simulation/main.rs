@@ -4,6 +4,7 @@ mod commands_sim;
 mod copies_sim;
 mod council_sim;
 mod data_sim;
+mod errors_sim;
 mod features_sim;
 mod fuzz;
 mod hints;

@@ -34,6 +34,7 @@ pub mod rng;
 pub mod seen;
 pub mod session;
 pub mod trace;
+pub mod traffic;
 mod troubles;
 
 use orchestrator::engine::model::Ranges;

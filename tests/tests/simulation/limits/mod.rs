@@ -2,6 +2,7 @@
 
 mod batches;
 mod histories;
+mod incidents;
 mod jobs;
 mod sizes;
 mod sources;
