@@ -168,6 +168,7 @@ impl Site {
             role: role.into(),
             project: project.into(),
             name: name.into(),
+            more_roles: Vec::new(),
         })
         .await
     }
@@ -186,6 +187,20 @@ impl Site {
     pub async fn operator(&self, name: &str, role: &str, project: &str) -> StoredIdentity {
         let token = self.operator_token(name, role, project).await;
         self.join(&token, &PrivateKey::generate().expect("a key"), "").await.expect("joins")
+    }
+
+    /// An operator who is a deployer of project `staging`, and has these roles too.
+    pub async fn staging_deployer(&self, name: &str, more_roles: &[&str]) -> StoredIdentity {
+        let asked = v1::CreateTokenRequest {
+            kind: "operator".into(),
+            uses: 1,
+            valid_ms: 3_600_000,
+            role: "deployer".into(),
+            project: "staging".into(),
+            name: name.into(),
+            more_roles: more_roles.iter().map(ToString::to_string).collect(),
+        };
+        self.join(&self.token_as(asked).await, &PrivateKey::generate().expect("a key"), "").await.expect("joins")
     }
 
     /// A node's identity, without a node behind it.

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
+use proto::roles::ScopedRole;
 
 use super::options::ListArgs;
 use crate::time::parse_duration;
@@ -39,17 +40,6 @@ pub enum Joining {
     Program,
 }
 
-/// What an operator may do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum OperatorRole {
-    /// Everything.
-    Admin,
-    /// Change and see projects.
-    Deployer,
-    /// See projects.
-    Viewer,
-}
-
 #[derive(Debug, ClapArgs)]
 pub struct TokenCreateArgs {
     /// The kind of token: agent, operator or server for a join token, or program for an API token
@@ -65,9 +55,10 @@ pub struct TokenCreateArgs {
     #[arg(long, value_name = "FILE")]
     pub ca_file: Option<std::path::PathBuf>,
     /// The role: an admin manages the cluster, a deployer changes projects and runs commands in their containers, and a
-    /// viewer has read-only access [default: viewer; a program token without a role can only read metrics]
-    #[arg(long, value_enum, hide_possible_values = true)]
-    pub role: Option<OperatorRole>,
+    /// viewer has read-only access. Repeat it for several projects [default: viewer; a program token without a role can
+    /// only read metrics]
+    #[arg(long, value_name = "ROLE[:PROJECT]", add = super::options::role_names())]
+    pub role: Vec<ScopedRole>,
     /// Restrict a deployer or viewer to this project [default: all projects]
     #[arg(long, short, value_name = "NAME")]
     pub project: Option<String>,
@@ -155,6 +146,7 @@ EXAMPLES
   ctl token create agent --uses 20 --expires 1d
   ctl token create server > token
   ctl token create operator --role admin --name alice > token
+  ctl token create operator --role deployer:staging --role viewer:shop > token
   ctl token create program --role deployer --project shop --ca-file ca.pem
 
 To use a token, copy its file to the other machine, and run this command there:

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand};
+use proto::roles::ScopedRole;
 use proto::v1::GroupRole;
 
 use crate::name::kind::NameKind;
@@ -50,12 +51,16 @@ pub struct PublishArgs {
     /// A file with the client secret, or `-` for standard input [default: no secret (a public client)]
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub client_secret_file: Option<PathBuf>,
-    /// Assign a role to a group from the identity provider; can be repeated, and the first match applies
+    /// Assign a role to a group from the identity provider; can be repeated. A person gets all roles of the first
+    /// group that matches
     #[arg(long, value_name = "GROUP=ROLE[:PROJECT]", requires = "issuer", value_parser = group_role)]
     pub group: Vec<GroupRole>,
     /// The OpenID Connect claim that lists a person's groups [default: groups]
     #[arg(long, value_name = "NAME", requires = "issuer")]
     pub groups_claim: Option<String>,
+    /// The scopes to request, separated by commas [default: openid,profile,email, and groups if the provider lists it]
+    #[arg(long, value_name = "SCOPES", requires = "issuer", value_delimiter = ',')]
+    pub scopes: Vec<String>,
     /// The provider's CA certificate in PEM format, if the provider uses a private CA
     #[arg(long, value_name = "FILE", requires = "issuer")]
     pub issuer_ca_file: Option<PathBuf>,
@@ -65,9 +70,9 @@ pub struct PublishArgs {
 pub struct LinkArgs {
     /// The person's name or email address, for the audit log
     pub name: String,
-    /// The person's role
-    #[arg(long, default_value = "viewer", value_parser = ROLES)]
-    pub role: String,
+    /// The person's role; repeat it for several projects
+    #[arg(long, value_name = "ROLE[:PROJECT]", default_value = "viewer", add = super::options::role_names())]
+    pub role: Vec<ScopedRole>,
     /// Restrict the person to this project [default: all projects]
     #[arg(long, short, value_name = "NAME", add = NameKind::Projects, value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub project: Option<String>,

@@ -137,3 +137,10 @@ pub struct ProgramSource {
     #[arg(long, value_name = "HEX", requires = "from")]
     pub sha256: Vec<String>,
 }
+
+/// Completes the value of `--role`.
+pub(super) fn role_names() -> clap_complete::ArgValueCandidates {
+    clap_complete::ArgValueCandidates::new(|| {
+        Vec::from(["admin", "deployer", "viewer"].map(clap_complete::CompletionCandidate::new))
+    })
+}

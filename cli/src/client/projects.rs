@@ -24,8 +24,14 @@ macro_rules! call {
 
 impl Client {
     /// Uploads a config or secret; returns its digest.
-    pub async fn put_blob(&self, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
-        let request = v1::PutBlobRequest { request: self.next_id(), kind: kind.into(), content, digest_only: false };
+    pub async fn put_blob(&self, project: &str, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
+        let request = v1::PutBlobRequest {
+            request: self.next_id(),
+            kind: kind.into(),
+            content,
+            digest_only: false,
+            project: project.to_owned(),
+        };
         let response = self.change("uploading a file", request, async |mut c, r| c.put_blob(r).await).await?;
         Ok(response.digest)
     }
@@ -56,7 +62,7 @@ impl Client {
 
     /// The digest a config or secret would have; nothing is stored.
     pub async fn digest(&self, kind: v1::BlobKind, content: Vec<u8>) -> Result<String, CallError> {
-        let request = v1::PutBlobRequest { request: None, kind: kind.into(), content, digest_only: true };
+        let request = v1::PutBlobRequest { kind: kind.into(), content, digest_only: true, ..Default::default() };
         Ok(self.read("requesting a file's digest", request, async |mut c, r| c.put_blob(r).await).await?.digest)
     }
 

@@ -34,6 +34,7 @@ pub mod port_forward;
 pub mod pull;
 pub mod quota;
 pub mod registry;
+mod roles;
 pub mod rollout;
 pub mod run;
 pub mod scale;

@@ -3,6 +3,7 @@
 use proto::v1;
 use serde::Serialize;
 
+use super::roles;
 use crate::args::{Format, Output};
 use crate::exit::{Exit, Failure};
 use crate::output::json::{List, to_json, to_yaml};
@@ -23,6 +24,8 @@ struct Operator {
     role: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     project: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    more_roles: Vec<String>,
     joined: Option<String>,
     token: String,
 }
@@ -35,6 +38,7 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
         state: "valid",
         role: o.role.clone(),
         project: o.project.clone(),
+        more_roles: o.more_roles.clone(),
         joined: rfc3339(o.enrolled_at_unix_ms),
         token: o.token.clone(),
     };
@@ -58,10 +62,11 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
 fn table(answer: &v1::GetIdentitiesResponse, width: Option<usize>) -> String {
     let mut table = Table::new(&["NAME", "ROLE", "PROJECT", "TOKEN", "AGE"]);
     for o in &answer.identities {
+        let [role, project] = roles::cells(&o.role, &o.project, &o.more_roles);
         table.row(vec![
             Cell::from(o.name.as_str()),
-            Cell::from(o.role.as_str()),
-            Cell::from(o.project.as_str()),
+            Cell::from(role),
+            Cell::from(project),
             Cell::from(o.token.as_str()),
             Cell::from(age_since(answer.at_unix_ms, o.enrolled_at_unix_ms)),
         ]);

@@ -6,7 +6,8 @@ use proto::command;
 use proto::v1;
 use serde::Serialize;
 
-use crate::args::{Format, Joining, OperatorRole, Output, TokenCreateArgs};
+use super::roles::{self, RoleFields};
+use crate::args::{Format, Joining, Output, TokenCreateArgs};
 use crate::exit::{Exit, Failure};
 use crate::founder;
 use crate::output::json::{List, to_json, to_yaml};
@@ -16,14 +17,13 @@ use crate::session::Session;
 use crate::time::{age, age_since, rfc3339};
 
 pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exit, Failure> {
-    let role = match (args.kind, args.role) {
-        (Joining::Agent | Joining::Server, Some(_)) => {
+    let RoleFields { role, project, more_roles } = roles::fields(&args.role, args.project.as_deref())?;
+    let role = match args.kind {
+        Joining::Agent | Joining::Server if !role.is_empty() => {
             return Err(Failure::usage("only tokens for operators and programs have a role; remove --role"));
         }
-        (Joining::Agent | Joining::Server | Joining::Program, None) => "",
-        (_, None | Some(OperatorRole::Viewer)) => "viewer",
-        (_, Some(OperatorRole::Deployer)) => "deployer",
-        (_, Some(OperatorRole::Admin)) => "admin",
+        Joining::Operator if role.is_empty() => "viewer",
+        _ => role.as_str(),
     };
     let kind = match args.kind {
         Joining::Agent => "agent",
@@ -37,11 +37,15 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         uses: args.uses,
         valid_ms: u64::try_from(args.expires.unwrap_or(usual).as_millis()).unwrap_or(u64::MAX),
         role: role.to_owned(),
-        project: args.project.clone().unwrap_or_default(),
+        project,
+        more_roles,
         name: args.name.clone().unwrap_or_default(),
     };
     let valid = age(asked.valid_ms);
     let client = session.client().await?;
+    if args.role.len() > 1 {
+        roles::check_servers(&client, "several roles").await?;
+    }
     let made = client.create_token(founder::name_first_admin(&session.env, &client, asked).await?).await?;
     session.terminal.line(&made.token)?;
     if let Some(file) = &args.ca_file {
@@ -119,6 +123,8 @@ struct Token {
     role: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     project: String,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    more_roles: Vec<String>,
     #[serde(skip_serializing_if = "String::is_empty")]
     operator: String,
     uses: u32,
@@ -135,6 +141,7 @@ impl From<&v1::Token> for Token {
             kind: t.kind.clone(),
             role: t.role.clone(),
             project: t.project.clone(),
+            more_roles: t.more_roles.clone(),
             operator: t.name.clone(),
             uses: t.uses,
             used: t.used,
@@ -164,12 +171,13 @@ fn table(answer: &v1::GetTokensResponse, width: Option<usize>) -> String {
     let mut table = Table::new(&["ID", "FOR", "STATE", "ROLE", "PROJECT", "NAME", "USED", "EXPIRES", "AGE"]);
     for t in &answer.tokens {
         let left = t.expires_at_unix_ms.saturating_sub(answer.at_unix_ms);
+        let [role, project] = roles::cells(&t.role, &t.project, &t.more_roles);
         table.row(vec![
             Cell::from(t.id.as_str()),
             Cell::from(t.kind.as_str()),
             Cell::state(&t.state),
-            Cell::from(t.role.as_str()),
-            Cell::from(t.project.as_str()),
+            Cell::from(role),
+            Cell::from(project),
             Cell::from(t.name.as_str()),
             Cell::from(format!("{}/{}", t.used, t.uses)),
             Cell::from(if left == 0 { String::new() } else { format!("in {}", age(left)) }),

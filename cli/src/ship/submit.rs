@@ -278,7 +278,7 @@ async fn with_digests(shipment: Shipment<'_>, loaded: &Loaded, mut digests: Dige
     for blob in &loaded.blobs {
         let (kind, content) = (v1::BlobKind::from(&blob.kind), blob.content.to_vec());
         let digest = match purpose {
-            Purpose::Apply => client.put_blob(kind, content).await,
+            Purpose::Apply => client.put_blob(shipment.cluster.project.as_str(), kind, content).await,
             Purpose::Plan => client.digest(kind, content).await,
         };
         digests.insert((blob.kind, blob.name.clone()), BlobDigest(digest.map_err(|e| locate(e, loaded))?));

@@ -25,9 +25,9 @@ use super::model::{
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONSOLE, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
-    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
-    RELEASE_SOURCES, SCALING, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
+    INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES,
+    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -299,6 +299,7 @@ impl Command {
                 NODE_REMOVAL
             }
             Command::ChangeLifecycle { .. } | Command::Run { .. } => LIFECYCLE,
+            Command::PutToken { token } if token.grant.has_several_roles() => SEVERAL_ROLES,
             Command::PutToken { token: Token { grant: Grant::Program { .. }, .. } } => PROGRAM_TOKENS,
             Command::SettleImage { .. } => IMAGES,
             // It leaves one server, and so raises the version itself.
@@ -310,7 +311,7 @@ impl Command {
                 POOLS
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
-            Command::ChangeConsole { .. } => CONSOLE,
+            Command::ChangeConsole { change } => change.version(),
             Command::StepLoad { steps } if steps.iter().any(|(_, step)| matches!(step, LoadStep::Errors(_))) => {
                 INCIDENTS
             }

@@ -31,9 +31,12 @@ fn unknown() -> Status {
 
 /// Who has this token. Checks neither secret nor expiry: the server that was shown the token does.
 pub(super) fn holder(token: u64, state: &State) -> Result<Caller, Status> {
-    match state.token(token).map(|token| token.grant.clone()) {
-        Some(Grant::Program { name, role, project }) => Ok(Caller::Program { token, name, role, project }),
-        Some(Grant::ConsoleSession { user, .. }) => Ok(Caller::Console { token, user }),
+    let grant = &state.token(token).ok_or_else(unknown)?.grant;
+    match grant {
+        Grant::Program { name, .. } => Ok(Caller::Program { token, name: name.clone(), roles: grant.roles() }),
+        Grant::ConsoleSession { user, .. } => {
+            Ok(Caller::Console { token, name: user.name.clone(), roles: user.roles() })
+        }
         _ => Err(unknown()),
     }
 }

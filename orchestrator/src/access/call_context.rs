@@ -2,6 +2,7 @@
 //!
 //! `Gate` adds it to each request's extensions, so handlers can recheck permissions. Never waits for the Raft log.
 
+use proto::id::ProjectName;
 use proto::identity::Subject;
 use proto::limits::AUDIT_TEXT_MAX;
 use proto::peer::peer_cert::{self, PeerCert};
@@ -14,7 +15,7 @@ use tonic::{Request, Status};
 use super::authenticator::Authenticator;
 use super::bearer::Bearer;
 use super::refusals::Refusals;
-use super::{Caller, delegation, rights};
+use super::{Caller, ProjectSet, delegation, rights};
 use crate::engine::ISOLATION;
 use crate::engine::model::{Asker, AuditNote};
 use crate::listener::TlsPeer;
@@ -27,6 +28,8 @@ pub struct CallContext {
     /// The gRPC method path.
     path: String,
     caller: Caller,
+    /// The project that the request names, if the caller may make this call in several, but not in all.
+    named_project: Option<ProjectName>,
     /// Counts instead of the certificate.
     bearer: Option<Bearer>,
     certificate: Option<Arc<PeerCert>>,
@@ -93,7 +96,17 @@ impl CallContext {
         }
         let from = on_behalf_of.as_ref().map_or_else(|| origin(request.extensions()), |asker| asker.from.clone());
         let (authenticator, refusals) = (authenticator.clone(), refusals.clone());
-        Ok(CallContext { authenticator, refusals, path, caller, bearer, certificate, on_behalf_of, from })
+        Ok(CallContext {
+            authenticator,
+            refusals,
+            path,
+            caller,
+            named_project: None,
+            bearer,
+            certificate,
+            on_behalf_of,
+            from,
+        })
     }
 
     /// The context that `Gate` stored in the request's extensions.
@@ -120,6 +133,32 @@ impl CallContext {
         &self.caller
     }
 
+    /// The projects in which the caller may make this call. If `asked` is not empty, only that one of them.
+    pub fn projects(&self, asked: &str) -> ProjectSet {
+        match rights::projects_for(&self.caller, &self.path) {
+            allowed if asked.is_empty() => allowed,
+            allowed => ProjectSet::Only(allowed.has(asked).then(|| asked.to_owned()).into_iter().collect()),
+        }
+    }
+
+    /// Whether the caller may make this call only in some projects.
+    pub fn is_restricted(&self) -> bool {
+        !self.projects("").is_all()
+    }
+
+    pub(super) fn within(&self, project: ProjectName) -> CallContext {
+        CallContext { named_project: Some(project), ..self.clone() }
+    }
+
+    /// The project that a restricted caller acts as. It is one of the caller's even if the request names none, because
+    /// the engine takes `None` for an unrestricted caller.
+    fn acting_project(&self) -> Option<ProjectName> {
+        self.named_project.clone().or_else(|| match self.projects("") {
+            ProjectSet::All => None,
+            ProjectSet::Only(names) => names.first()?.parse().ok(),
+        })
+    }
+
     /// Whether the caller used its own certificate or token. The forwarding server rechecks forwarded streams.
     pub(super) fn is_direct(&self) -> bool {
         (self.certificate.is_some() || self.bearer.is_some()) && self.on_behalf_of.is_none()
@@ -135,9 +174,9 @@ impl CallContext {
         Asker { who: self.caller.to_string(), from: self.from.clone(), project: None }
     }
 
-    /// The caller as stored with a command, which the engine holds to the caller's project.
+    /// The caller as stored with a command, which the engine holds to the project that the caller acts as.
     pub fn author(&self, state_version: u32) -> Asker {
-        Asker { project: self.caller.project().filter(|_| state_version >= ISOLATION).cloned(), ..self.asker() }
+        Asker { project: self.acting_project().filter(|_| state_version >= ISOLATION), ..self.asker() }
     }
 
     /// The caller as sent along with a forwarded call.
@@ -147,7 +186,7 @@ impl CallContext {
 
     /// The caller, method and project scope, sent with a forwarded command so that the leader can authorize it.
     pub fn requester(&self) -> Requester {
-        let project = self.caller.project().cloned();
+        let project = self.acting_project();
         Requester { who: self.caller.for_servers(), call: self.name().to_owned(), project }
     }
 

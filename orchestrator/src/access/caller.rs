@@ -1,14 +1,14 @@
 //! The authenticated identity of a caller.
 
-use proto::id::{NodeId, ProjectName, ServerId};
+use proto::id::{NodeId, ServerId};
 use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::peer::peer_cert::PeerCert;
 use proto::revision::Wall;
+use proto::roles::Roles;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use super::hears;
-use crate::engine::model::ConsoleUser;
 use crate::engine::{Rejection, State};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,21 +19,19 @@ pub enum Caller {
     Agent(NodeId),
     Operator {
         name: OperatorName,
-        role: OperatorRole,
-        /// If set, the operator is restricted to this project.
-        project: Option<ProjectName>,
+        roles: Roles,
     },
     /// Somebody with a bearer token. Without a role it reads only the metrics.
     Program {
         token: u64,
         name: OperatorName,
-        role: Option<OperatorRole>,
-        project: Option<ProjectName>,
+        roles: Roles,
     },
     /// Somebody who has signed in to the published console.
     Console {
         token: u64,
-        user: ConsoleUser,
+        name: String,
+        roles: Roles,
     },
     Nobody,
 }
@@ -120,27 +118,22 @@ impl Caller {
         }
     }
 
-    pub fn role(&self) -> Option<OperatorRole> {
+    /// Empty unless the caller is a person or a program.
+    pub fn roles(&self) -> &Roles {
+        static NONE: Roles = Roles(Vec::new());
         match self {
-            Caller::Operator { role, .. } => Some(*role),
-            Caller::Program { role, .. } => *role,
-            Caller::Console { user, .. } => Some(user.role),
-            _ => None,
+            Caller::Operator { roles, .. } | Caller::Program { roles, .. } | Caller::Console { roles, .. } => roles,
+            _ => &NONE,
         }
     }
 
     pub fn is_admin(&self) -> bool {
-        *self == Caller::Local || self.role() == Some(OperatorRole::Admin) && self.project().is_none()
+        *self == Caller::Local || self.roles().in_all_projects() == Some(OperatorRole::Admin)
     }
 
-    /// The project the caller is restricted to, if any.
-    pub fn project(&self) -> Option<&ProjectName> {
-        match self {
-            Caller::Operator { role: OperatorRole::Deployer | OperatorRole::Viewer, project, .. } => project.as_ref(),
-            Caller::Program { project, .. } => project.as_ref(),
-            Caller::Console { user, .. } => user.project.as_ref(),
-            _ => None,
-        }
+    /// Whether the caller may change the project, and so may see the values that are hidden from its viewers.
+    pub fn deploys(&self, project: &str) -> bool {
+        self.is_admin() || self.roles().in_project(project) == Some(OperatorRole::Deployer)
     }
 }
 
@@ -152,7 +145,7 @@ impl std::fmt::Display for Caller {
             Caller::Agent(id) => write!(f, "agent/{id}"),
             Caller::Operator { name, .. } => write!(f, "operator/{name}"),
             Caller::Program { name, .. } => write!(f, "program/{name}"),
-            Caller::Console { user, .. } => write!(f, "console/{}", user.name),
+            Caller::Console { name, .. } => write!(f, "console/{name}"),
             Caller::Nobody => f.write_str("a caller without a certificate"),
         }
     }

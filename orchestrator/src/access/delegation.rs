@@ -57,8 +57,11 @@ pub(super) fn caller(asker: &Asker, state: &State) -> Result<Caller, Status> {
 pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardError> {
     let asker = Asker { who: requester.who.clone(), from: String::new(), project: None };
     let authorized = caller(&asker, state).and_then(|caller| {
-        rights::allow(&caller, &format!("/wherry.v1.Control/{}", requester.call))?;
-        match caller.project() == requester.project.as_ref() {
+        let call = format!("/wherry.v1.Control/{}", requester.call);
+        rights::allow(&caller, &call)?;
+        match rights::projects_for(&caller, &call)
+            .has(requester.project.as_ref().map_or("", |project| project.as_str()))
+        {
             true => Ok(()),
             false => Err(Status::permission_denied(format!(
                 "the access rights of {caller} have changed; send the request again"
@@ -81,8 +84,8 @@ impl Caller {
     pub(super) fn known(subject: &Subject, grant: &Grant) -> Result<Caller, Status> {
         match (subject, grant) {
             (Subject::Agent(node), Grant::Agent) => Ok(Caller::Agent(*node)),
-            (Subject::Operator(name), Grant::Operator { role, project, .. }) => {
-                Ok(Caller::Operator { name: name.clone(), role: *role, project: project.clone() })
+            (Subject::Operator(name), Grant::Operator { .. }) => {
+                Ok(Caller::Operator { name: name.clone(), roles: grant.roles() })
             }
             _ => Err(Status::unauthenticated(format!(
                 "{subject} has not joined the cluster as a node or operator; ask an admin for a join token"
@@ -120,7 +123,7 @@ mod tests {
         said(&mut state, Command::Bootstrap { cluster: ClusterId(7), ranges: Ranges::default() });
         said(&mut state, Command::RaiseVersion { to: crate::engine::STATE_VERSION });
         let project = project.map(|p| p.parse().expect("a name"));
-        let grant = Grant::Operator { role, project, name: name.parse().expect("a name") };
+        let grant = Grant::Operator { role, project, name: name.parse().expect("a name"), more_roles: Vec::new() };
         let hash = "0".repeat(64);
         let token =
             Token { id: 1, hash: hash.clone(), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(u64::MAX) };

@@ -1,6 +1,6 @@
 //! The table of all gRPC calls: who may make each, which server answers it, and which project its request targets.
 //!
-//! Pure. `Own` depends on the message: it must target the agent's own node or the restricted operator's own project.
+//! Pure. `Own` depends on the message: it must target the agent's own node, or a project in which the caller has that role.
 
 use proto::identity::OperatorRole;
 use proto::streams::Action;
@@ -8,7 +8,7 @@ use proto::v1;
 use std::collections::BTreeSet;
 use tonic::Status;
 
-use super::Caller;
+use super::{Caller, ProjectSet};
 
 /// May a kind of caller make a call?
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,8 +39,12 @@ pub enum About<'a> {
     Nothing,
     One(&'a str),
     Several(Vec<&'a str>),
-    /// One project, or all if empty. An empty filter is narrowed to a restricted caller's own project.
+    /// One project, or all if empty. An empty filter is narrowed to a restricted caller's own project; a caller
+    /// with several must name one.
     Filter(&'a mut String),
+    /// Like `Filter`, but it stays empty for a caller with several projects. The answer must be limited to
+    /// `CallContext::projects`.
+    List(&'a mut String),
 }
 
 /// An operator API request that can name the projects it targets.
@@ -48,7 +52,7 @@ pub trait ScopedRequest {
     fn about(&mut self) -> About<'_>;
 }
 
-use About::{Filter, Nothing, One, Several};
+use About::{Filter, List, Nothing, One, Several};
 use Right::{No, Own, Yes};
 
 #[derive(Debug, Clone, Copy)]
@@ -106,7 +110,7 @@ calls! {
     }
     "wherry.v1.Control" {
         GetVersion           No  No  Yes Yes Yes No  Leader       GetVersionRequest       |_| Nothing;
-        PutBlob              No  No  Yes Yes No  No  Leader       PutBlobRequest          |_| Nothing;
+        PutBlob              No  No  Yes Yes No  No  Leader       PutBlobRequest          |r| if r.digest_only { Nothing } else { Filter(&mut r.project) };
         ApplyProject         No  No  Yes Own No  No  Command      ApplyProjectRequest     |r| project(r.project.as_ref());
         PlanProject          No  No  Yes Own No  No  Leader;
         ResolveImages        No  No  Yes Own No  No  Leader       ResolveImagesRequest    |r| project(r.project.as_ref());
@@ -116,9 +120,9 @@ calls! {
         SteerRollout         No  No  Yes Own No  No  Leader       SteerRolloutRequest     |r| service(r.service.as_ref());
         UndoProject          No  No  Yes Own No  No  Leader       UndoProjectRequest      |r| One(&r.project);
         GetHistory           No  No  Yes Own Own No  Leader       GetHistoryRequest       |r| service(r.service.as_ref());
-        GetSnapshot          No  No  Yes Own Own No  Leader       GetSnapshotRequest      |r| Filter(&mut r.project);
+        GetSnapshot          No  No  Yes Own Own No  Leader       GetSnapshotRequest      |r| List(&mut r.project);
         WatchSnapshot        No  No  Yes Own Own No  LeaderWatch;
-        WatchEvents          No  No  Yes Own Own No  LeaderWatch  WatchEventsRequest      |r| Filter(&mut r.project);
+        WatchEvents          No  No  Yes Own Own No  LeaderWatch  WatchEventsRequest      |r| List(&mut r.project);
         Why                  No  No  Yes Own Own No  Leader       WhyRequest              |r| question(r);
         Logs                 No  No  Yes Own Own No  LeaderWatch  LogsRequest             |r| log_targets(r);
         CreateToken          No  No  Yes No  No  No  Leader       CreateTokenRequest      |_| Nothing;
@@ -152,7 +156,7 @@ calls! {
         Build                No  No  Yes Own No  No  LeaderStream;
     }
     "wherry.v1.Projects" {
-        GetSettings          No  No  Yes Own No  No  Leader       GetSettingsRequest      |r| Filter(&mut r.project);
+        GetSettings          No  No  Yes Own No  No  Leader       GetSettingsRequest      |r| List(&mut r.project);
         GetDeployment        No  No  Yes Own No  No  Leader       GetDeploymentRequest    |r| One(&r.project);
         CheckHostPaths       No  No  Yes Own No  No  Leader       CheckHostPathsRequest   |r| project(r.project.as_ref());
         SetPermissions       No  No  Yes No  No  No  Leader       SetPermissionsRequest   |r| One(&r.project);
@@ -168,15 +172,15 @@ calls! {
         PullImage            No  No  Yes Own No  No  Leader       PullImageRequest        |r| One(&r.project);
     }
     "wherry.v1.Alerts" {
-        GetAlerts            No  No  Yes Own Own No  Leader       GetAlertsRequest        |r| Filter(&mut r.project);
-        GetChannels          No  No  Yes Own Own No  Leader       GetChannelsRequest      |r| Filter(&mut r.project);
+        GetAlerts            No  No  Yes Own Own No  Leader       GetAlertsRequest        |r| List(&mut r.project);
+        GetChannels          No  No  Yes Own Own No  Leader       GetChannelsRequest      |r| List(&mut r.project);
         PutChannel           No  No  Yes No  No  No  Leader       PutChannelRequest       |_| Nothing;
         RemoveChannel        No  No  Yes No  No  No  Leader       RemoveChannelRequest    |_| Nothing;
         TestChannel          No  No  Yes No  No  No  Leader       TestChannelRequest      |_| Nothing;
         Silence              No  No  Yes Own No  No  Leader       SilenceRequest          |r| One(r.subject.split('/').next().unwrap_or_default());
     }
     "wherry.v1.Exports" {
-        GetExports           No  No  Yes Own Own No  Leader       GetExportsRequest       |r| Filter(&mut r.project);
+        GetExports           No  No  Yes Own Own No  Leader       GetExportsRequest       |r| List(&mut r.project);
         PutExport            No  No  Yes No  No  No  Leader       PutExportRequest        |_| Nothing;
         RemoveExport         No  No  Yes No  No  No  Leader       RemoveExportRequest     |_| Nothing;
     }
@@ -186,9 +190,9 @@ calls! {
         PutBackupTarget      No  No  Yes No  No  No  LeaderWatch  PutBackupTargetRequest  |_| Nothing;
         RemoveBackupTarget   No  No  Yes No  No  No  Leader       RemoveBackupTargetRequest |_| Nothing;
         GetBackupTargets     No  No  Yes No  No  No  Leader       GetBackupTargetsRequest |_| Nothing;
-        ListBackups          No  No  Yes Own Own No  Leader       ListBackupsRequest      |r| Filter(&mut r.project);
-        RunBackup            No  No  Yes Own No  No  LeaderWatch  RunBackupRequest        |r| Filter(&mut r.project);
-        TestBackups          No  No  Yes Own No  No  LeaderWatch  TestBackupsRequest      |r| Filter(&mut r.project);
+        ListBackups          No  No  Yes Own Own No  Leader       ListBackupsRequest      |r| List(&mut r.project);
+        RunBackup            No  No  Yes Own No  No  LeaderWatch  RunBackupRequest        |r| List(&mut r.project);
+        TestBackups          No  No  Yes Own No  No  LeaderWatch  TestBackupsRequest      |r| List(&mut r.project);
         RestoreBackup        No  No  Yes No  No  No  LeaderWatch  RestoreBackupRequest    |_| Nothing;
         VerifyBackups        No  No  Yes No  No  No  LeaderWatch  VerifyBackupsRequest    |_| Nothing;
         AdoptBackups         No  No  Yes No  No  No  Leader       AdoptBackupsRequest     |_| Nothing;
@@ -196,22 +200,22 @@ calls! {
     "wherry.v1.Services" {
         ChangeLifecycle      No  No  Yes Own No  No  Leader       ChangeLifecycleRequest  |r| One(&r.project);
         Run                  No  No  Yes Own No  No  Leader       RunRequest              |r| service(r.service.as_ref());
-        GetGateway           No  No  Yes Own Own No  Leader       GetGatewayRequest       |r| Filter(&mut r.project);
+        GetGateway           No  No  Yes Own Own No  Leader       GetGatewayRequest       |r| List(&mut r.project);
         ConfigureGateway     No  No  Yes No  No  No  Leader       ConfigureGatewayRequest |_| Nothing;
         PutMiddlewares       No  No  Yes No  No  No  Leader       PutMiddlewaresRequest   |_| Nothing;
         RemoveMiddlewares    No  No  Yes No  No  No  Leader       RemoveMiddlewaresRequest |_| Nothing;
         GetContainer         No  No  Yes Own Own No  Leader       GetContainerRequest     |r| service(r.service.as_ref());
     }
     "wherry.v1.History" {
-        GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| Filter(&mut r.project);
+        GetUsage             No  No  Yes Own Own No  Leader       GetUsageRequest         |r| List(&mut r.project);
         GetPreviousLogs      No  No  Yes Own Own No  Leader       GetPreviousLogsRequest  |r| projects(&r.targets);
-        ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| Filter(&mut r.project);
+        ListVolumes          No  No  Yes Own Own No  Leader       ListVolumesRequest      |r| List(&mut r.project);
         CheckHosts           No  No  Yes No  No  No  Leader       CheckHostsRequest       |_| Nothing;
         PreviewUndo          No  No  Yes Own Own No  Leader       PreviewUndoRequest      |r| One(&r.project);
     }
     "wherry.v1.Console" {
         GetCaller            No  No  Yes Yes Yes No  Here         GetCallerRequest        |_| Nothing;
-        GetReleases          No  No  Yes Own Own No  Leader       GetReleasesRequest      |r| Filter(&mut r.project);
+        GetReleases          No  No  Yes Own Own No  Leader       GetReleasesRequest      |r| List(&mut r.project);
         OpenTerminal         No  No  Yes Own No  No  LeaderWatch  OpenTerminalRequest     |r| service(r.service.as_ref());
         WriteTerminal        No  No  Yes Own No  No  Leader       WriteTerminalRequest    |_| Nothing;
         GetPublication       No  No  Yes No  No  No  Leader       GetPublicationRequest   |_| Nothing;
@@ -321,7 +325,27 @@ pub fn route(call: &str) -> CallRoute {
     row(call).map_or(CallRoute::Here, |row| row.route)
 }
 
-/// Looks up the caller's permission for a call.
+impl Row {
+    pub fn of_role(&self, role: OperatorRole) -> Right {
+        match role {
+            OperatorRole::Admin => self.admin,
+            OperatorRole::Deployer => self.deployer,
+            OperatorRole::Viewer => self.viewer,
+        }
+    }
+}
+
+/// The projects in which a caller may make a call that `allow` has let through.
+pub fn projects_for(caller: &Caller, call: &str) -> ProjectSet {
+    let (roles, row) = (caller.roles(), row(call));
+    let suffices = |role: OperatorRole| row.is_some_and(|row| row.of_role(role) != No);
+    if roles.0.is_empty() || roles.in_all_projects().is_some_and(suffices) {
+        return ProjectSet::All;
+    }
+    ProjectSet::Only(roles.0.iter().filter(|one| suffices(one.role)).map(|one| one.project_name().to_owned()).collect())
+}
+
+/// Looks up the caller's permission for a call, in the project where the caller may do most.
 pub fn right(caller: &Caller, call: &str) -> Right {
     let Some(row) = row(call) else { return No };
     match caller {
@@ -330,13 +354,14 @@ pub fn right(caller: &Caller, call: &str) -> Right {
         Caller::Local => Yes,
         Caller::Server(_) => row.server,
         Caller::Agent(_) => row.agent,
-        Caller::Program { project: None, .. } if call.starts_with(METRICS) => Yes,
-        Caller::Operator { .. } | Caller::Program { .. } | Caller::Console { .. } => match caller.role() {
-            Some(OperatorRole::Admin) => row.admin,
-            Some(OperatorRole::Deployer) => row.deployer,
-            Some(OperatorRole::Viewer) => row.viewer,
-            None => No,
-        },
+        Caller::Program { roles, .. }
+            if call.starts_with(METRICS) && (roles.0.is_empty() || roles.in_all_projects().is_some()) =>
+        {
+            Yes
+        }
+        Caller::Operator { .. } | Caller::Program { .. } | Caller::Console { .. } => {
+            caller.roles().strongest().map_or(No, |role| row.of_role(role))
+        }
         Caller::Nobody => row.nobody,
     }
 }
@@ -354,10 +379,10 @@ pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
         _ if call.starts_with(METRICS) => {
             Status::permission_denied("reading metrics requires a program token that was created without --project")
         }
-        Caller::Program { role: None, .. } => Status::permission_denied(format!(
+        Caller::Program { roles, .. } if roles.0.is_empty() => Status::permission_denied(format!(
             "{caller} may only read the metrics; for other requests, create a token with --role"
         )),
-        _ if let Some(role) = caller.role() => {
+        _ if let Some(role) = caller.roles().strongest() => {
             let role = role.as_str();
             Status::permission_denied(format!(
                 "{caller} is a {role}, and a {role} may not call {name} in the API; ask an admin for a role \

@@ -1,7 +1,8 @@
-//! Enforces the project restriction of callers that are limited to one project.
+//! Checks the caller's role in each project that a request names.
 //!
 //! Every operator API call goes through `admit`, so a request type with no scope in `rights` does not compile.
 
+use proto::id::ProjectName;
 use std::sync::Arc;
 use tonic::{Request, Status};
 
@@ -11,7 +12,9 @@ use super::rights::{About, ScopedRequest};
 /// Like `admit`, but also returns the call's context, which a change needs for the audit log.
 pub fn admit_change<T: ScopedRequest>(request: Request<T>) -> Result<(Arc<CallContext>, T), Status> {
     let call = CallContext::of(request.extensions())?;
-    confined(&call, request.into_inner()).map(|message| (call, message))
+    let mut message = request.into_inner();
+    let within = confine(&call, message.about())?.map(|project| Arc::new(call.within(project)));
+    Ok((within.unwrap_or(call), message))
 }
 
 /// Unwraps a request, denying it if a restricted caller targets another project.
@@ -20,28 +23,57 @@ pub fn admit<T: ScopedRequest>(request: Request<T>) -> Result<T, Status> {
 }
 
 /// Authorizes one change from a stream as if it were a new call of `path`.
-pub fn admit_part<T: ScopedRequest>(whole: &CallContext, path: &str, message: T) -> Result<(CallContext, T), Status> {
+pub fn admit_part<T: ScopedRequest>(
+    whole: &CallContext,
+    path: &str,
+    mut message: T,
+) -> Result<(CallContext, T), Status> {
     let call = whole.part(path);
     call.still().map_err(|why| call.refused("", String::new(), why))?;
-    confined(&call, message).map(|message| (call, message))
+    let within = confine(&call, message.about())?.map(|project| call.within(project));
+    Ok((within.unwrap_or(call), message))
 }
 
-fn confined<T: ScopedRequest>(call: &CallContext, mut message: T) -> Result<T, Status> {
-    let caller = call.caller();
-    let Some(own) = caller.project() else { return Ok(message) };
-    let refused = || Status::permission_denied(format!("{caller} may only see and change project {own}; ask an admin"));
-    match message.about() {
-        About::Nothing => {}
-        About::Filter(project) if project.is_empty() => *project = own.to_string(),
-        About::Filter(project) if project == own.as_str() => {}
-        About::One(project) if project == own.as_str() => {}
-        About::Filter(other) => return Err(call.refused(other, String::new(), refused())),
-        About::One(other) => return Err(call.refused(other, String::new(), refused())),
-        About::Several(all) => {
-            if let Some(other) = all.into_iter().find(|project| *project != own.as_str()) {
-                return Err(call.refused(other, String::new(), refused()));
-            }
-        }
+/// Returns the project that a caller with several acts as.
+fn confine(call: &CallContext, about: About<'_>) -> Result<Option<ProjectName>, Status> {
+    let allowed = call.projects("");
+    if allowed.is_all() {
+        return Ok(None);
     }
-    Ok(message)
+    let own = allowed.filters();
+    let named = match about {
+        About::Filter(project) | About::List(project) if !project.is_empty() => vec![project.as_str()],
+        About::Filter(project) | About::List(project) if own.len() == 1 => {
+            project.push_str(own[0]);
+            Vec::new()
+        }
+        About::Filter(_) => {
+            return Err(Status::invalid_argument(format!(
+                "{} has roles in several projects, so {} must name one of them; set `project` in the request, or \
+                 upgrade ctl",
+                call.caller(),
+                call.name()
+            )));
+        }
+        About::Nothing | About::List(_) => Vec::new(),
+        About::One(project) => vec![project],
+        About::Several(all) => all,
+    };
+    match named.iter().find(|project| !allowed.has(project)) {
+        Some(other) => Err(call.refused(other, String::new(), denial(call, other))),
+        None => Ok(named.last().filter(|_| own.len() > 1).and_then(|project| project.parse().ok())),
+    }
+}
+
+fn denial(call: &CallContext, project: &str) -> Status {
+    let (caller, name) = (call.caller(), call.name());
+    let roles = caller.roles();
+    Status::permission_denied(match (roles.0.as_slice(), roles.in_project(project).map(|role| role.as_str())) {
+        ([only], _) => format!("{caller} may only see and change project {}; ask an admin", only.project_name()),
+        (_, Some(role)) if !project.is_empty() => format!(
+            "{caller} is a {role} of project {project:.80}, and a {role} may not call {name} in the API; ask an admin \
+             for a role that allows this"
+        ),
+        _ => format!("the roles of {caller} ({roles}) do not allow this; ask an admin"),
+    })
 }

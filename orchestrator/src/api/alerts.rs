@@ -12,9 +12,9 @@ use proto::v1::alerts_server::Alerts;
 use tonic::{Request, Response, Status};
 
 use super::changes::{changed, invalid};
-use super::refusal::wrong_field;
+use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api, incidents};
-use crate::access::{admit, admit_change};
+use crate::access::{ProjectSet, admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
 use crate::engine::explain::alerts::{conditions, is_ending, state_of};
 use crate::engine::model::{Alert, AlertChange, AlertChannel};
@@ -27,27 +27,25 @@ const SILENCE_MAX_MS: u64 = 366 * 86_400_000;
 #[tonic::async_trait]
 impl Alerts for Api {
     async fn get_alerts(&self, request: Request<v1::GetAlertsRequest>) -> Answer<v1::GetAlertsResponse> {
-        let request = admit(request)?;
+        let (call, request) = admit_change(request)?;
         let project = project(&request.project)?;
+        let projects = call.projects(&request.project);
         self.read_barrier().await?;
         let (state, now) = (self.present(), self.clock.wall());
-        let is_own =
-            |subject: &str| project.as_ref().is_none_or(|own| ["", own.as_str()].contains(&project_of(subject)));
+        let is_own = |subject: &str| project_of(subject).is_empty() || projects.has(project_of(subject));
         let silences = state.alerts().silences.iter().filter(|(subject, until)| **until > now && is_own(subject));
         Ok(Response::new(v1::GetAlertsResponse {
-            alerts: self.alerts(&state, project.as_ref()),
+            alerts: self.alerts(&state, &projects),
             silences: silences
                 .map(|(subject, until)| v1::AlertSilence { subject: subject.clone(), until_unix_ms: until.0 })
                 .collect(),
-            failing_channels: channels(&state, project.as_ref())
-                .filter(|channel| !channel.last_error.is_empty())
-                .collect(),
+            failing_channels: channels(&state, &projects).filter(|channel| !channel.last_error.is_empty()).collect(),
             revision: state.revision().0,
             at_unix_ms: now.0,
             incidents: request
                 .incidents_since_unix_ms
                 .filter(|_| state.version() >= INCIDENTS)
-                .map(|since| incidents::since(&state, project.as_ref(), since)),
+                .map(|since| incidents::since(&state, &projects, since)),
             update_errors: project
                 .as_ref()
                 .zip(request.release)
@@ -56,10 +54,12 @@ impl Alerts for Api {
     }
 
     async fn get_channels(&self, request: Request<v1::GetChannelsRequest>) -> Answer<v1::GetChannelsResponse> {
-        let project = project(&admit(request)?.project)?;
+        let (call, request) = admit_change(request)?;
+        check_project_filter(&request.project)?;
+        let projects = call.projects(&request.project);
         self.read_barrier().await?;
         let state = self.present();
-        let (channels, revision) = (channels(&state, project.as_ref()).collect(), state.revision().0);
+        let (channels, revision) = (channels(&state, &projects).collect(), state.revision().0);
         Ok(Response::new(v1::GetChannelsResponse { channels, revision, at_unix_ms: self.clock.wall().0 }))
     }
 
@@ -152,7 +152,7 @@ impl Api {
     }
 
     /// The present conditions, and then the alerts whose all-clear is not out yet. The gravest come first.
-    pub(super) fn alerts(&self, state: &State, project: Option<&ProjectName>) -> Vec<v1::Alert> {
+    pub(super) fn alerts(&self, state: &State, projects: &ProjectSet) -> Vec<v1::Alert> {
         let moment = self.alerting().moment(state);
         let (present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
         let mut all = Vec::from_iter(
@@ -163,9 +163,17 @@ impl Api {
         all.sort_by_key(|(_, alert, _)| std::cmp::Reverse(alert.severity));
         let ending = tracked.iter().filter(|(key, _)| is_ending(state, key, &present));
         all.extend(ending.filter_map(|(key, known)| Some((key, known.fired.clone()?, AlertState::Ending))));
+        let readers = Vec::from_iter(projects.filters().into_iter().filter_map(|name| project(name).ok()));
         let view = |(key, alert, state): (&String, Arc<Alert>, AlertState)| {
             let since_unix_ms = tracked.get(key).map_or(0, |known| known.since_wall.0);
-            Some(alert_view(&*alert.for_project(project)?, state, since_unix_ms))
+            if alert.project.as_ref().is_some_and(|own| projects.has(own.as_str())) {
+                return Some(alert_view(&alert, state, since_unix_ms));
+            }
+            let parts = readers.iter().filter_map(|project| alert.for_project(project.as_ref()));
+            parts.map(|part| alert_view(&part, state, since_unix_ms)).reduce(|mut whole, part| {
+                whole.affected.extend(part.affected);
+                whole
+            })
         };
         all.into_iter().filter_map(view).collect()
     }
@@ -203,12 +211,9 @@ fn alert_view(alert: &Alert, state: AlertState, since_unix_ms: u64) -> v1::Alert
     }
 }
 
-pub(super) fn channels<'a>(
-    state: &'a State,
-    project: Option<&'a ProjectName>,
-) -> impl Iterator<Item = v1::AlertChannel> {
-    let own = state.alerts().channels.iter().filter(move |(_, c)| project.is_none() || c.project.as_ref() == project);
-    own.map(|(name, channel)| channel_view(name, channel))
+pub(super) fn channels<'a>(state: &'a State, projects: &'a ProjectSet) -> impl Iterator<Item = v1::AlertChannel> {
+    let all = state.alerts().channels.iter().map(|(name, channel)| channel_view(name, channel));
+    all.filter(move |channel| projects.has(&channel.project))
 }
 
 fn channel_view(name: &str, channel: &AlertChannel) -> v1::AlertChannel {

@@ -2,13 +2,13 @@
 //!
 //! Reads the events in State at the client's pace. No event is sent twice; evicted ones are counted as missed.
 
-use proto::id::ProjectName;
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{Api, Flow};
+use crate::access::ProjectSet;
 use crate::engine::State;
 use crate::engine::model::Event;
 
@@ -20,8 +20,13 @@ const PROGRESS_EVERY: u64 = 1_000;
 // === impl Api ===
 
 impl Api {
-    pub(super) fn open_events(&self, request: v1::WatchEventsRequest) -> Result<Flow<v1::EventBatch>, Status> {
-        let filter = Filter::of(&request)?;
+    pub(super) fn open_events(
+        &self,
+        projects: ProjectSet,
+        request: v1::WatchEventsRequest,
+    ) -> Result<Flow<v1::EventBatch>, Status> {
+        super::refusal::check_project_filter(&request.project)?;
+        let filter = Filter { projects, subject: request.subject.clone() };
         let state = self.present();
         if let Some(after) = request.after.filter(|after| *after > state.events_made()) {
             let message =
@@ -37,24 +42,15 @@ impl Api {
 }
 
 struct Filter {
-    project: Option<ProjectName>,
+    projects: ProjectSet,
     subject: String,
 }
 
 // === impl Filter ===
 
 impl Filter {
-    fn of(request: &v1::WatchEventsRequest) -> Result<Filter, Status> {
-        let project = match request.project.as_str() {
-            "" => None,
-            name => Some(name.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?),
-        };
-        Ok(Filter { project, subject: request.subject.clone() })
-    }
-
     fn wants(&self, state: &State, event: &Event) -> bool {
-        let of_project = |p: &ProjectName| state.project_of_event(event) == Some(p.as_str());
-        self.project.as_ref().is_none_or(of_project)
+        self.projects.has(state.project_of_event(event).unwrap_or_default())
             && (self.subject.is_empty() || about(&event.subject, &self.subject))
     }
 }

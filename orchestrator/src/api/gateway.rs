@@ -10,7 +10,7 @@ use proto::v1;
 use tonic::Status;
 
 use super::Api;
-use crate::access::CallContext;
+use crate::access::{CallContext, ProjectSet};
 use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
 use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
@@ -34,18 +34,15 @@ impl Api {
         Ok(changes)
     }
 
-    pub(super) fn gateway(&self, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
+    pub(super) fn gateway(&self, projects: &ProjectSet, request: &v1::GetGatewayRequest) -> v1::GetGatewayResponse {
         let (state, host) = (self.present(), request.host.to_ascii_lowercase());
         let mut all = AllRoutes::of(&state);
-        // The request of a caller who is restricted to a project always names that project.
-        all.hides_foreign_publishers = !request.project.is_empty();
+        all.hides_foreign_publishers = !projects.is_all();
         let owner_of =
             |name: String| routes(&state).find(|(_, route)| route.claims().contains(&name)).map(|(key, _)| key);
         let owner = wildcard_of(&host).and_then(|wildcard| owner_of(host.clone()).or_else(|| owner_of(wildcard)));
-        let asked = routes(&state).filter(|(key, _)| {
-            (request.project.is_empty() || key.project.as_str() == request.project)
-                && owner.is_none_or(|o| o.project == key.project)
-        });
+        let asked = routes(&state)
+            .filter(|(key, _)| projects.has(key.project.as_str()) && owner.is_none_or(|o| o.project == key.project));
         let statuses = asked.filter_map(|(key, route)| {
             let rule = route.rule.parse().ok().filter(|rule: &Rule| host.is_empty() || rule.may_match_host(&host))?;
             Some(self.route_status(&state, &all, key, route, &rule))
@@ -57,7 +54,7 @@ impl Api {
             settings: state.gateway().settings.entries(),
             root_certificate: root.map(|pem| String::from_utf8_lossy(&pem).into_owned()).unwrap_or_default(),
             revision: state.revision().0,
-            middlewares: named_middlewares(&state, &request.project),
+            middlewares: named_middlewares(&state, projects),
         }
     }
 
@@ -116,9 +113,8 @@ fn kinds<'a>(steps: impl IntoIterator<Item = &'a Middleware>) -> Vec<String> {
     steps.into_iter().map(|step| step.kind().to_owned()).collect()
 }
 
-fn named_middlewares(state: &State, project: &str) -> Vec<v1::NamedMiddleware> {
-    let (users, is_asked) =
-        (users_of(state), |key: &&&ServiceKey| project.is_empty() || key.project.as_str() == project);
+fn named_middlewares(state: &State, projects: &ProjectSet) -> Vec<v1::NamedMiddleware> {
+    let (users, is_asked) = (users_of(state), |key: &&&ServiceKey| projects.has(key.project.as_str()));
     let all = state.gateway().middlewares.iter().map(|(name, middleware)| {
         let expanded = state.gateway().expand(&middleware.steps);
         let members = expanded.names.iter().filter_map(|name| state.gateway().middlewares.get(*name));

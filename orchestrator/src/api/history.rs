@@ -11,7 +11,7 @@ use std::time::Duration;
 use tonic::{Request, Response};
 
 use super::{Answer, Api};
-use crate::access::admit;
+use crate::access::{admit, admit_change};
 use crate::engine::explain::host_loss;
 use crate::engine::model::Node;
 use crate::switchboard::streams::StreamError;
@@ -22,7 +22,9 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 #[tonic::async_trait]
 impl History for Api {
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
-        let request = admit(request)?;
+        let (call, request) = admit_change(request)?;
+        let projects = call.projects(&request.project);
+        let is_shown = |service: Option<&v1::ServiceKey>| service.is_none_or(|key| projects.has(&key.project));
         let (mut answers, mut all) = (self.ask_nodes(Action::Usage(request.clone())), v1::GetUsageResponse::default());
         // The agents of version 0.2.0 answer for the whole project.
         let is_asked = |series: &v1::UsageSeries| {
@@ -30,7 +32,9 @@ impl History for Api {
         };
         while let Some((node, answer)) = answers.next().await {
             let problems = match answer {
-                Ok(Output::Usage(usage)) => {
+                Ok(Output::Usage(mut usage)) => {
+                    usage.series.retain(|series| is_shown(series.service.as_ref()));
+                    usage.traffic.retain(|series| is_shown(series.service.as_ref()));
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
                     all.series.extend(usage.series.into_iter().filter(is_asked).map(named));
                     let named = |series| v1::TrafficSeries { node: node.info.id.to_string(), ..series };
@@ -46,9 +50,9 @@ impl History for Api {
     }
 
     async fn list_volumes(&self, request: Request<v1::ListVolumesRequest>) -> Answer<v1::ListVolumesResponse> {
-        let request = admit(request)?;
+        let (call, request) = admit_change(request)?;
         self.read_barrier().await?;
-        Ok(Response::new(self.volumes(request).await))
+        Ok(Response::new(self.volumes(&call.projects(&request.project), request).await))
     }
 
     async fn preview_undo(&self, request: Request<v1::PreviewUndoRequest>) -> Answer<v1::PreviewUndoResponse> {

@@ -1,8 +1,10 @@
 //! Handlers that create, list and revoke join tokens, and list and revoke enrolled identities.
 
+use proto::id::ProjectName;
 use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
+use proto::roles::{Roles, ScopedRole};
 use proto::states::TokenState;
 use proto::v1;
 use std::str::FromStr;
@@ -141,6 +143,9 @@ fn optional<T: FromStr<Err: ToString>>(field: &str, text: &str) -> Result<Option
 
 fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
     match request.kind.as_str() {
+        _ if request.role.is_empty() && !request.more_roles.is_empty() => {
+            Err(wrong("more_roles", "can be set only together with `role`"))
+        }
         "agent" | "server" if !(request.role.is_empty() && request.project.is_empty() && request.name.is_empty()) => {
             Err(wrong("kind", "agent and server tokens cannot have a role, project or name"))
         }
@@ -155,7 +160,7 @@ fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant)
 
 fn grant_with_role(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
     let name = if request.name.is_empty() { &format!("{}-{:06x}", request.kind, id >> 40) } else { &request.name };
-    let rights = both(optional("role", &request.role), optional("project", &request.project));
+    let rights = both(optional("role", &request.role), optional::<ProjectName>("project", &request.project));
     let ((role, project), name) = both(rights, name.parse::<OperatorName>().map_err(|e| wrong("name", e)))?;
     match (request.kind.as_str(), role, &project) {
         (_, Some(OperatorRole::Admin), Some(_)) => {
@@ -164,16 +169,38 @@ fn grant_with_role(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKi
         ("operator", None, _) | (_, None, Some(_)) => {
             Err(wrong("role", "is missing; specify admin, deployer or viewer"))
         }
-        ("operator", Some(role), _) => Ok((TokenKind::Operator, Grant::Operator { role, project, name })),
-        _ => Ok((TokenKind::Program, Grant::Program { name, role, project })),
+        (_, None, None) => Ok((TokenKind::Program, Grant::Program { name, role, project, more_roles: Vec::new() })),
+        (kind, Some(role), _) => {
+            let more_roles = admit_more_roles(role, project.as_ref(), &request.more_roles)?;
+            Ok(match kind {
+                "operator" => (TokenKind::Operator, Grant::Operator { role, project, name, more_roles }),
+                _ => (TokenKind::Program, Grant::Program { name, role: Some(role), project, more_roles }),
+            })
+        }
     }
+}
+
+/// The roles that a request gives in addition to `role`.
+pub(super) fn admit_more_roles(
+    role: OperatorRole,
+    project: Option<&ProjectName>,
+    given: &[String],
+) -> Result<Vec<ScopedRole>, Status> {
+    let refused = |why: String| refusal::wrong_field("more_roles", &format!("{why:.300}"), "");
+    let more: Vec<ScopedRole> = given.iter().map(|text| text.parse()).collect::<Result<_, _>>().map_err(refused)?;
+    Roles::of(role, project, &more).check().map_err(refused)?;
+    Ok(more)
+}
+
+fn more_roles_view(grant: &Grant) -> Vec<String> {
+    grant.roles().0.iter().skip(1).map(ToString::to_string).collect()
 }
 
 /// Kind, role, project and name as words; empty where there is none.
 fn words(grant: &Grant) -> [String; 4] {
     match grant {
         Grant::Agent | Grant::Node(_) => ["agent".to_owned(), String::new(), String::new(), String::new()],
-        Grant::Program { name, role, project } => [
+        Grant::Program { name, role, project, .. } => [
             "program".to_owned(),
             role.map_or("", OperatorRole::as_str).to_owned(),
             project.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -186,7 +213,7 @@ fn words(grant: &Grant) -> [String; 4] {
             user.name.clone(),
         ],
         Grant::Server => ["server".to_owned(), String::new(), String::new(), String::new()],
-        Grant::Operator { role, project, name } => [
+        Grant::Operator { role, project, name, .. } => [
             "operator".to_owned(),
             role.as_str().to_owned(),
             project.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -203,6 +230,7 @@ fn token_view(token: &Token, now: Wall) -> v1::Token {
         role,
         project,
         name,
+        more_roles: more_roles_view(&token.grant),
         uses: token.uses,
         used: token.used,
         made_at_unix_ms: token.made.0,
@@ -218,6 +246,7 @@ fn identity_view(identity: &Identity) -> v1::Identity {
         name: identity.subject.name(),
         role,
         project,
+        more_roles: more_roles_view(&identity.grant),
         enrolled_at_unix_ms: identity.enrolled.0,
         token: format!("{:016x}", identity.token),
     }

@@ -1,15 +1,15 @@
 //! The API's views of incidents, and of errors that rose during an update. Called by `alerts`.
 
-use proto::id::ProjectName;
 use proto::{command, v1};
 
+use crate::access::ProjectSet;
 use crate::engine::State;
 use crate::engine::explain::incidents;
 use crate::engine::load::UpdateErrors;
 
 /// The incidents that had not ended by that time, oldest first.
-pub(super) fn since(state: &State, project: Option<&ProjectName>, since_unix_ms: u64) -> v1::IncidentList {
-    let own = state.alerts().incidents.iter().filter(|(key, _)| project.is_none_or(|own| *own == key.project));
+pub(super) fn since(state: &State, projects: &ProjectSet, since_unix_ms: u64) -> v1::IncidentList {
+    let own = state.alerts().incidents.iter().filter(|(key, _)| projects.has(key.project.as_str()));
     let all = own.flat_map(|(key, all)| all.iter().map(move |incident| (key, incident)));
     let wanted = all.filter(|(_, incident)| incident.ended.is_none_or(|at| at.0 >= since_unix_ms));
     let mut items = Vec::from_iter(wanted.map(|(key, incident)| v1::Incident {

@@ -267,21 +267,24 @@ impl Control for Api {
         if !request.metadata().contains_key(proto::STALE) {
             self.read_barrier().await?;
         }
-        snapshot::snapshot(&self.present(), &self.views, self.servers(), &admit(request)?, self.clock.wall())
+        let (call, request) = admit_change(request)?;
+        let projects = call.projects(&request.project);
+        snapshot::snapshot(&self.present(), &self.views, self.servers(), &request, &projects, self.clock.wall())
             .map(Response::new)
     }
 
     type WatchSnapshotStream = Flow<v1::Snapshot>;
 
     async fn watch_snapshot(&self, request: Request<v1::GetSnapshotRequest>) -> Answer<Self::WatchSnapshotStream> {
-        let request = admit(request)?;
-        let api = self.clone();
+        let (call, request) = admit_change(request)?;
+        let (api, projects) = (self.clone(), call.projects(&request.project));
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
             let mut states = api.state.clone();
             loop {
                 let state = states.borrow_and_update().clone();
-                let answer = snapshot::snapshot(&state, &api.views, api.servers(), &request, api.clock.wall());
+                let answer =
+                    snapshot::snapshot(&state, &api.views, api.servers(), &request, &projects, api.clock.wall());
                 let is_over = answer.is_err();
                 if sender.send(answer).await.is_err() || is_over {
                     return;
@@ -301,7 +304,8 @@ impl Control for Api {
     type WatchEventsStream = Flow<v1::EventBatch>;
 
     async fn watch_events(&self, request: Request<v1::WatchEventsRequest>) -> Answer<Self::WatchEventsStream> {
-        self.open_events(admit(request)?).map(Response::new)
+        let (call, request) = admit_change(request)?;
+        self.open_events(call.projects(&request.project), request).map(Response::new)
     }
 
     async fn why(&self, request: Request<v1::WhyRequest>) -> Answer<v1::WhyResponse> {

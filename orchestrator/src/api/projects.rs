@@ -15,7 +15,7 @@ use super::changes::{changed, invalid};
 use super::deployment::{deployment, settings_view};
 use super::refusal::{missing, wrong_field};
 use super::{Answer, Api};
-use crate::access::{CallContext, admit, admit_change};
+use crate::access::{CallContext, ProjectSet, admit, admit_change};
 use crate::engine::model::{ArtifactKey, Quota, SettingsChange, StoredLogin};
 use crate::engine::state::SHIPPING;
 use crate::engine::{Command, State, pools};
@@ -27,9 +27,10 @@ const NAME_MAX_BYTES: usize = 255;
 #[tonic::async_trait]
 impl Projects for Api {
     async fn get_settings(&self, request: Request<v1::GetSettingsRequest>) -> Answer<v1::GetSettingsResponse> {
-        let (v1::GetSettingsRequest { project: asked, pools }, state) = (admit(request)?, self.present());
-        let pools = if pools { pools_view(&state, &asked)? } else { Vec::new() };
-        let is_asked = |project: Option<&ProjectName>| asked.is_empty() || project.is_none_or(|p| p.as_str() == asked);
+        let (call, request) = admit_change(request)?;
+        let (asked, state) = (call.projects(&request.project), self.present());
+        let pools = if request.pools { pools_view(&state, &asked)? } else { Vec::new() };
+        let is_asked = |project: Option<&ProjectName>| project.is_none_or(|p| asked.has(p.as_str()));
         let settings = state.all_settings().filter(|(project, _)| is_asked(*project));
         let settings = settings.map(|(project, settings)| settings_view(&state, project, settings)).collect();
         Ok(Response::new(v1::GetSettingsResponse { settings, revision: state.revision().0, pools }))
@@ -165,8 +166,8 @@ impl Api {
     }
 }
 
-/// For the project that is asked for; or for the sum, and then for each project.
-fn pools_view(state: &State, asked: &str) -> Result<Vec<v1::PoolUsage>, Status> {
+/// For the projects that are asked for; or for the sum, and then for each project.
+fn pools_view(state: &State, asked: &ProjectSet) -> Result<Vec<v1::PoolUsage>, Status> {
     let usage = |project: Option<&ProjectName>| {
         Pool::ALL.map(|pool| {
             let (used_bytes, limit_bytes) = match project {
@@ -177,8 +178,9 @@ fn pools_view(state: &State, asked: &str) -> Result<Vec<v1::PoolUsage>, Status> 
             v1::PoolUsage { project, pool: pool.to_string(), used_bytes, limit_bytes }
         })
     };
-    if !asked.is_empty() {
-        return Ok(usage(Some(&project(asked)?)).into());
+    if let ProjectSet::Only(names) = asked {
+        let names: Vec<ProjectName> = names.iter().map(|name| project(name)).collect::<Result<_, _>>()?;
+        return Ok(names.iter().map(Some).flat_map(usage).collect());
     }
     Ok([None].into_iter().chain(state.project_names().into_iter().map(Some)).flat_map(usage).collect())
 }

@@ -86,3 +86,11 @@ pub(super) fn not_proposed(error: &ProposeError) -> Status {
     };
     Status::new(code, error.to_string())
 }
+
+/// Checks the `project` of a list, which may be empty.
+pub(super) fn check_project_filter(name: &str) -> Result<(), Status> {
+    match name.parse::<proto::id::ProjectName>() {
+        Err(error) if !name.is_empty() => Err(wrong_field("project", &error.to_string(), "")),
+        _ => Ok(()),
+    }
+}

@@ -2,7 +2,6 @@
 
 use proto::convert::{parsed, required};
 use proto::id::ServiceKey;
-use proto::identity::OperatorRole;
 use proto::spec::{BlobKind, ContainerSpec, MountSource};
 use proto::v1;
 use proto::v1::services_server::Services;
@@ -12,7 +11,7 @@ use tonic::{Request, Response, Status};
 use super::changes::{applied, changed, invalid};
 use super::refusal::{both, missing};
 use super::{Answer, Api, spec};
-use crate::access::{admit, admit_change};
+use crate::access::admit_change;
 use crate::engine::Command;
 use crate::engine::model::gateway::GatewayChange;
 use crate::engine::model::{LifecycleAction, RunOptions};
@@ -61,7 +60,8 @@ impl Services for Api {
     }
 
     async fn get_gateway(&self, request: Request<v1::GetGatewayRequest>) -> Answer<v1::GetGatewayResponse> {
-        Ok(Response::new(self.gateway(&admit(request)?)))
+        let (call, request) = admit_change(request)?;
+        Ok(Response::new(self.gateway(&call.projects(&request.project), &request)))
     }
 
     async fn configure_gateway(&self, request: Request<v1::ConfigureGatewayRequest>) -> Answer<v1::ChangeResponse> {
@@ -88,7 +88,7 @@ impl Services for Api {
         let key: ServiceKey = required("service", request.service).map_err(invalid)?;
         let spec = self.present().service(&key).map(|service| service.spec.container.clone());
         let spec = spec.ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
-        let is_viewer = call.caller().role() == Some(OperatorRole::Viewer);
+        let is_viewer = !call.caller().deploys(key.project.as_str());
         let (mut entrypoint, mut command) =
             (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default());
         for word in entrypoint.iter_mut().chain(&mut command).filter(|_| is_viewer) {

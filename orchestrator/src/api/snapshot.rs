@@ -9,6 +9,7 @@ use tonic::Status;
 
 use super::views::Views;
 use super::volume_view::volume_view;
+use crate::access::ProjectSet;
 use crate::engine::explain::forwards_of;
 use crate::engine::model::{Node, Project, Service, Task};
 use crate::engine::placement::FreeCapacity;
@@ -19,19 +20,17 @@ use crate::engine::{State, explain};
 /// The least time between two snapshots of a watch with a `TaskFilter`.
 pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
 
-/// The whole cluster, or one project. `wall` is the current time, from which clients compute ages.
+/// The whole cluster, or some projects. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
     state: &State,
     views: &Views,
     servers: Vec<v1::Server>,
     request: &v1::GetSnapshotRequest,
+    projects: &ProjectSet,
     wall: Wall,
 ) -> Result<v1::Snapshot, Status> {
-    let project: Option<ProjectName> = match request.project.as_str() {
-        "" => None,
-        name => Some(name.parse().map_err(|e| super::refusal::wrong_field("project", &format!("{e}"), ""))?),
-    };
-    let wanted = |name: &ProjectName| project.as_ref().is_none_or(|p| p == name);
+    super::refusal::check_project_filter(&request.project)?;
+    let wanted = |name: &ProjectName| projects.has(name.as_str());
     let ledger = FreeCapacity::of(state);
     let (tasks, more_tasks) = tasks(state, &wanted, request.tasks.as_ref());
     Ok(v1::Snapshot {
@@ -52,7 +51,7 @@ pub(super) fn snapshot(
             .collect(),
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v, wall)).collect(),
         servers,
-        events: events(state, project.as_ref(), request.events),
+        events: events(state, projects, request.events),
     })
 }
 
@@ -207,8 +206,8 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
 }
 
 /// Newest first.
-fn events(state: &State, project: Option<&ProjectName>, count: u32) -> Vec<v1::Event> {
-    let is_about = |event| project.is_none_or(|own| state.project_of_event(event) == Some(own.as_str()));
+fn events(state: &State, projects: &ProjectSet, count: u32) -> Vec<v1::Event> {
+    let is_about = |event| projects.has(state.project_of_event(event).unwrap_or_default());
     let newest = state.events_after(0).rev().filter(|(_, e)| is_about(e)).take(count as usize);
     newest.map(|(number, event)| super::events::view(state, number, event)).collect()
 }

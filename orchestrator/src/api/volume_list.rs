@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Api;
 use super::volume_view::{unmanaged_view, volume_view};
+use crate::access::ProjectSet;
 use crate::engine::State;
 
 const NODES_AT_ONCE: usize = 64;
@@ -17,9 +18,13 @@ const NODES_AT_ONCE: usize = 64;
 const UNMANAGED_MAX: usize = 10_000;
 
 impl Api {
-    pub(super) async fn volumes(&self, request: v1::ListVolumesRequest) -> v1::ListVolumesResponse {
+    pub(super) async fn volumes(
+        &self,
+        projects: &ProjectSet,
+        request: v1::ListVolumesRequest,
+    ) -> v1::ListVolumesResponse {
         let state = self.present();
-        let mut response = list(&state, &request.project, self.clock.wall());
+        let mut response = list(&state, projects, &request.project, self.clock.wall());
         let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
         let is_there = |volume: &&v1::Volume| request.sizes && volume.state() != Some(VolumeState::Missing);
         for volume in response.volumes.iter().filter(is_there) {
@@ -49,8 +54,8 @@ impl Api {
     }
 }
 
-fn list(state: &State, project: &str, wall: proto::revision::Wall) -> v1::ListVolumesResponse {
-    let is_asked = |owner: &str| project.is_empty() || owner == project;
+fn list(state: &State, projects: &ProjectSet, named: &str, wall: proto::revision::Wall) -> v1::ListVolumesResponse {
+    let is_asked = |owner: &str| projects.has(owner);
     let recorded = state.volumes().filter(|volume| is_asked(volume.key.project.as_str()));
     let mut response = v1::ListVolumesResponse {
         volumes: recorded.map(|v| volume_view(state, v, wall)).collect(),
@@ -61,7 +66,7 @@ fn list(state: &State, project: &str, wall: proto::revision::Wall) -> v1::ListVo
     let tying = services.flat_map(|service| state.needs(service)).filter(|need| !need.is_path() || need.writes);
     let mounted: BTreeSet<String> = tying.map(|need| need.name).collect();
     let concerns = |name: &str, found: &Found| {
-        mounted.contains(name) || !is_path(name) && (is_asked(&found.project) || found.compose_project == project)
+        mounted.contains(name) || !is_path(name) && (is_asked(&found.project) || is_asked(&found.compose_project))
     };
     let mut room = UNMANAGED_MAX;
     for (node, inventory) in state.inventories() {
@@ -69,7 +74,7 @@ fn list(state: &State, project: &str, wall: proto::revision::Wall) -> v1::ListVo
         // A deployer must not learn about the files of a host on which no container may have them.
         let allows_paths =
             state.node(node).is_some_and(|node| node.info.features.contains(Permission::HostPaths.feature()));
-        let may_show = |name: &str| project.is_empty() || allows_paths || !is_path(name);
+        let may_show = |name: &str| projects.is_all() || allows_paths || !is_path(name);
         let is_shown = |name: &str, found| concerns(name, found) && !has_record(name) && may_show(name);
         let unmanaged = Vec::from_iter(inventory.found.iter().filter(|(name, found)| is_shown(name, found)));
         let shown = unmanaged.len().min(room);
@@ -77,13 +82,13 @@ fn list(state: &State, project: &str, wall: proto::revision::Wall) -> v1::ListVo
         response
             .volumes
             .extend(unmanaged[..shown].iter().map(|(name, found)| unmanaged_view(state, node, name, found)));
-        let more = unmanaged.len() - shown + if project.is_empty() { inventory.unlisted as usize } else { 0 };
+        let more = unmanaged.len() - shown + if projects.is_all() { inventory.unlisted as usize } else { 0 };
         if more > 0 {
             response
                 .problems
                 .push(format!("node {} has {more} more volumes that no project uses", state.node_name(node)));
         }
-        if inventory.compose_of(project).any(|container| container.retired) {
+        if inventory.compose_of(named).any(|container| container.retired) {
             response.retired_on.push(node.to_string());
         }
     }

@@ -305,7 +305,7 @@ mod tests {
         let (subject, until) = (Subject::Operator(name.clone()), Wall(now.0 + 3_600_000));
         let shown = CertificateName { cluster, subject: subject.clone(), epoch: Epoch(1), until };
         let certificate = authority.issue(&shown, &key, now).expect("issued");
-        let grant = Grant::Operator { role: OperatorRole::Admin, project: None, name };
+        let grant = Grant::Operator { role: OperatorRole::Admin, project: None, name, more_roles: Vec::new() };
         let token = Token { id: 1, hash: hash.clone(), grant, uses: 1, used: 0, made: now, expires: until };
         let mut states = vec![State::empty()];
         for command in [

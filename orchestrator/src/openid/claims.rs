@@ -1,6 +1,7 @@
 //! Checks what a provider says of a person, and finds their name and role. Pure.
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use proto::command;
 use proto::revision::Wall;
 use serde_json::{Map, Value};
 
@@ -66,7 +67,11 @@ pub fn user(claims: &Claims, provider: &OpenIdProvider) -> Result<ConsoleUser, S
     )?;
     let (claim, groups) = (&provider.groups_claim, trusted(&provider.groups_claim));
     match provider.groups.iter().find(|mapped| groups.contains(&mapped.group.as_str())) {
-        Some(mapped) => Ok(ConsoleUser { name, role: mapped.role, project: mapped.project.clone() }),
+        Some(mapped) => {
+            let more_roles = provider.roles_of(&mapped.group).0.split_off(1);
+            Ok(ConsoleUser { name, role: mapped.role, project: mapped.project.clone(), more_roles })
+        }
+        None if claim == "email" && !is_verified && claims.contains_key("email") => Err(unverified(claims)),
         None => {
             let found = if groups.is_empty() { "no usable value".to_owned() } else { groups.join(", ") };
             Err(format!(
@@ -75,6 +80,18 @@ pub fn user(claims: &Claims, provider: &OpenIdProvider) -> Result<ConsoleUser, S
             ))
         }
     }
+}
+
+/// Some providers never mark an address as verified. The subject always works: it is required, and nobody chooses it.
+fn unverified(claims: &Claims) -> String {
+    let [email, subject] = ["email", "sub"].map(|claim| format!("{:.255}", texts(claims, claim).concat()));
+    let found = if claims.get("email_verified").is_none_or(Value::is_null) { "absent" } else { "false" };
+    format!(
+        "the sign-in provider has not verified the address {email}: the claim `email_verified` is {found}. Verify the \
+         address at the provider. If that is not possible, an admin can publish the console again, and list everybody \
+         by their subject instead of their address. For you, the options are `{}`",
+        command!("--groups-claim sub --group {}=ROLE", subject)
+    )
 }
 
 /// A claim that is one text or a list of them.
@@ -117,8 +134,15 @@ mod tests {
             let groups = [("ops", Admin), ("all", Viewer), ("ada@a.test", Admin)];
             let groups = groups.map(|(group, role)| GroupRole { group: group.to_owned(), role, project: None }).into();
             let (issuer, client_id, client_secret, ca) = Default::default();
-            let provider =
-                OpenIdProvider { issuer, client_id, client_secret, groups_claim: claim.to_owned(), groups, ca };
+            let provider = OpenIdProvider {
+                issuer,
+                client_id,
+                client_secret,
+                groups_claim: claim.to_owned(),
+                groups,
+                ca,
+                scopes: Vec::new(),
+            };
             user(&with(&changes).unwrap(), &provider).map_or("refused".to_owned(), |user| user.to_string())
         };
         assert_eq!(user_by("groups", json!({"groups": ["all", "ops"], "email": "ada@a.test"})), "7, admin");

@@ -112,12 +112,17 @@ impl RelyingParty {
         let metadata = self.metadata(login).await?;
         // Some providers need this scope for the claim, and others refuse it.
         let has_groups = metadata.scopes_supported.iter().flatten().any(|scope| scope == "groups");
+        let scope = match login.provider.scopes.as_slice() {
+            [] if has_groups => "openid profile email groups".to_owned(),
+            [] => "openid profile email".to_owned(),
+            chosen => chosen.join(" "),
+        };
         let mut url = secure_url(&metadata.authorization_endpoint)?;
         url.query_pairs_mut().extend_pairs([
             ("response_type", "code"),
             ("client_id", &login.provider.client_id),
             ("redirect_uri", &login.redirect_uri),
-            ("scope", if has_groups { "openid profile email groups" } else { "openid profile email" }),
+            ("scope", &scope),
             ("state", state),
             ("nonce", &login.nonce()),
             ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(login.verifier))),

@@ -27,7 +27,7 @@ pub enum Subject {
 #[serde(transparent)]
 pub struct OperatorName(ProjectName);
 
-/// What an operator may do.
+/// What an operator may do. The strongest role sorts first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OperatorRole {

@@ -34,6 +34,7 @@ pub mod ranges;
 pub mod release_source;
 pub mod restic;
 pub mod revision;
+pub mod roles;
 mod route_size;
 pub mod spec;
 pub mod states;

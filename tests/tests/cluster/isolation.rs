@@ -1,7 +1,10 @@
-//! Promise: a caller who is restricted to one project learns nothing of the others, and cannot fill the nodes' memory.
+//! Promise: a caller who is restricted to some projects learns nothing of the others, and cannot fill the nodes' memory.
 
 use proto::v1;
+use proto::v1::console_client::ConsoleClient;
 use proto::v1::control_client::ControlClient;
+use proto::v1::projects_client::ProjectsClient;
+use proto::v1::services_client::ServicesClient;
 use tests::site::{LONG, Site, channel_as, shop};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -82,5 +85,92 @@ async fn routes_that_are_small_on_the_wire_and_large_in_memory_are_refused() {
     assert_eq!(apply("^/api/v[0-9]+/").await, "done");
     let refusal = apply("a{900}").await;
     assert!(refusal.contains("more than 16 MiB"), "{refusal}");
+    site.shutdown().await;
+}
+
+/// Three projects in their second release, which has a new secret and a new command. Returns the digest of `shop`'s secret.
+async fn three_projects(site: &Site) -> String {
+    let (mut admin, mut digest) = (site.control(), String::new());
+    for project in ["bank", "staging", "shop"] {
+        for word in ["first", "motto"] {
+            digest = put(&mut admin, &format!("{project} {word}"), false).await;
+            let mut request = with_secret(project, &digest);
+            let services = request.project.iter_mut().flat_map(|spec| spec.services.values_mut());
+            for container in services.flat_map(|service| &mut service.container) {
+                container.command = Some(v1::StringList { items: vec![format!("{project}-{word}")] });
+            }
+            admin.apply_project(request).await.expect("applied");
+        }
+    }
+    digest
+}
+
+#[tokio::test]
+async fn lists_and_streams_have_the_projects_of_all_roles() {
+    let site = Site::new(LONG).await;
+    three_projects(&site).await;
+    for (name, role, sees_bank) in [("bob", "viewer:shop", false), ("carol", "viewer", true)] {
+        let channel = channel_as(&site.staging_deployer(name, &[role]).await, site.operators());
+        let (mut control, mut console) = (ControlClient::new(channel.clone()), ConsoleClient::new(channel.clone()));
+        let whole = v1::GetSnapshotRequest { events: 100, ..Default::default() };
+        let events = v1::WatchEventsRequest { once: true, ..Default::default() };
+        let mut snapshots = control.watch_snapshot(whole.clone()).await.expect("a stream").into_inner();
+        let mut events = control.watch_events(events).await.expect("a stream").into_inner();
+        let seen =
+            |answer: &dyn std::fmt::Debug| ["staging", "shop", "bank"].map(|name| format!("{answer:?}").contains(name));
+        let expected = [true, true, sees_bank];
+        assert_eq!(seen(&control.get_snapshot(whole).await), expected);
+        assert_eq!(seen(&snapshots.message().await), expected);
+        assert_eq!(seen(&events.message().await), expected);
+        assert_eq!(seen(&console.get_releases(v1::GetReleasesRequest::default()).await), expected);
+        let settings = v1::GetSettingsRequest { pools: true, ..Default::default() };
+        assert_eq!(seen(&ProjectsClient::new(channel).get_settings(settings).await), [true, false, false]);
+    }
+    site.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_deployer_of_staging_gets_no_secret_of_a_project_that_they_view() {
+    let site = Site::new(LONG).await;
+    let digest = three_projects(&site).await;
+    for (name, role) in [("bob", "viewer:shop"), ("carol", "viewer")] {
+        let channel = channel_as(&site.staging_deployer(name, &[role]).await, site.operators());
+        let mut control = ControlClient::new(channel.clone());
+        assert!(
+            words(control.apply_project(with_secret("shop", &digest)).await).contains("is a viewer of project shop")
+        );
+        assert!(words(control.apply_project(with_secret("staging", &digest)).await).contains("has not been uploaded"));
+
+        let mut containers = String::new();
+        for project in ["staging", "shop"] {
+            let service = Some(v1::ServiceKey { project: project.to_owned(), service: "web".to_owned() });
+            let found = ServicesClient::new(channel.clone()).get_container(v1::GetContainerRequest { service }).await;
+            containers += &format!("{:?}", found.expect("a container"));
+        }
+        let releases = ConsoleClient::new(channel).get_releases(v1::GetReleasesRequest::default()).await;
+        for text in [containers, format!("{releases:?}")] {
+            assert_eq!(
+                ["staging-motto", "shop-motto", &digest[..8]].map(|part| text.contains(part)),
+                [true, false, false]
+            );
+        }
+    }
+    site.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_deployer_of_two_projects_uploads_for_one_at_a_time() {
+    let site = Site::new(LONG).await;
+    let roles = ["deployer:blog", "viewer:shop"];
+    let mut bob = ControlClient::new(channel_as(&site.staging_deployer("bob", &roles).await, site.operators()));
+    let upload = |project: &str| {
+        let (kind, content, project) = (v1::BlobKind::Secret.into(), "1234".into(), project.to_owned());
+        v1::PutBlobRequest { kind, content, project, ..Default::default() }
+    };
+    assert!(words(bob.put_blob(upload("")).await).contains("must name one of them"));
+    assert!(words(bob.put_blob(upload("shop")).await).contains("is a viewer of project shop"));
+    let digest = bob.put_blob(upload("staging")).await.expect("it is taken").into_inner().digest;
+    assert_eq!(words(bob.apply_project(with_secret("staging", &digest)).await), "done");
+    assert!(words(bob.apply_project(with_secret("blog", &digest)).await).contains("has not been uploaded"));
     site.shutdown().await;
 }

@@ -210,3 +210,20 @@ fn each_call_of_the_schemas_has_a_row() {
     let without = &schemas[..3];
     assert_eq!(orchestrator::access::rights::mismatches(without).len(), 1);
 }
+
+/// With two roles, a call is allowed exactly if one of them alone allows it.
+#[tokio::test]
+async fn several_roles_allow_no_more_than_each_alone() {
+    let site = Site::new(LONG).await;
+    let deployer = channel_as(&site.operator("dan", "deployer", "staging").await, site.operators());
+    let viewer = channel_as(&site.operator("vera", "viewer", "shop").await, site.operators());
+    let both = channel_as(&site.staging_deployer("bob", &["viewer:shop"]).await, site.operators());
+    // Without a node, the calls of `Copies` wait for one.
+    for call in TABLE.iter().map(|row| row.call).filter(|call| !call.contains(".Copies/") || call.contains("Restore")) {
+        for project in ["staging", "shop", "bank"] {
+            let allows = async |who: &Channel| refused(who, call, message(call, project, OWN_NODE)).await.is_none();
+            assert_eq!(allows(&both).await, allows(&deployer).await || allows(&viewer).await, "{call} in {project}");
+        }
+    }
+    site.shutdown().await;
+}

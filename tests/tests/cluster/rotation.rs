@@ -227,7 +227,7 @@ async fn settled(site: &Site) -> Client {
     let exit = cli::run_and_report(&mut first, &words(&add).command).await;
     assert_eq!(exit.code(), 0, "{}", said.text());
     let client = first.client().await.expect("it is let in");
-    let digest = client.put_blob(v1::BlobKind::Secret, b"a secret".to_vec()).await.expect("is stored");
+    let digest = client.put_blob("", v1::BlobKind::Secret, b"a secret".to_vec()).await.expect("is stored");
     let file = v1::FileMount {
         kind: v1::BlobKind::Secret.into(),
         name: "password".into(),

@@ -140,7 +140,7 @@ impl Secrets {
 
 async fn put(control: &mut ControlClient<Channel>, content: Vec<u8>, digest_only: bool) -> String {
     let kind = v1::BlobKind::Secret.into();
-    let asked = v1::PutBlobRequest { request: request(), kind, content, digest_only };
+    let asked = v1::PutBlobRequest { request: request(), kind, content, digest_only, ..Default::default() };
     control.put_blob(asked).await.expect("is stored").into_inner().digest
 }
 

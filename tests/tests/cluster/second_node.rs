@@ -151,8 +151,13 @@ async fn a_stolen_certificate_speaks_for_its_own_node_only() {
     let mut control = site.control();
     let request = |sequence| Some(v1::RequestId { client: RequestId::client(1_000_000, 7), sequence });
     let content = b"canary of the victim".to_vec();
-    let put =
-        v1::PutBlobRequest { request: request(1), kind: v1::BlobKind::Secret.into(), content, digest_only: false };
+    let put = v1::PutBlobRequest {
+        request: request(1),
+        kind: v1::BlobKind::Secret.into(),
+        content,
+        digest_only: false,
+        ..Default::default()
+    };
     let digest = control.put_blob(put).await.expect("is stored").into_inner().digest;
     let file = v1::FileMount {
         name: "s".into(),

@@ -311,6 +311,7 @@ async fn a_plan_with_files_stores_nothing() {
         kind: v1::BlobKind::Config.into(),
         content: b"settings".to_vec(),
         digest_only: true,
+        ..Default::default()
     };
     let digest = control.put_blob(put).await.expect("told").into_inner().digest;
     let mut web = service("web:1");
@@ -417,6 +418,7 @@ async fn a_secret_is_sealed_on_disk_and_given_only_to_who_mounts_it() {
         kind: v1::BlobKind::Secret.into(),
         content: SECRET.as_bytes().to_vec(),
         digest_only: false,
+        ..Default::default()
     };
     let digest = control.put_blob(put(1)).await.expect("put").into_inner().digest;
     assert_eq!(control.put_blob(put(2)).await.expect("put").into_inner().digest, digest, "content is its address");

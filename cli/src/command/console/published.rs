@@ -7,6 +7,7 @@ use proto::v1;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{LinkArgs, PublishArgs};
+use crate::command::roles::{self, RoleFields};
 use crate::exit::{Failure, cannot};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
@@ -25,6 +26,9 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
     }
     let provider = args.issuer.as_ref().map(|issuer| provider(session, args, issuer)).transpose()?;
     let client = session.client().await?;
+    if !args.scopes.is_empty() {
+        roles::check_servers(&client, "--scopes").await?;
+    }
     let before = client.publication().await?;
     client.publish(&args.host, provider).await?;
     let end = Instant::now() + CERTIFICATE_WITHIN;
@@ -74,20 +78,26 @@ pub async fn status(session: &mut Session) -> Result<(), Failure> {
 /// Only the link goes to stdout, so that it can be piped.
 pub async fn link(session: &mut Session, args: &LinkArgs) -> Result<(), Failure> {
     let valid_ms = u64::try_from(args.expires.as_millis()).unwrap_or(u64::MAX).max(1);
-    let (name, role, project) = (args.name.clone(), args.role.clone(), args.project.clone().unwrap_or_default());
+    let RoleFields { role, project, more_roles } = roles::fields(&args.role, args.project.as_deref())?;
+    let (name, mut granted) = (args.name.clone(), vec![rights(&role, &project)]);
+    granted.extend(args.role.iter().skip(1).map(|one| one.in_words()));
     let note = format!(
         "this link signs {name} in as {}; it can be used once and expires in {}",
-        rights(&role, &project),
+        granted.join(", "),
         age(valid_ms)
     );
     let client = session.client().await?;
-    let link = client.create_link(v1::CreateLinkRequest { name, role, project, valid_ms }).await?;
+    if !more_roles.is_empty() {
+        roles::check_servers(&client, "several roles").await?;
+    }
+    let link = client.create_link(v1::CreateLinkRequest { name, role, project, more_roles, valid_ms }).await?;
     session.terminal.line(&link.url)?;
     session.terminal.say(&paint(DIM, &note));
-    if let Some(project) = &args.project
-        && client.snapshot(project, 0).await.is_ok_and(|snapshot| snapshot.projects.is_empty())
-    {
-        session.terminal.notes([format!("there is no project {project} yet")]);
+    for one in &args.role {
+        let project = args.project.as_deref().unwrap_or(one.project_name());
+        if !project.is_empty() && client.snapshot(project, 0).await.is_ok_and(|snapshot| snapshot.projects.is_empty()) {
+            session.terminal.notes([format!("there is no project {project} yet")]);
+        }
     }
     Ok(())
 }
@@ -99,6 +109,7 @@ fn provider(session: &Session, args: &PublishArgs, issuer: &str) -> Result<v1::O
         client_secret: text_of(session, args.client_secret_file.as_deref(), "the client secret")?,
         groups_claim: args.groups_claim.clone().unwrap_or_default(),
         groups: args.group.clone(),
+        scopes: args.scopes.iter().flat_map(|words| words.split_whitespace()).map(str::to_owned).collect(),
         ca: text_of(session, args.issuer_ca_file.as_deref(), "the CA certificate")?,
     })
 }
@@ -133,6 +144,7 @@ fn describe(now: &v1::Publication) -> String {
                     provider.issuer, provider.client_id
                 ),
             ));
+            lines.extend((!provider.scopes.is_empty()).then(|| ("Scopes", provider.scopes.join(", "))));
             lines.push(("Claim", provider.groups_claim.clone()));
             lines.extend(
                 provider.groups.iter().map(|g| ("Group", format!("{}: {}", g.group, rights(&g.role, &g.project)))),

@@ -462,7 +462,9 @@ async fn store(
         let mut bytes = Vec::new();
         file.rewind().and_then(|()| file.read_to_end(&mut bytes)).map_err(|error| unreadable(key, &error))?;
         return Ok(match shipment.purpose {
-            Purpose::Apply => shipment.client.put_blob(v1::BlobKind::Secret, bytes).await?,
+            Purpose::Apply => {
+                shipment.client.put_blob(shipment.cluster.project.as_str(), v1::BlobKind::Secret, bytes).await?
+            }
             Purpose::Plan => shipment.client.digest(v1::BlobKind::Secret, bytes).await?,
         });
     }

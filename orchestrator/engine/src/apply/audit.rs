@@ -131,16 +131,11 @@ fn what(command: &Command) -> Option<What> {
             let detail = match &token.grant {
                 Grant::Agent => "agent".to_owned(),
                 Grant::Node(node) => format!("agent of node {node}"),
-                Grant::Program { name, role, project } => {
-                    let of = project.as_ref().map(|project| format!(" of {project}")).unwrap_or_default();
-                    format!("program {name}{}{of}", role.map(|role| format!(", {}", role.as_str())).unwrap_or_default())
-                }
+                Grant::Program { name, role: None, .. } => format!("program {name}"),
+                Grant::Program { name, .. } => format!("program {name}, {}", token.grant.roles()),
                 Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => user.to_string(),
                 Grant::Server => "server".to_owned(),
-                Grant::Operator { role, project, name } => match project {
-                    Some(project) => format!("operator {name}, {} of {project}", role.as_str()),
-                    None => format!("operator {name}, {}", role.as_str()),
-                },
+                Grant::Operator { name, .. } => format!("operator {name}, {}", token.grant.roles()),
             };
             about("CreateToken", "", format!("token/{:016x}", token.id), format!("{detail}, {} uses", token.uses))
         }

@@ -32,7 +32,12 @@ fn published() -> World {
 }
 
 fn token(id: u64, grant: impl Fn(ConsoleUser) -> Grant) -> Token {
-    let grant = grant(ConsoleUser { name: "ada".to_owned(), role: OperatorRole::Viewer, project: None });
+    let grant = grant(ConsoleUser {
+        name: "ada".to_owned(),
+        role: OperatorRole::Viewer,
+        project: None,
+        more_roles: Vec::new(),
+    });
     Token { id, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(1_000) }
 }
 

@@ -91,9 +91,12 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
         subject: subject.clone(),
         key: key.to_vec(),
         grant: match (&token.grant, &subject) {
-            (Grant::Operator { role, project, .. }, Subject::Operator(name)) => {
-                Grant::Operator { role: *role, project: project.clone(), name: name.clone() }
-            }
+            (Grant::Operator { role, project, more_roles, .. }, Subject::Operator(name)) => Grant::Operator {
+                role: *role,
+                project: project.clone(),
+                name: name.clone(),
+                more_roles: more_roles.clone(),
+            },
             (Grant::Node(_), _) => Grant::Agent,
             (grant, _) => grant.clone(),
         },

@@ -35,7 +35,12 @@ impl World {
 }
 
 fn operator(name: &str) -> Grant {
-    Grant::Operator { role: OperatorRole::Viewer, project: None, name: name.parse().expect("a name") }
+    Grant::Operator {
+        role: OperatorRole::Viewer,
+        project: None,
+        name: name.parse().expect("a name"),
+        more_roles: Vec::new(),
+    }
 }
 
 #[test]

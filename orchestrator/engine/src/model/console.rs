@@ -1,8 +1,10 @@
 //! The console as it is published through the gateway. Its links and sessions are among the tokens.
 
+use proto_model::compat::versions::{CONSOLE, SEVERAL_ROLES};
 use proto_model::id::{BlobDigest, ProjectName, ServiceKey};
 use proto_model::identity::OperatorRole;
 use proto_model::revision::Revision;
+use proto_model::roles::{Roles, ScopedRole};
 use proto_model::route::Route;
 use serde::{Deserialize, Serialize};
 
@@ -27,10 +29,13 @@ pub struct OpenIdProvider {
     /// A sealed and salted blob; `None` for a public client.
     pub client_secret: Option<BlobDigest>,
     pub groups_claim: String,
-    /// The first one that fits counts.
+    /// The first group that fits counts, with all its entries.
     pub groups: Vec<GroupRole>,
     /// CA certificates in PEM; `None`: those of the leader's host.
     pub ca: Option<String>,
+    /// Empty: the usual ones. Since State version 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub scopes: Vec<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,4 +65,28 @@ pub enum SignInProof {
     Link(u64),
     /// An answer of the provider, judged by the settings of this revision.
     Provider(Revision),
+}
+
+impl OpenIdProvider {
+    pub fn roles_of(&self, group: &str) -> Roles {
+        let entries = self.groups.iter().filter(|mapped| mapped.group == group);
+        Roles(entries.map(|mapped| ScopedRole { role: mapped.role, project: mapped.project.clone() }).collect())
+    }
+}
+
+impl ConsoleChange {
+    /// The minimum State version that supports this change.
+    pub fn version(&self) -> u32 {
+        let is_new = match self {
+            ConsoleChange::Publish { provider: Some(provider), .. } => {
+                !provider.scopes.is_empty()
+                    || provider.groups.iter().any(|one| provider.roles_of(&one.group).0.len() > 1)
+            }
+            ConsoleChange::CreateLink(token) | ConsoleChange::SignIn { session: token, .. } => {
+                token.grant.has_several_roles()
+            }
+            _ => false,
+        };
+        if is_new { SEVERAL_ROLES } else { CONSOLE }
+    }
 }

@@ -3,6 +3,7 @@
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::identity::{OperatorName, OperatorRole, Subject};
 use proto_model::revision::{Revision, Wall};
+use proto_model::roles::{Roles, ScopedRole};
 use proto_model::states::TokenState;
 use serde::{Deserialize, Serialize};
 
@@ -53,6 +54,9 @@ pub enum Grant {
         /// Only this project; `None`: all.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         project: Option<ProjectName>,
+        /// Since State version 12.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        more_roles: Vec<ScopedRole>,
     },
     /// Be a member of the control plane.
     Server,
@@ -62,6 +66,9 @@ pub enum Grant {
         project: Option<ProjectName>,
         /// The operator's name; with several uses, a number follows.
         name: OperatorName,
+        /// Since State version 12.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        more_roles: Vec<ScopedRole>,
     },
     /// Nothing but to open one session of the published console. Since State version 11.
     ConsoleLink(ConsoleUser),
@@ -78,6 +85,9 @@ pub struct ConsoleUser {
     pub role: OperatorRole,
     /// Only this project; `None`: all.
     pub project: Option<ProjectName>,
+    /// Since State version 12.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more_roles: Vec<ScopedRole>,
 }
 
 /// An enrolled agent, operator or server.
@@ -97,6 +107,20 @@ pub struct Identity {
 }
 
 impl Grant {
+    pub fn roles(&self) -> Roles {
+        match self {
+            Grant::Operator { role, project, more_roles, .. }
+            | Grant::Program { role: Some(role), project, more_roles, .. } => {
+                Roles::of(*role, project.as_ref(), more_roles)
+            }
+            _ => self.console_user().map(ConsoleUser::roles).unwrap_or_default(),
+        }
+    }
+
+    pub fn has_several_roles(&self) -> bool {
+        self.roles().0.len() > 1
+    }
+
     pub fn console_user(&self) -> Option<&ConsoleUser> {
         match self {
             Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => Some(user),
@@ -105,10 +129,15 @@ impl Grant {
     }
 }
 
+impl ConsoleUser {
+    pub fn roles(&self) -> Roles {
+        Roles::of(self.role, self.project.as_ref(), &self.more_roles)
+    }
+}
+
 impl std::fmt::Display for ConsoleUser {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}, {}", self.name, self.role.as_str())?;
-        self.project.iter().try_for_each(|project| write!(f, " of {project}"))
+        write!(f, "{}, {}", self.name, self.roles())
     }
 }
 

@@ -90,7 +90,7 @@ pub(super) fn commands_of_identities() -> Vec<(&'static str, Command)> {
     };
     let shop = key().project;
     let name = "alice".parse().expect("a name");
-    let operator = Grant::Operator { role: OperatorRole::Deployer, project: Some(shop), name };
+    let operator = Grant::Operator { role: OperatorRole::Deployer, project: Some(shop), name, more_roles: Vec::new() };
     let enrol = |token, who| Command::Enrol { token, hash: format!("{token:064x}"), who, key: vec![7; 32] };
     let authority = Authority { certificate: vec![1, 2, 3], key: sealed() };
     vec![
@@ -251,7 +251,8 @@ pub(super) fn commands_of_node_removal() -> Vec<(&'static str, Command)> {
 /// Stopping, running once and programs' tokens, known since version 10, under the names of their fixtures.
 pub(super) fn lifecycle() -> Vec<(&'static str, Command)> {
     let service = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
-    let grant = Grant::Program { name: "prometheus".parse().unwrap(), role: None, project: None };
+    let grant =
+        Grant::Program { name: "prometheus".parse().unwrap(), role: None, project: None, more_roles: Vec::new() };
     let token = Token { id: 10, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(1), expires: Wall(2) };
     let (project, services) = (service.project.clone(), [service.service.clone()].into());
     vec![

@@ -6,12 +6,13 @@ mod sign_in;
 mod terminal;
 
 use proto::identity::OperatorRole;
+use proto::roles::Roles;
 use proto::v1;
 use proto::v1::console_server::Console;
 use tonic::{Request, Response, Status};
 
 use super::{Answer, Api, Flow, changes};
-use crate::access::rights::{Right, TABLE, right};
+use crate::access::rights::{Right, Row, TABLE, right};
 use crate::access::{Caller, admit, admit_change};
 use crate::engine::model::console::ConsoleChange;
 pub(super) use terminal::Terminals;
@@ -22,21 +23,12 @@ impl Console for Api {
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Answer<v1::GetCallerResponse> {
         let (call, _) = admit_change(request)?;
-        let caller = call.caller();
-        let allowed = TABLE.iter().filter(|row| row.admin == Right::Yes && right(caller, row.call) != Right::No);
-        Ok(Response::new(v1::GetCallerResponse {
-            who: caller.to_string(),
-            // Of the callers without a role, only a local one gets here.
-            role: caller.role().unwrap_or(OperatorRole::Admin).as_str().to_owned(),
-            project: caller.project().map(ToString::to_string).unwrap_or_default(),
-            calls: allowed.filter_map(|row| row.call.strip_prefix("/wherry.v1.")).map(str::to_owned).collect(),
-        }))
+        Ok(Response::new(caller_view(call.caller())))
     }
 
     async fn get_releases(&self, request: Request<v1::GetReleasesRequest>) -> Answer<v1::GetReleasesResponse> {
         let (call, request) = admit_change(request)?;
-        let is_viewer = call.caller().role() == Some(OperatorRole::Viewer);
-        let releases = releases::newest(&self.present(), &request, is_viewer);
+        let releases = releases::newest(&self.present(), &request, &call);
         Ok(Response::new(v1::GetReleasesResponse { releases, at_unix_ms: self.clock.wall().0 }))
     }
 
@@ -85,4 +77,27 @@ impl Console for Api {
         let outcome = self.change(&call, None, ConsoleChange::SignOut { session: *token }.into()).await?;
         changes::changed(&outcome).map(Response::new)
     }
+}
+
+fn caller_view(caller: &Caller) -> v1::GetCallerResponse {
+    let calls = |role: OperatorRole| -> Vec<String> {
+        let is_allowed = |row: &&Row| {
+            row.admin == Right::Yes && row.of_role(role) != Right::No && right(caller, row.call) != Right::No
+        };
+        TABLE
+            .iter()
+            .filter(is_allowed)
+            .filter_map(|row| row.call.strip_prefix("/wherry.v1."))
+            .map(str::to_owned)
+            .collect()
+    };
+    let own = if *caller == Caller::Local { Roles::of(OperatorRole::Admin, None, &[]) } else { caller.roles().clone() };
+    let roles = Vec::from_iter(own.0.iter().map(|one| v1::CallerRole {
+        role: one.role.as_str().to_owned(),
+        project: one.project_name().to_owned(),
+        calls: calls(one.role),
+    }));
+    let v1::CallerRole { role, project, .. } = roles.first().cloned().unwrap_or_default();
+    let calls = own.strongest().map(calls).unwrap_or_default();
+    v1::GetCallerResponse { who: caller.to_string(), role, project, calls, roles }
 }

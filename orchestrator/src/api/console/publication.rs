@@ -18,6 +18,8 @@ use crate::engine::projection::console;
 use crate::openid;
 use crate::pki::salt::salted;
 
+const SCOPES_MAX_BYTES: usize = 1_000;
+
 impl Api {
     pub(super) fn publication(&self) -> v1::Publication {
         let state = self.present();
@@ -62,7 +64,12 @@ impl Api {
             groups_claim: nonempty(given.groups_claim).unwrap_or_else(|| "groups".to_owned()),
             groups: groups(&given.groups)?,
             ca: nonempty(given.ca),
+            scopes: scopes(given.scopes)?,
         };
+        for GroupRole { group, .. } in &provider.groups {
+            let refused = |why: String| wrong_field("provider.groups", &format!("group {group:.80}: {why}"), "");
+            provider.roles_of(group).check().map_err(refused)?;
+        }
         openid::discover(&provider).await.map_err(|why| {
             let hint = if why.contains("UnknownIssuer") {
                 "; specify the provider's CA certificate with --issuer-ca-file"
@@ -94,17 +101,24 @@ fn host(text: &str) -> Result<String, Status> {
     host_name(text).ok().filter(|name| is_one_host(name)).ok_or_else(wrong)
 }
 
+/// Without `openid`, a provider sends no ID token.
+fn scopes(mut given: Vec<String>) -> Result<Vec<String>, Status> {
+    let is_scope = |scope: &String| !scope.is_empty() && scope.bytes().all(|byte| byte.is_ascii_graphic());
+    if !given.iter().all(is_scope) || given.join(" ").len() > SCOPES_MAX_BYTES {
+        let message = format!("must be ASCII words, of at most {SCOPES_MAX_BYTES} bytes together");
+        return Err(wrong_field("provider.scopes", &message, "for example, use --scopes openid,profile,email"));
+    }
+    if !given.is_empty() && !given.iter().any(|scope| scope == "openid") {
+        given.insert(0, "openid".to_owned());
+    }
+    Ok(given)
+}
+
 fn groups(given: &[v1::GroupRole]) -> Result<Vec<GroupRole>, Status> {
     const FIELD: &str = "provider.groups";
     let names = BTreeSet::from_iter(given.iter().map(|one| one.group.as_str()));
     if names.is_empty() || names.contains("") {
         return Err(wrong_field(FIELD, "a group's name is missing", ""));
-    } else if names.len() < given.len() {
-        return Err(wrong_field(
-            FIELD,
-            "the same group is listed twice",
-            "give each group one role, either for one project or for all projects",
-        ));
     }
     let group = |one: &v1::GroupRole| {
         rights(FIELD, &one.role, &one.project).map(|(role, project)| GroupRole {
@@ -117,7 +131,7 @@ fn groups(given: &[v1::GroupRole]) -> Result<Vec<GroupRole>, Status> {
 }
 
 fn provider_view(
-    OpenIdProvider { issuer, client_id, groups_claim, groups, ca, .. }: OpenIdProvider,
+    OpenIdProvider { issuer, client_id, groups_claim, groups, ca, scopes, .. }: OpenIdProvider,
 ) -> v1::OpenIdProvider {
     let groups = groups.into_iter().map(|GroupRole { group, role, project }| v1::GroupRole {
         group,
@@ -125,5 +139,5 @@ fn provider_view(
         project: project.map(|project| project.to_string()).unwrap_or_default(),
     });
     let (groups, ca) = (groups.collect(), ca.unwrap_or_default());
-    v1::OpenIdProvider { issuer, client_id, client_secret: String::new(), groups_claim, groups, ca }
+    v1::OpenIdProvider { issuer, client_id, client_secret: String::new(), groups_claim, groups, ca, scopes }
 }

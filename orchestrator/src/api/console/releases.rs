@@ -5,6 +5,7 @@ use proto::v1;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use crate::access::CallContext;
 use crate::api::difference::between_releases;
 use crate::api::rollout::{origin_words, release_view};
 use crate::engine::State;
@@ -19,13 +20,16 @@ const TEXT_MAX_BYTES: usize = 200;
 /// What a viewer also sees in a snapshot. Any other value may hold a password.
 const SHOWN_TO_VIEWERS: [&str; 3] = ["image", "image (content)", "deploy.replicas"];
 
-pub(super) fn newest(state: &State, request: &v1::GetReleasesRequest, is_viewer: bool) -> Vec<v1::ProjectRelease> {
-    let projects = state.projects().filter(|p| request.project.is_empty() || p.name.as_str() == request.project);
+pub(super) fn newest(state: &State, request: &v1::GetReleasesRequest, call: &CallContext) -> Vec<v1::ProjectRelease> {
+    let asked = call.projects(&request.project);
+    let projects = state.projects().filter(|p| asked.has(p.name.as_str()));
     let mut all = Vec::from_iter(projects.flat_map(|p| (0..p.releases.len()).map(move |place| (p, place))));
     // The releases of one project are in the order of their numbers, whatever the clock did.
     all.sort_by_key(|(p, place)| Reverse((p.releases[..=*place].iter().map(|release| release.at).max(), *place)));
     all.truncate(if request.limit == 0 { RELEASES_DEFAULT } else { request.limit.min(RELEASES_MAX) } as usize);
-    all.into_iter().map(|(project, place)| view(state, project, place, is_viewer)).collect()
+    all.into_iter()
+        .map(|(project, place)| view(state, project, place, !call.caller().deploys(project.name.as_str())))
+        .collect()
 }
 
 fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::ProjectRelease {

@@ -10,6 +10,7 @@ use tonic::Status;
 
 use super::publication::rights;
 use crate::access::{CallContext, SINCE_REVISION};
+use crate::api::identities::admit_more_roles;
 use crate::api::refusal::wrong_field;
 use crate::api::{Api, became, changes};
 use crate::engine::model::console::{ConsoleChange, SignInProof};
@@ -32,6 +33,7 @@ impl Api {
     ) -> Result<v1::CreateLinkResponse, Status> {
         let url = console::url(&self.present()).ok_or_else(|| Status::failed_precondition(NOT_PUBLISHED))?;
         let (role, project) = rights("role", &request.role, &request.project)?;
+        let more_roles = admit_more_roles(role, project.as_ref(), &request.more_roles)?;
         if !claims::is_user_name(&request.name) {
             return Err(wrong_field("name", "must be a user name or an email address of at most 100 bytes", ""));
         } else if request.valid_ms > LINK_MAX_DAYS * 86_400_000 {
@@ -41,7 +43,7 @@ impl Api {
                 "",
             ));
         }
-        let grant = Grant::ConsoleLink(ConsoleUser { name: request.name, role, project });
+        let grant = Grant::ConsoleLink(ConsoleUser { name: request.name, role, project, more_roles });
         let (mut link, secret) =
             self.new_token(grant, if request.valid_ms == 0 { LINK_DEFAULT_MS } else { request.valid_ms })?;
         let (id, secret, expires_at_unix_ms) = (format!("{:016x}", link.id), hex(&secret), link.expires.0);

@@ -22,11 +22,17 @@ use crate::engine::copies::backup;
 const LIST_WITHIN: Duration = Duration::from_secs(25);
 const VOLUME_NAME_MAX_BYTES: usize = 200;
 
+/// Whether the caller may read a project's backups in a target.
+fn is_open(state: &State, call: &CallContext, project: &str, target: &str) -> bool {
+    !call.is_restricted() || project.parse::<ProjectName>().is_ok_and(|own| backup::target(state, &own, target).is_ok())
+}
+
 /// The targets that the caller may know of, or the one that it names.
 fn targets(state: &State, call: &CallContext, asked: &str) -> Result<Vec<String>, Status> {
-    let is_open = |name: &&String| call.caller().project().is_none_or(|own| backup::target(state, own, name).is_ok());
+    let own = call.projects("");
+    let is_known = |name: &&String| own.filters().iter().any(|project| is_open(state, call, project, name));
     let names = state.backup_targets().map(|(name, _)| name).filter(|name| asked.is_empty() || *name == asked);
-    match Vec::from_iter(names.filter(is_open).cloned()) {
+    match Vec::from_iter(names.filter(is_known).cloned()) {
         names if !names.is_empty() => Ok(names),
         _ if asked.is_empty() => {
             Err(Status::failed_precondition("there is no backup target; add a target with `ctl backup target add`"))
@@ -43,11 +49,23 @@ pub(super) async fn list(
     request: v1::ListBackupsRequest,
 ) -> Result<v1::ListBackupsResponse, Status> {
     let state = api.state_for_copies().await?;
-    let names = targets(&state, call, &request.target)?;
+    // Each project is listed by itself, so that the backups of other projects cannot push its own out of a full list.
+    let mut asked = Vec::new();
+    for target in targets(&state, call, &request.target)? {
+        for project in call.projects(&request.project).filters() {
+            if is_open(&state, call, project, &target) {
+                asked.push(v1::ListBackupsRequest {
+                    project: project.to_owned(),
+                    target: target.clone(),
+                    ..request.clone()
+                });
+            }
+        }
+    }
     let answers =
-        join_all(names.iter().map(|name| tokio::time::timeout(LIST_WITHIN, api.copier.list(name, &request)))).await;
+        join_all(asked.iter().map(|one| tokio::time::timeout(LIST_WITHIN, api.copier.list(&one.target, one)))).await;
     let mut response = v1::ListBackupsResponse::default();
-    for (name, answer) in names.iter().zip(answers) {
+    for (v1::ListBackupsRequest { target: name, .. }, answer) in asked.iter().zip(answers) {
         match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
             Ok(listed) => {
                 response.backups.extend(listed.backups);
@@ -58,6 +76,7 @@ pub(super) async fn list(
             }
         }
     }
+    response.problems.dedup();
     cut_list(&mut response, &request.snapshot);
     response.awaits_adoption =
         state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots && !recovery.is_rehearsal);

@@ -5,7 +5,7 @@ use proto::v1;
 use tonic::Status;
 
 use super::Progressing;
-use crate::access::CallContext;
+use crate::access::{CallContext, ProjectSet};
 use crate::api::{Answer, Api};
 use crate::copies::{Copied, Progress};
 use crate::engine::copies::{Group, backup, host_path};
@@ -13,7 +13,7 @@ use crate::engine::{CONTENTS, State};
 
 pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
     let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
-    let groups = meant(&state, &project, &volume);
+    let groups = meant(&state, &call.projects(&project), &volume);
     // A rehearsal's state would be the newest one when the original is lost.
     let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin() && !state.is_rehearsal();
     let targets = state.backup_targets().filter(|(_, target)| saves_state && target.state_schedule.is_some());
@@ -40,7 +40,7 @@ pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBacku
 
 pub(super) async fn test(api: &Api, call: &CallContext, request: v1::TestBackupsRequest) -> Answer<Progressing> {
     let (state, v1::TestBackupsRequest { project, volume }) = (api.state_for_copies().await?, request);
-    let groups = meant(&state, &project, &volume);
+    let groups = meant(&state, &call.projects(&project), &volume);
     if state.version() < CONTENTS {
         return Err(Status::unimplemented("some servers are too old to test a restore"));
     } else if groups.is_empty() {
@@ -58,10 +58,10 @@ pub(super) async fn test(api: &Api, call: &CallContext, request: v1::TestBackups
     })
 }
 
-/// An empty `project` or `volume` means all.
-fn meant(state: &State, project: &str, volume: &str) -> Vec<(Group, BackupPolicy)> {
+/// An empty `volume` means all.
+fn meant(state: &State, projects: &ProjectSet, volume: &str) -> Vec<(Group, BackupPolicy)> {
     let is_meant = |group: &Group| {
-        (project.is_empty() || group.project().as_str() == project)
+        projects.has(group.project().as_str())
             && (volume.is_empty() || group.contains(&state.data_called(group.project(), volume)))
     };
     backup::all(state).into_iter().filter(|(group, _)| is_meant(group)).collect()
@@ -84,8 +84,12 @@ fn nothing_matches(state: &State, project: &str, volume: &str) -> Status {
 }
 
 async fn audit(api: &Api, call: &CallContext, project: &str, volume: &str) -> Result<(), Status> {
-    api.audit_copy(call, project, format!("volume/{}", if volume.is_empty() { "*" } else { volume }), String::new())
-        .await
+    let object = format!("volume/{}", if volume.is_empty() { "*" } else { volume });
+    let projects = call.projects(project);
+    for project in projects.filters() {
+        api.audit_copy(call, project, object.clone(), String::new()).await?;
+    }
+    Ok(())
 }
 
 /// Passes the warnings on, and fails unless all have succeeded.

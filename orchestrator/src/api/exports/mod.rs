@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status};
 
 use super::changes::changed;
 use super::{Answer, Api};
-use crate::access::{admit, admit_change};
+use crate::access::admit_change;
 use crate::engine::explain::export::health;
 use crate::engine::model::Event;
 use crate::engine::model::export::{ExportChange, StoredExport};
@@ -31,11 +31,12 @@ const CHECK_WITHIN: Duration = Duration::from_secs(8);
 #[tonic::async_trait]
 impl Exports for Api {
     async fn get_exports(&self, request: Request<v1::GetExportsRequest>) -> Answer<v1::GetExportsResponse> {
-        let project = admit(request)?.project;
+        let (call, request) = admit_change(request)?;
+        let projects = call.projects(&request.project);
         self.read_barrier().await?;
         let state = self.present();
         let mut exports = summaries(&state);
-        exports.retain(|export| project.is_empty() || export.project == project);
+        exports.retain(|export| projects.has(&export.project));
         Ok(Response::new(v1::GetExportsResponse { exports, revision: state.revision().0 }))
     }
 

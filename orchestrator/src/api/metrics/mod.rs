@@ -16,6 +16,7 @@ use tonic::codegen::http::{HeaderValue, Request, Response, Uri, header};
 use tonic::server::NamedService;
 
 use super::{Api, snapshot};
+use crate::access::ProjectSet;
 use crate::access::rights::METRICS;
 use crate::engine::State;
 
@@ -51,12 +52,19 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
             state.revision().0,
         ),
         "cluster" => {
-            let snapshot = snapshot::snapshot(&state, &api.views, Vec::new(), &Default::default(), api.clock.wall())?;
-            let channels = Vec::from_iter(super::alerts::channels(&state, None));
+            let snapshot = snapshot::snapshot(
+                &state,
+                &api.views,
+                Vec::new(),
+                &Default::default(),
+                &ProjectSet::All,
+                api.clock.wall(),
+            )?;
+            let channels = Vec::from_iter(super::alerts::channels(&state, &ProjectSet::All));
             exposition::cluster(&snapshot)
                 + &exposition::copies(&snapshot.volumes, &api.backup_targets(&state))
                 + &exposition::exports(&super::exports::summaries(&state))
-                + &exposition::alerts(&api.alerts(&state, None), &channels)
+                + &exposition::alerts(&api.alerts(&state, &ProjectSet::All), &channels)
         }
         _ => {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));

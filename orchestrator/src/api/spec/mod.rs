@@ -67,7 +67,7 @@ pub(super) fn admit(
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
     }
-    if caller.project().is_some() {
+    if call.is_restricted() {
         problems.extend(field_paths::located(&of_other_compose_projects(state, &spec), field_paths::APPLY));
     }
     if !caller.is_admin() {

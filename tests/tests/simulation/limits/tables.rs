@@ -298,7 +298,8 @@ fn with_console() -> Cluster {
 
 #[test]
 fn links_and_sessions_of_the_console() {
-    let user = ConsoleUser { name: "ada".to_owned(), role: OperatorRole::Viewer, project: None };
+    let user =
+        ConsoleUser { name: "ada".to_owned(), role: OperatorRole::Viewer, project: None, more_roles: Vec::new() };
     with_console().fill_twice(
         TOKENS_MAX,
         "sign-in links and sessions",

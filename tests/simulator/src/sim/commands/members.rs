@@ -9,6 +9,7 @@ use proto::identity::{OperatorRole, Subject};
 use proto::needs::{Ability, Permission};
 use proto::node::{self, NodeInfo};
 use proto::revision::Wall;
+use proto::roles::ScopedRole;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -127,8 +128,17 @@ pub(super) fn identity(draw: &Draw<'_>) -> Command {
                 0 => Grant::Agent,
                 1 => Grant::Node(draw.node()),
                 2 => Grant::Server,
-                3 => Grant::Program { name: name("ci"), role: draw.maybe(700, || role(draw)), project },
-                _ => Grant::Operator { role: role(draw), project, name: name(draw.one(&["bob", &"x".repeat(63)])) },
+                3 => {
+                    let role = draw.maybe(700, || role(draw));
+                    let more_roles = role.map(|_| more_roles(draw)).unwrap_or_default();
+                    Grant::Program { name: name("ci"), role, project, more_roles }
+                }
+                _ => Grant::Operator {
+                    role: role(draw),
+                    project,
+                    name: name(draw.one(&["bob", &"x".repeat(63)])),
+                    more_roles: more_roles(draw),
+                },
             };
             Command::PutToken { token: token(draw, grant) }
         }
@@ -195,7 +205,12 @@ pub(super) fn console(draw: &Draw<'_>) -> Command {
         let host = draw.word(&["console.example.com", "console.example.com", "contested.example.com"]);
         return ConsoleChange::Publish { host, provider: draw.maybe(500, || provider(draw)) }.into();
     };
-    let user = ConsoleUser { name: draw.text(), role: role(draw), project: draw.maybe(500, || draw.project()) };
+    let user = ConsoleUser {
+        name: draw.text(),
+        role: role(draw),
+        project: draw.maybe(500, || draw.project()),
+        more_roles: more_roles(draw),
+    };
     let session = |from_provider| token(draw, Grant::ConsoleSession { user: user.clone(), from_provider });
     let own =
         draw.known(draw.state.tokens().filter(|token| token.grant.console_user().is_some())).map(|token| token.id);
@@ -212,6 +227,10 @@ pub(super) fn console(draw: &Draw<'_>) -> Command {
     change.into()
 }
 
+fn more_roles(draw: &Draw<'_>) -> Vec<ScopedRole> {
+    Vec::from_iter(draw.maybe(300, || ScopedRole { role: role(draw), project: draw.maybe(800, || draw.project()) }))
+}
+
 fn provider(draw: &Draw<'_>) -> OpenIdProvider {
     OpenIdProvider {
         issuer: "https://id.example.com".to_owned(),
@@ -220,5 +239,6 @@ fn provider(draw: &Draw<'_>) -> OpenIdProvider {
         groups_claim: "groups".to_owned(),
         groups: vec![GroupRole { group: draw.text(), role: role(draw), project: draw.maybe(500, || draw.project()) }],
         ca: None,
+        scopes: Vec::from_iter(draw.maybe(300, || "openid".to_owned())),
     }
 }

@@ -73,7 +73,8 @@ pub fn first_commands(operators: usize) -> Vec<Command> {
         token(SERVERS_TOKEN, Grant::Server),
     ];
     for operator in 1..=operators {
-        let grant = Grant::Operator { role: OperatorRole::Admin, project: None, name: name(operator) };
+        let grant =
+            Grant::Operator { role: OperatorRole::Admin, project: None, name: name(operator), more_roles: Vec::new() };
         let id = SERVERS_TOKEN + operator as u64;
         commands.push(Command::PutToken {
             token: Token { id, hash: hash(), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(u64::MAX) },
