@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-pub use proto::duration::age;
+pub use proto::duration::{age, ago};
 pub use proto::peer::now_ms;
 
 /// Parses a duration as in a Compose file, such as `500ms`, `1h30m` or `2 days`.
@@ -30,11 +30,6 @@ pub fn age_since(now_unix_ms: u64, then_unix_ms: u64) -> String {
         0 => "-".to_owned(),
         then => age(now_unix_ms.saturating_sub(then)),
     }
-}
-
-/// Such as `5m ago`.
-pub fn ago(now_unix_ms: u64, then_unix_ms: u64) -> String {
-    format!("{} ago", age(now_unix_ms.saturating_sub(then_unix_ms)))
 }
 
 /// RFC 3339 in UTC with milliseconds, `None` when the moment is not known.

@@ -3,6 +3,7 @@
 //! The plain types come from `proto-model` and are re-exported; `convert` translates between them and the messages.
 
 pub mod convert;
+pub mod copies;
 pub mod hello;
 pub mod host_routes;
 pub mod journal;
@@ -13,6 +14,7 @@ pub mod panics;
 pub mod peer;
 mod previous_logs;
 mod redacted;
+pub mod size;
 pub mod streams;
 
 pub use proto_model::*;

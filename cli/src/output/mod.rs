@@ -9,13 +9,14 @@ pub mod json;
 pub mod plan;
 pub mod port_runs;
 pub mod progress;
-pub mod size;
 pub mod style;
 pub mod table;
 pub mod timetable;
 pub mod usage;
 pub mod views;
 pub mod volumes;
+
+pub use proto::size;
 
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};

@@ -1,20 +1,12 @@
 //! Volumes and host paths on a screen: the table of `ctl volume list`, and one copy in a sentence.
 
-use proto::inventory::is_path;
+pub use proto::copies::title;
 use proto::states::VolumeState;
 use proto::v1;
 
 use super::size::bytes;
 use super::table::{Cell, Table, one_line};
 use crate::time::{age_since, ago};
-
-/// What commands call it: `PROJECT/NAME`, `PROJECT:/PATH`, or its name in Docker if it belongs to no project.
-pub fn title(volume: &v1::Volume) -> String {
-    match volume.project.as_str() {
-        "" => volume.name.clone(),
-        project => format!("{project}{}{}", if is_path(&volume.name) { ':' } else { '/' }, volume.name),
-    }
-}
 
 pub fn host<'a>(snapshot: &'a v1::Snapshot, volume: &'a v1::Volume) -> &'a str {
     hostname(snapshot, &volume.node)

@@ -218,6 +218,9 @@ calls! {
         GetReleases          No  No  Yes Own Own No  Leader       GetReleasesRequest      |r| List(&mut r.project);
         OpenTerminal         No  No  Yes Own No  No  LeaderWatch  OpenTerminalRequest     |r| service(r.service.as_ref());
         WriteTerminal        No  No  Yes Own No  No  Leader       WriteTerminalRequest    |_| Nothing;
+        PlanPromotion        No  No  Yes No  No  No  Leader       PlanPromotionRequest    |r| One(&r.project);
+        PlanRestore          No  No  Yes No  No  No  Leader       PlanRestoreRequest      |r| One(&r.project);
+        RestoreBackups       No  No  Yes No  No  No  LeaderWatch  RestoreBackupsRequest   |_| Nothing;
         GetPublication       No  No  Yes No  No  No  Leader       GetPublicationRequest   |_| Nothing;
         Publish              No  No  Yes No  No  No  Leader       PublishRequest          |_| Nothing;
         CreateLink           No  No  Yes No  No  No  Leader       CreateLinkRequest       |_| Nothing;

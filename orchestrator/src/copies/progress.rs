@@ -8,7 +8,7 @@ use tonic::Status;
 pub struct Progress(pub Option<UnboundedSender<Result<v1::CopyProgress, Status>>>);
 
 impl Progress {
-    fn send(&self, progress: v1::CopyProgress) {
+    pub fn send(&self, progress: v1::CopyProgress) {
         self.0.iter().for_each(|sender| drop(sender.send(Ok(progress.clone()))));
     }
 

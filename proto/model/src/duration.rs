@@ -10,6 +10,11 @@ pub fn age(ms: u64) -> String {
     two_units(ms / 1000, false)
 }
 
+/// Such as `5m ago`.
+pub fn ago(now_unix_ms: u64, then_unix_ms: u64) -> String {
+    format!("{} ago", age(now_unix_ms.saturating_sub(then_unix_ms)))
+}
+
 fn two_units(s: u64, keeps_zero: bool) -> String {
     let (big, unit, small, subunit) = match s {
         0..60 => return format!("{s}s"),

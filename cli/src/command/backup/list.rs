@@ -1,5 +1,6 @@
 //! `ctl backup list` and `ctl backup target list`. Their JSON is stable: fields may only be added.
 
+use proto::copies::{origin, short_id};
 use proto::v1::{self, BackupProvenance};
 use serde_json::{Value, json};
 
@@ -52,16 +53,6 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
         session.terminal.say("there are no backups");
     }
     Ok(Exit::Done)
-}
-
-/// As restic shows it.
-pub(super) fn short_id(backup: &v1::BackupSnapshot) -> String {
-    format!("{:.8}", backup.id)
-}
-
-/// An older server tells only the cluster.
-pub(super) fn origin(backup: &v1::BackupSnapshot) -> &str {
-    if backup.origin.is_empty() { &backup.cluster } else { &backup.origin }
 }
 
 fn provenance(backup: &v1::BackupSnapshot) -> &'static str {

@@ -1,6 +1,5 @@
 //! `ctl backup`: backups of volumes in restic repositories. `ctl server backup` is in `command/server/backup`.
 
-mod choice;
 mod keys;
 mod list;
 mod restore;
@@ -32,7 +31,7 @@ pub async fn run(session: &mut Session, command: &BackupCommand) -> Result<Exit,
         BackupCommand::Run { subject } => {
             let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
             let client = session.client().await?;
-            follow(session, &client, CopyCall::Backup(v1::RunBackupRequest { project, volume })).await
+            follow(session, &client, CopyCall::Backup(v1::RunBackupRequest { project, volume, detach: false })).await
         }
     }
 }

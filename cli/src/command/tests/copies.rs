@@ -63,7 +63,7 @@ async fn a_standby_copy_is_listed_and_promoted_with_its_age() {
     check(&mut world, "volume list", 0, &["standby copy of shop/data: disk full"]).await;
     assert!(world.out.text().contains("40s ago on beta") && !world.out.text().contains("BACKUP"));
     check(&mut world, "volume promote data", 0, &["on beta is 40s old"]).await;
-    let request = v1::PromoteVolumeRequest { project: "shop".into(), volume: "data".into() };
+    let request = v1::PromoteVolumeRequest { project: "shop".into(), volume: "data".into(), detach: false };
     assert_eq!(world.copies.script().calls, [CopyCall::Promote(request)]);
 }
 

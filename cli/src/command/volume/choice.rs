@@ -1,5 +1,6 @@
 //! Finds the copy of a volume that a command line means.
 
+pub(super) use proto::copies::is_lost;
 use proto::inventory::is_path;
 use proto::states::{NodeState, VolumeState};
 use proto::{command, v1};
@@ -35,10 +36,6 @@ pub fn ready_node(name: &str, snapshot: &v1::Snapshot) -> Result<v1::NodeInfo, F
         Some(NodeState::Ready) => Ok(info),
         _ => Err(Failure::refused(format!("{} is {}", info.hostname, node.state)).hint("specify a node that is ready")),
     }
-}
-
-pub fn is_lost(snapshot: &v1::Snapshot, volume: &v1::Volume) -> bool {
-    object::node(&volume.node, snapshot).is_ok_and(|node| node.state() == Some(NodeState::Down))
 }
 
 /// The cluster, with all volumes that its nodes have.

@@ -10,7 +10,7 @@ mod outcome;
 mod promote;
 mod users;
 
-pub(super) use choice::{is_lost, ready_node};
+pub(super) use choice::ready_node;
 pub(super) use users::until_users_run;
 
 use proto::v1::VolumeAction::{AllowWriter, DenyWriter, Share, Unshare};

@@ -109,7 +109,7 @@ mod tests {
         let moved = of_move(before, &with(&[("h0", "abandoned"), ("h1", "idle")]), &request);
         assert!(matches!(moved, Some(Found::Done(said)) if said.starts_with("p/a has moved to h1")));
         let (request, now) =
-            (v1::RunBackupRequest { project: "p".into(), volume: "a".into() }, with(&[("h0", "idle")]));
+            (v1::RunBackupRequest { project: "p".into(), volume: "a".into(), detach: false }, with(&[("h0", "idle")]));
         assert!(matches!(of_backup(&now, &request, 51), Found::NotDone));
         assert!(matches!(of_backup(&now, &request, 49), Found::Done(said) if said == "saved p/a to far"));
     }

@@ -20,6 +20,7 @@ pub(super) use terminal::Terminals;
 #[tonic::async_trait]
 impl Console for Api {
     type OpenTerminalStream = Flow<v1::TerminalFrame>;
+    type RestoreBackupsStream = Flow<v1::CopyProgress>;
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Answer<v1::GetCallerResponse> {
         let (call, _) = admit_change(request)?;
@@ -41,6 +42,20 @@ impl Console for Api {
         let (call, request) = admit_change(request)?;
         self.terminals.write(call.caller(), request).await?;
         Ok(Response::new(v1::WriteTerminalResponse {}))
+    }
+
+    async fn plan_promotion(&self, request: Request<v1::PlanPromotionRequest>) -> Answer<v1::Confirmation> {
+        self.promotion_plan(admit(request)?).await.map(Response::new)
+    }
+
+    async fn plan_restore(&self, request: Request<v1::PlanRestoreRequest>) -> Answer<v1::PlanRestoreResponse> {
+        let (call, request) = admit_change(request)?;
+        self.restore_plan(&call, request).await.map(Response::new)
+    }
+
+    async fn restore_backups(&self, request: Request<v1::RestoreBackupsRequest>) -> Answer<Self::RestoreBackupsStream> {
+        let (call, request) = admit_change(request)?;
+        self.restore_all(&call, request.steps)
     }
 
     async fn get_publication(&self, request: Request<v1::GetPublicationRequest>) -> Answer<v1::Publication> {

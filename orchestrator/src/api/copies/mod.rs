@@ -1,7 +1,9 @@
 //! The gRPC service `Copies`: checks a request, audits it, and streams the progress of `crate::copies`.
 
 mod backups;
+mod detached;
 mod moves;
+mod plans;
 mod runs;
 mod targets;
 
@@ -41,7 +43,7 @@ impl Copies for Api {
 
     async fn promote_volume(&self, request: Request<v1::PromoteVolumeRequest>) -> Answer<Progressing> {
         let (call, request) = admit_change(request)?;
-        moves::promote(self, &call, request).await
+        Ok(detached::if_asked(request.detach, moves::promote(self, &call, request).await?))
     }
 
     async fn put_backup_target(&self, request: Request<v1::PutBackupTargetRequest>) -> Answer<Progressing> {
@@ -51,7 +53,7 @@ impl Copies for Api {
 
     async fn run_backup(&self, request: Request<v1::RunBackupRequest>) -> Answer<Progressing> {
         let (call, request) = admit_change(request)?;
-        runs::back_up(self, &call, request).await
+        Ok(detached::if_asked(request.detach, runs::back_up(self, &call, request).await?))
     }
 
     async fn test_backups(&self, request: Request<v1::TestBackupsRequest>) -> Answer<Progressing> {

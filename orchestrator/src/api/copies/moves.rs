@@ -1,6 +1,7 @@
 //! `MoveVolumes` and `PromoteVolume`.
 
 use proto::convert::parsed;
+use proto::id::ProjectName;
 use proto::node::FEATURE_COPIES;
 use proto::v1;
 use tonic::Status;
@@ -10,7 +11,9 @@ use crate::access::CallContext;
 use crate::api::changes::invalid;
 use crate::api::nodes::named;
 use crate::api::{Answer, Api, refusal};
+use crate::engine::State;
 use crate::engine::copies::{Group, promotion, standby};
+use crate::engine::model::Volume;
 
 fn unknown(name: &str) -> Status {
     Status::not_found(format!("volume `{name:.200}` does not exist; `ctl volume list` shows the volumes"))
@@ -58,12 +61,21 @@ pub(super) async fn relocate(api: &Api, call: &CallContext, request: v1::MoveVol
     })
 }
 
+/// The volume that a name means, and how its standby copy would take its place.
+pub(super) fn find_promotion(
+    state: &State,
+    project: &ProjectName,
+    name: &str,
+) -> Result<(Volume, promotion::Promotion), Status> {
+    let copies = state.copies(project, &state.data_called(project, name));
+    let volume = copies.into_iter().max_by_key(|volume| (volume.is_live(), volume.standby.last_good.is_some()));
+    let volume = volume.ok_or_else(|| unknown(name))?;
+    Ok((Volume::clone(volume), promotion::of(state, volume).map_err(Status::failed_precondition)?))
+}
+
 pub(super) async fn promote(api: &Api, call: &CallContext, request: v1::PromoteVolumeRequest) -> Answer<Progressing> {
     let (project, state) = (parsed("project", &request.project).map_err(invalid)?, api.state_for_copies().await?);
-    let copies = state.copies(&project, &state.data_called(&project, &request.volume));
-    let volume = copies.into_iter().max_by_key(|volume| (volume.is_live(), volume.standby.last_good.is_some()));
-    let volume = volume.ok_or_else(|| unknown(&request.volume))?;
-    let found = promotion::of(&state, volume).map_err(Status::failed_precondition)?;
+    let (volume, found) = find_promotion(&state, &project, &request.volume)?;
     let (host, left) = (state.node_name(found.mirror.node), found.group.left_behind(&state));
     api.audit_copy(call, volume.key.project.as_str(), format!("volume/{}", volume.key.name), format!("on {host}"))
         .await?;

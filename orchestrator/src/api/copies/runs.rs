@@ -12,7 +12,7 @@ use crate::engine::copies::{Group, backup, host_path};
 use crate::engine::{CONTENTS, State};
 
 pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBackupRequest) -> Answer<Progressing> {
-    let (state, v1::RunBackupRequest { project, volume }) = (api.state_for_copies().await?, request);
+    let (state, v1::RunBackupRequest { project, volume, .. }) = (api.state_for_copies().await?, request);
     let groups = meant(&state, &call.projects(&project), &volume);
     // A rehearsal's state would be the newest one when the original is lost.
     let saves_state = project.is_empty() && volume.is_empty() && call.caller().is_admin() && !state.is_rehearsal();

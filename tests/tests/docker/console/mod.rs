@@ -29,11 +29,15 @@ fn a_browser_shows_and_steers_three_hosts() {
 
 /// The browser runs on the hosts' switch, and so reaches nothing else.
 fn on_three_hosts(selection: &str) {
-    let cluster = Cluster::wired(3, Engines::Mixed).started();
+    let mut cluster = Cluster::wired(3, Engines::Mixed);
+    // The backup target is a directory on this host.
+    cluster.hosts[0].allow = "host-paths";
+    let cluster = cluster.started();
     let server = &cluster.hosts[0];
     let variables = [
         ("SERVER_SOCKET", server.path("run/api.sock")),
         ("SERVER_ADDRESS", Cluster::address(0).to_string()),
+        ("BACKUP_DIRECTORY", server.path("repository")),
         ("SERVER_PID", server.process("orchestrator").as_raw_nonzero().to_string()),
         ("IMAGE", IMAGE.to_owned()),
     ];

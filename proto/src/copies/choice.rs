@@ -1,80 +1,114 @@
-//! Which snapshots `ctl backup restore` takes: for each volume the newest one of the cluster itself, else of a cluster
+//! Which snapshots a restore takes: for each volume the newest one of the cluster itself, else of a cluster
 //! that it was restored from, else of one other cluster.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::command;
-use proto::states::VolumeState;
-use proto::v1::{self, BackupProvenance, BackupSnapshot};
+use proto_model::command;
+use proto_model::duration::ago;
+use proto_model::hint::CommandLine;
+use proto_model::states::VolumeState;
 
-use super::list::origin;
-use crate::args::BackupRestoreArgs;
-use crate::command::volume::is_lost;
-use crate::exit::Failure;
-use crate::session::Session;
-use crate::time::ago;
+use super::names::{is_lost, origin};
+use crate::v1::{self, BackupProvenance, BackupSnapshot, PlanRestoreRequest};
+
+/// The person who restores.
+pub trait Operator {
+    /// How they call ctl.
+    fn ctl(&self) -> CommandLine;
+    fn tell(&mut self, notes: Vec<String>);
+    /// Asks for one of these clusters, each of which has a numbered line. Returns its index.
+    fn choose_origin(&mut self, origins: &[&str], lines: &[String]) -> Option<usize>;
+}
+
+/// Why nothing is restored.
+#[derive(Debug)]
+pub struct Refusal {
+    pub message: String,
+    pub lines: Vec<String>,
+    pub hint: Option<&'static str>,
+}
+
+impl Refusal {
+    pub(super) fn new(message: impl Into<String>) -> Refusal {
+        Refusal { message: message.into(), lines: Vec::new(), hint: None }
+    }
+
+    pub(super) fn lines(self, lines: impl IntoIterator<Item = String>) -> Refusal {
+        Refusal { lines: lines.into_iter().collect(), ..self }
+    }
+
+    pub(super) fn hint(self, hint: &'static str) -> Refusal {
+        Refusal { hint: Some(hint), ..self }
+    }
+}
+
+impl PlanRestoreRequest {
+    fn subject(&self) -> String {
+        format!("{}{}{}", self.project, if self.volume.is_empty() { "" } else { "/" }, self.volume)
+    }
+}
 
 /// The snapshots to restore, each with only the volumes that are taken from it.
-pub(super) fn choose(
-    session: &mut Session,
-    args: &BackupRestoreArgs,
+pub fn choose(
+    operator: &mut dyn Operator,
+    asked: &PlanRestoreRequest,
     listed: &v1::ListBackupsResponse,
     cluster: &v1::Snapshot,
-) -> Result<Vec<BackupSnapshot>, Failure> {
-    let mut found = candidates(args, listed)?;
-    if args.snapshot.is_some() {
+) -> Result<Vec<BackupSnapshot>, Refusal> {
+    let mut found = candidates(asked, listed)?;
+    if asked.snapshot.is_some() {
         return Ok(newest_of_each(found, None));
     }
-    if args.from.is_none() {
+    if asked.from.is_none() {
         doubt_inherited(&mut found);
         prefer_own(&mut found);
     }
     prefer_same_name(&mut found, cluster);
-    if args.subject.volume.is_empty() {
-        let has_own = args.from.is_none() && found.iter().any(|backup| !is_foreign(backup));
-        let notes = leave_alone(session, &mut found, cluster, has_own);
-        session.terminal.notes(notes);
+    if asked.volume.is_empty() {
+        let has_own = asked.from.is_none() && found.iter().any(|backup| !is_foreign(backup));
+        let notes = leave_alone(operator, &mut found, cluster, has_own);
+        operator.tell(notes);
     }
-    if let Some(chosen) = ask_for_origin(session, &found, cluster.at_unix_ms)? {
+    if let Some(chosen) = ask_for_origin(operator, &found, cluster.at_unix_ms)? {
         let (before, wanted) = (keys(&found), with_predecessors(&found, &chosen));
         found.retain(|backup| !is_foreign(backup) || wanted.contains(origin(backup)));
-        let project = &args.subject.project;
+        let project = &asked.project;
         let note = |key| format!("{project}/{key} is not restored: cluster {chosen} has no snapshot of it");
-        session.terminal.notes(before.difference(&keys(&found)).map(note));
+        operator.tell(before.difference(&keys(&found)).map(note).collect());
     }
-    match newest_of_each(found, args.from.as_deref()) {
-        chosen if chosen.is_empty() => Err(Failure::refused(format!("no volume of {} was restored", args.subject))),
+    match newest_of_each(found, asked.from.as_deref()) {
+        chosen if chosen.is_empty() => Err(Refusal::new(format!("no volume of {} was restored", asked.subject()))),
         chosen => Ok(chosen),
     }
 }
 
-fn candidates(args: &BackupRestoreArgs, listed: &v1::ListBackupsResponse) -> Result<Vec<BackupSnapshot>, Failure> {
-    let (subject, prefix) = (&args.subject, args.snapshot.as_deref().unwrap_or_default());
+fn candidates(asked: &PlanRestoreRequest, listed: &v1::ListBackupsResponse) -> Result<Vec<BackupSnapshot>, Refusal> {
+    let (subject, prefix) = (asked.subject(), asked.snapshot.as_deref().unwrap_or_default());
     if prefix.is_empty() && !listed.problems.is_empty() {
-        let failure = Failure::refused("cannot determine the newest backup, because a backup target could not be read");
-        return Err(failure
+        let refusal = Refusal::new("cannot determine the newest backup, because a backup target could not be read");
+        return Err(refusal
             .lines(listed.problems.clone())
             .hint("fix the backup target, or choose a backup with --target or --snapshot"));
     }
-    let origins = args.from.as_ref().map(|from| with_predecessors(&listed.backups, from));
+    let origins = asked.from.as_ref().map(|from| with_predecessors(&listed.backups, from));
     let mut found = listed.backups.clone();
     found.retain_mut(|backup| {
-        backup.volumes.retain(|key, _| subject.volume.is_empty() || subject.volume == *key);
+        backup.volumes.retain(|key, _| asked.volume.is_empty() || asked.volume == *key);
         let is_of_origin = origins.as_ref().is_none_or(|origins| origins.contains(origin(backup)));
-        subject.is_in(backup) && !backup.volumes.is_empty() && backup.id.starts_with(prefix) && is_of_origin
+        backup.project == asked.project && !backup.volumes.is_empty() && backup.id.starts_with(prefix) && is_of_origin
     });
     if !prefix.is_empty() && found.iter().any(|backup| backup.id != found[0].id) {
-        let failure = Failure::refused(format!("the ids of several snapshots begin with `{prefix}`"));
-        return Err(failure
+        let refusal = Refusal::new(format!("the ids of several snapshots begin with `{prefix}`"));
+        return Err(refusal
             .lines(found.into_iter().map(|backup| backup.id))
             .hint("specify more characters of the snapshot id"));
     }
     if found.is_empty() {
         let what = if prefix.is_empty() { "backup".to_owned() } else { format!("snapshot `{prefix}`") };
-        let from = args.from.as_ref().map(|from| format!(" from cluster `{from}`")).unwrap_or_default();
-        let failure = Failure::refused(format!("there is no {what} of {subject}{from}")).lines(listed.problems.clone());
-        return Err(failure.hint("see `ctl backup list -o wide` and `ctl backup target list`"));
+        let from = asked.from.as_ref().map(|from| format!(" from cluster `{from}`")).unwrap_or_default();
+        let refusal = Refusal::new(format!("there is no {what} of {subject}{from}")).lines(listed.problems.clone());
+        return Err(refusal.hint("see `ctl backup list -o wide` and `ctl backup target list`"));
     }
     Ok(found)
 }
@@ -151,7 +185,7 @@ pub(super) fn live_volume<'a>(cluster: &'a v1::Snapshot, backup: &BackupSnapshot
 
 /// In the restore of a whole project, a volume that exists gets no snapshot that is unlikely to be meant. Returns notes.
 fn leave_alone(
-    session: &Session,
+    operator: &dyn Operator,
     found: &mut Vec<BackupSnapshot>,
     cluster: &v1::Snapshot,
     has_own: bool,
@@ -171,7 +205,7 @@ fn leave_alone(
             let note = match exists {
                 true => format!(
                     "{title} is left as it is, because it {why}. To restore its last snapshot, taken {taken}, run `{}`",
-                    command!("{} backup restore {}", session.ctl(), title)
+                    command!("{} backup restore {}", operator.ctl(), title)
                 ),
                 false => {
                     format!("{title} {why}. It is missing, so it is restored from its last snapshot, taken {taken}")
@@ -186,7 +220,11 @@ fn leave_alone(
 }
 
 /// `None` unless the snapshots are of several other clusters.
-fn ask_for_origin(session: &mut Session, found: &[BackupSnapshot], now_ms: u64) -> Result<Option<String>, Failure> {
+fn ask_for_origin(
+    operator: &mut dyn Operator,
+    found: &[BackupSnapshot],
+    now_ms: u64,
+) -> Result<Option<String>, Refusal> {
     let replaced = BTreeSet::from_iter(found.iter().flat_map(|backup| &backup.succeeds).map(String::as_str));
     let mut times = BTreeMap::<&str, Vec<u64>>::new();
     for backup in found.iter().filter(|backup| is_foreign(backup) && !replaced.contains(origin(backup))) {
@@ -199,15 +237,11 @@ fn ask_for_origin(session: &mut Session, found: &[BackupSnapshot], now_ms: u64) 
         let [first, last] = [times.iter().min(), times.iter().max()].map(|at| ago(now_ms, at.copied().unwrap_or(0)));
         format!("{number}. cluster {origin}: its first snapshot was taken {first}, and its last {last}")
     }));
-    let refusal = Failure::refused("the snapshots are from several other clusters; nothing was changed");
+    let refusal = Refusal::new("the snapshots are from several other clusters; nothing was changed");
     let refusal = refusal.hint("one may be a rehearsal or a staging cluster; choose the cluster with --from CLUSTER");
-    if !session.terminal.can_ask {
-        return Err(refusal.lines(lines));
-    }
-    session.terminal.say(&format!("The snapshots are from several other clusters:\n{}", lines.join("\n")));
-    let number = session.ask("Restore the data of which one?").and_then(|answer| answer.parse::<usize>().ok());
-    let chosen = number.and_then(|number| times.keys().nth(number.checked_sub(1)?));
-    chosen.map(|origin| Some((*origin).to_owned())).ok_or(refusal)
+    let origins = Vec::from_iter(times.keys().copied());
+    let chosen = operator.choose_origin(&origins, &lines).and_then(|index| origins.get(index));
+    chosen.map(|origin| Some((*origin).to_owned())).ok_or_else(|| refusal.lines(lines))
 }
 
 /// The cluster that `from` names comes before its predecessors, even if this cluster is one of those.

@@ -1,0 +1,11 @@
+//! What to choose, say and ask before a restore or a promotion. Pure.
+//!
+//! It works on the API's messages, so that ctl can run it against a server of any version. The server runs it for the
+//! console.
+
+pub mod choice;
+mod names;
+pub mod promotion;
+pub mod restore;
+
+pub use names::{is_lost, origin, short_id, title};
