@@ -16,6 +16,7 @@ mod previous_logs;
 mod redacted;
 pub mod size;
 pub mod streams;
+pub mod traffic;
 
 pub use proto_model::*;
 
