@@ -1,18 +1,23 @@
-//! What this node remembers: resource usage of the last day, and the last output of removed containers.
+//! What this node remembers: two weeks of resource usage and requests, and the last output of removed containers.
 //!
 //! Nothing depends on it. It is bounded by size, and begins anew if it cannot be read.
 
 pub(crate) mod kernel;
 mod logs;
 mod store;
+mod timeline;
+mod traffic;
 mod usage;
 
 use proto::v1;
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use tokio::sync::broadcast;
 
 use store::HistoryStore;
+use timeline::Timeline;
+pub use traffic::TrafficWindow;
 pub use usage::Sampler;
 
 /// The default keeps nothing, for nodes whose containers are simulated.
@@ -21,12 +26,15 @@ pub struct NodeHistory {
     store: Option<Arc<Mutex<HistoryStore>>>,
     /// The samples of the last minutes, closer together than those on disk.
     recent: Arc<Mutex<VecDeque<(u64, v1::GetUsageResponse)>>>,
+    pub(crate) timeline: Arc<Timeline>,
+    windows: Arc<OnceLock<broadcast::Sender<Arc<TrafficWindow>>>>,
 }
 
 impl NodeHistory {
     pub fn of(data_dir: &Path) -> NodeHistory {
         NodeHistory {
             store: Some(Arc::new(Mutex::new(HistoryStore::new(data_dir.join("history"))))),
+            timeline: Arc::new(Timeline::new(data_dir.join("timeline"))),
             ..NodeHistory::default()
         }
     }

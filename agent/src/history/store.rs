@@ -25,6 +25,17 @@ const OPENING: &str = "opening";
 pub enum RecordKind {
     Usage,
     Logs,
+    HourlyUsage,
+}
+
+impl RecordKind {
+    fn kept_ms(self) -> u64 {
+        match self {
+            RecordKind::Usage => DAY_MS,
+            RecordKind::Logs => LOGS_KEPT_MS,
+            RecordKind::HourlyUsage => proto::traffic::HISTORY_KEPT_MS,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -40,7 +51,7 @@ pub struct HistoryStore {
 struct OpenStore {
     database: sled::Db,
     /// By `RecordKind`.
-    trees: [(sled::Tree, Sizes); 2],
+    trees: [(sled::Tree, Sizes); 3],
 }
 
 /// Bytes by group.
@@ -93,7 +104,7 @@ impl HistoryStore {
         let key = [&at_ms.to_be_bytes(), &id.to_be_bytes(), group.as_bytes()].concat();
         sizes.add(&key, &value);
         tree.insert(&key, value)?.iter().for_each(|old| sizes.subtract(&key, old));
-        let oldest = at_ms.saturating_sub(if matches!(kind, RecordKind::Usage) { DAY_MS } else { LOGS_KEPT_MS });
+        let oldest = at_ms.saturating_sub(kind.kept_ms());
         while let Some(key) = next_to_remove(tree, oldest, sizes.largest_beyond(max_bytes))? {
             tree.remove(&key)?.iter().for_each(|old| sizes.subtract(&key, old));
         }
@@ -149,7 +160,7 @@ impl HistoryStore {
             tree.iter().try_for_each(|record| record.map(|(key, value)| sizes.add(&key, &value)))?;
             io::Result::Ok((tree, sizes))
         };
-        let trees = [tree("usage")?, tree("logs")?];
+        let trees = [tree("usage")?, tree("logs")?, tree("hourly-usage")?];
         fs::remove_file(self.dir.join(OPENING))?;
         Ok(OpenStore { database, trees })
     }

@@ -5,6 +5,7 @@ use prost::Message;
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use proto::peer::now_ms;
+use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,6 +21,8 @@ use crate::view::View;
 const SAMPLE_EVERY: Duration = Duration::from_secs(15);
 /// One sample a minute goes to disk.
 const STORE_EVERY: u64 = 4;
+/// One sample an hour is kept for two weeks.
+const KEEP_EVERY: u64 = 60 * STORE_EVERY;
 /// Earlier samples in an answer, and samples in memory.
 const SAMPLES: u64 = 20;
 const RATE_OVER: Duration = Duration::from_secs(1);
@@ -44,8 +47,14 @@ impl Sampler {
                 let bytes = frame.encode_to_vec();
                 let _ = self.history.with_store(move |store| store.put(RecordKind::Usage, at_ms, 0, bytes)).await;
             }
+            if round % KEEP_EVERY == STORE_EVERY {
+                let bytes = frame.encode_to_vec();
+                let _ = self.history.with_store(move |store| store.put(RecordKind::HourlyUsage, at_ms, 0, bytes)).await;
+            }
             {
                 let mut recent = self.history.recent.lock().unwrap_or_else(PoisonError::into_inner);
+                let before = recent.front().map_or(&[][..], |(_, frame)| &frame.series[..]);
+                self.history.timeline.count_usage(before, &frame.series);
                 recent.truncate(SAMPLES as usize - 1);
                 recent.push_front((at_ms, frame));
             }
@@ -55,9 +64,9 @@ impl Sampler {
 
     pub async fn usage(&self, request: &v1::GetUsageRequest) -> v1::GetUsageResponse {
         if self.history.store.is_none() {
-            return Frame::default();
+            return Frame { kept_ms: HISTORY_KEPT_MS, ..Frame::default() };
         }
-        let (mut frames, mut problems) = self.earlier(request.span_ms).await;
+        let (mut frames, mut problems) = self.history.earlier(request.span_ms).await;
         if request.rate {
             frames.push(self.sample().await);
             sleep(RATE_OVER).await;
@@ -82,31 +91,12 @@ impl Sampler {
         let notes = Vec::from_iter(lacks_memory_cgroup(&self.views.borrow()).then(|| {
             "its kernel has no memory cgroup, so the memory of tasks is neither measured nor limited; see `ctl doctor`".to_owned()
         }));
-        v1::GetUsageResponse { series: joined.into_values().collect(), traffic, problems, notes, ..Frame::default() }
-    }
-
-    /// The first frame from each of `SAMPLES` moments on, and what is missing.
-    async fn earlier(&self, span_ms: u64) -> (Vec<Frame>, Vec<String>) {
-        let span_ms = span_ms.min(86_400_000);
-        let from = now_ms().saturating_sub(span_ms);
-        let moments = move || (0..SAMPLES).map(move |step| from + span_ms * step / SAMPLES);
-        let (mut frames, mut problem) = (BTreeMap::new(), None);
-        if Duration::from_millis(span_ms) > SAMPLE_EVERY * SAMPLES as u32 {
-            let stored = self.history.with_store(move |store| {
-                let mut frames = BTreeMap::new();
-                for moment in moments() {
-                    if let Some((at_ms, bytes)) = store.since(RecordKind::Usage, moment)?.next().transpose()? {
-                        frames.insert(at_ms, Frame::decode(&bytes[..])?);
-                    }
-                }
-                Ok((frames, store.loss_since(from)))
-            });
-            (frames, problem) = stored.await.unwrap_or_else(|problem| (BTreeMap::new(), Some(problem)));
-        }
-        let recent = self.history.recent.lock().unwrap_or_else(PoisonError::into_inner);
-        frames.extend(recent.iter().filter(|(at_ms, _)| *at_ms >= from).cloned());
-        let chosen: Vec<u64> = moments().filter_map(|moment| Some(*frames.range(moment..).next()?.0)).collect();
-        (chosen.iter().filter_map(|at_ms| frames.remove(at_ms)).collect(), Vec::from_iter(problem))
+        let (timeline, request) = (Arc::clone(&self.history.timeline), request.clone());
+        let mut past =
+            tokio::task::spawn_blocking(move || timeline.answer(&request, now_ms())).await.unwrap_or_default();
+        problems.append(&mut past.problems);
+        let series = joined.into_values().collect();
+        v1::GetUsageResponse { series, traffic, problems, notes, kept_ms: HISTORY_KEPT_MS, ..past }
     }
 
     /// One sample of the node and of each running task.
@@ -123,6 +113,33 @@ impl Sampler {
             frame.traffic = gateway_traffic(&self.data_dir).await.unwrap_or_default();
         }
         frame
+    }
+}
+
+impl NodeHistory {
+    /// The first frame from each of `SAMPLES` moments on, and what is missing.
+    async fn earlier(&self, span_ms: u64) -> (Vec<Frame>, Vec<String>) {
+        let span_ms = span_ms.min(HISTORY_KEPT_MS);
+        let from = now_ms().saturating_sub(span_ms);
+        let moments = move || (0..SAMPLES).map(move |step| from + span_ms * step / SAMPLES);
+        let (mut frames, mut problem) = (BTreeMap::new(), None);
+        if Duration::from_millis(span_ms) > SAMPLE_EVERY * SAMPLES as u32 {
+            let stored = self.with_store(move |store| {
+                let mut frames = BTreeMap::new();
+                for (kind, moment) in moments().flat_map(|at| [(RecordKind::Usage, at), (RecordKind::HourlyUsage, at)])
+                {
+                    if let Some((at_ms, bytes)) = store.since(kind, moment)?.next().transpose()? {
+                        frames.insert(at_ms, Frame::decode(&bytes[..])?);
+                    }
+                }
+                Ok((frames, store.loss_since(from)))
+            });
+            (frames, problem) = stored.await.unwrap_or_else(|problem| (BTreeMap::new(), Some(problem)));
+        }
+        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        frames.extend(recent.iter().filter(|(at_ms, _)| *at_ms >= from).cloned());
+        let chosen: Vec<u64> = moments().filter_map(|moment| Some(*frames.range(moment..).next()?.0)).collect();
+        (chosen.iter().filter_map(|at_ms| frames.remove(at_ms)).collect(), Vec::from_iter(problem))
     }
 }
 
@@ -160,4 +177,22 @@ fn frame(set: Option<&AssignmentSet>, view: &View) -> Frame {
 
 fn lacks_memory_cgroup(view: &View) -> bool {
     view.engine.as_ref().is_some_and(|engine| engine.features.contains(proto::node::FEATURE_NO_MEMORY_CGROUP))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn hourly_samples_reach_back_two_weeks() {
+        let dir = tempfile::tempdir().unwrap();
+        let history = NodeHistory::of(dir.path());
+        for hours in [400, 300, 100, 20] {
+            let kind = if hours > 24 { RecordKind::HourlyUsage } else { RecordKind::Usage };
+            let bytes = Frame { notes: vec![hours.to_string()], ..Frame::default() }.encode_to_vec();
+            history.with_store(move |store| store.put(kind, now_ms() - hours * 3_600_000, 0, bytes)).await.unwrap();
+        }
+        let (frames, _) = history.earlier(u64::MAX).await;
+        assert_eq!(Vec::from_iter(frames.into_iter().flat_map(|frame| frame.notes)), ["300", "100", "20"]);
+    }
 }

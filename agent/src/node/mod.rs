@@ -252,6 +252,9 @@ impl Node {
         let copies = Copies::default();
         if self.mode == Mode::Host {
             tasks.spawn("usage sampler", sampler.clone().run());
+            let traffic = sampler.history.clone().collect_traffic(config.data_dir.clone(), self.endpoints.clone());
+            tasks.spawn("traffic", traffic);
+            tasks.spawn_graceful("timeline", |stop| Arc::clone(&sampler.history.timeline).keep_saving(stop));
             tokio::spawn(copies.clone().remove_leftovers(Arc::clone(&self.runtime), self.id));
             let marks = crate::copies::UnfinishedInstalls::of(&config.data_dir);
             tasks.spawn(
