@@ -4,14 +4,17 @@ use futures_util::{Stream, StreamExt, stream};
 use proto::finding::clock_offset_ms;
 use proto::peer::now_ms;
 use proto::streams::{Action, Output};
+use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
 use proto::v1::history_server::History;
 use std::sync::Arc;
 use std::time::Duration;
-use tonic::{Request, Response};
+use tonic::{Request, Response, Status};
 
+use super::timeline::{ChartSum, PathSum, marks};
 use super::{Answer, Api};
-use crate::access::{admit, admit_change};
+use crate::access::{ProjectSet, admit, admit_change};
+use crate::engine::State;
 use crate::engine::explain::host_loss;
 use crate::engine::model::Node;
 use crate::switchboard::streams::StreamError;
@@ -22,30 +25,41 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 #[tonic::async_trait]
 impl History for Api {
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
-        let (call, request) = admit_change(request)?;
-        let projects = call.projects(&request.project);
-        let is_shown = |service: Option<&v1::ServiceKey>| service.is_none_or(|key| projects.has(&key.project));
-        let (mut answers, mut all) = (self.ask_nodes(Action::Usage(request.clone())), v1::GetUsageResponse::default());
-        // The agents of version 0.2.0 answer for the whole project.
-        let is_asked = |series: &v1::UsageSeries| {
-            request.service.is_empty() || series.service.as_ref().is_none_or(|key| key.service == request.service)
-        };
+        let (call, mut request) = admit_change(request)?;
+        let (shown, state, now) = (call.projects(&request.project), self.present(), now_ms());
+        if request.chart && !request.nodes_only && (request.project.is_empty() || request.service.is_empty()) {
+            return Err(Status::invalid_argument("`chart` needs `project` and `service`, or `nodes_only`"));
+        }
+        let projects = state.projects().filter(|of| shown.has(of.name.as_str()));
+        request.projects_created_unix_ms = projects.map(|of| (of.name.to_string(), of.created_at.0)).collect();
+        let nodes = state.nodes().filter(|node| request.node.is_empty() || node.info.id.to_string() == request.node);
+        let mut answers = self.ask_each(nodes.cloned().collect(), Action::Usage(request.clone()));
+        let mut all = v1::GetUsageResponse { kept_ms: HISTORY_KEPT_MS, ..Default::default() };
+        let period = request.period(now);
+        let (mut paths, mut chart) = (PathSum::new(period.clone()), ChartSum::default());
         while let Some((node, answer)) = answers.next().await {
             let problems = match answer {
                 Ok(Output::Usage(mut usage)) => {
-                    usage.series.retain(|series| is_shown(series.service.as_ref()));
-                    usage.traffic.retain(|series| is_shown(series.service.as_ref()));
+                    keep_projects(&mut usage, &shown);
+                    keep_what_is_asked(&mut usage, &request, &state);
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
-                    all.series.extend(usage.series.into_iter().filter(is_asked).map(named));
+                    all.series.extend(usage.series.into_iter().map(named));
                     let named = |series| v1::TrafficSeries { node: node.info.id.to_string(), ..series };
                     all.traffic.extend(usage.traffic.into_iter().map(named));
+                    paths.add(usage.paths.unwrap_or_default());
+                    chart.add(usage.chart.unwrap_or_default());
                     all.notes.extend(usage.notes.iter().map(|note| format!("node {}: {note}", node.info.hostname)));
+                    if usage.kept_ms == 0 && request.needs_long_history() {
+                        usage.problems.push("is too old to keep this history; upgrade the node".to_owned());
+                    }
                     usage.problems
                 }
                 other => Vec::from_iter(other.err()),
             };
             all.problems.extend(problems.iter().map(|problem| format!("node {} {problem}", node.info.hostname)));
         }
+        all.paths = request.paths.then(|| paths.report(now));
+        all.chart = request.chart.then(|| chart.chart(period.clone(), marks(&state, &request, &shown, &period)));
         Ok(Response::new(all))
     }
 
@@ -96,6 +110,29 @@ impl History for Api {
     }
 }
 
+fn keep_projects(usage: &mut v1::GetUsageResponse, shown: &ProjectSet) {
+    let is_shown = |service: Option<&v1::ServiceKey>| service.is_none_or(|key| shown.has(&key.project));
+    usage.series.retain(|series| is_shown(series.service.as_ref()));
+    usage.traffic.retain(|series| is_shown(series.service.as_ref()));
+    usage.paths.iter_mut().for_each(|paths| paths.rows.retain(|row| is_shown(row.service.as_ref())));
+}
+
+/// Leaves out earlier projects of the same name, and other services, which the agents of version 0.2.0 also send.
+fn keep_what_is_asked(usage: &mut v1::GetUsageResponse, request: &v1::GetUsageRequest, state: &State) {
+    let project_of = |key: &v1::ServiceKey| state.project(&key.project.parse().ok()?);
+    usage.series.retain(|series| {
+        series.service.as_ref().is_none_or(|key| {
+            (request.service.is_empty() || key.service == request.service)
+                && project_of(key).is_none_or(|project| series.task >= project.first_task)
+        })
+    });
+    usage.traffic.retain_mut(|series| {
+        let created_ms = series.service.as_ref().and_then(project_of).map_or(0, |project| project.created_at.0);
+        series.samples.retain(|sample| sample.at_unix_ms >= created_ms);
+        !series.samples.is_empty()
+    });
+}
+
 impl Api {
     /// A dev cluster is meant to have one host.
     fn host_loss(&self) -> Vec<v1::Finding> {
@@ -114,7 +151,14 @@ impl Api {
     }
 
     fn ask_nodes(&self, action: Action) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
-        let nodes: Vec<Arc<Node>> = self.present().nodes().cloned().collect();
+        self.ask_each(self.present().nodes().cloned().collect(), action)
+    }
+
+    fn ask_each(
+        &self,
+        nodes: Vec<Arc<Node>>,
+        action: Action,
+    ) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
         let ask = move |node: Arc<Node>| {
             let action = action.clone();
             async move { (node.clone(), self.ask_node(&node, action).await) }

@@ -41,6 +41,7 @@ mod snapshot;
 mod spec;
 mod streams;
 mod take_over;
+mod timeline;
 mod views;
 mod volume_changes;
 mod volume_copy;
