@@ -128,7 +128,7 @@ pub enum Command {
     PortForward(PortForwardArgs),
     /// Run a job now, or run a one-off command with a service's settings
     Run(RunArgs),
-    /// Show the CPU, memory, network and disk usage of tasks or nodes
+    /// Show the resource usage of tasks or nodes, or requests by path
     #[command(alias = "stats")]
     Top(TopArgs),
     /// Restart services by replacing their containers, as in an update

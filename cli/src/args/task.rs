@@ -1,13 +1,12 @@
 //! Commands that reach into a container, run one, or measure them.
 
 use std::net::IpAddr;
-use std::time::Duration;
 
 use clap::Args as ClapArgs;
 
 use super::options::{InProject, Output, without_n};
 use crate::name::kind::NameKind;
-use crate::time::parse_duration;
+use crate::time::parse_moment;
 
 /// How a command is run in a container.
 #[derive(Debug, ClapArgs)]
@@ -129,14 +128,20 @@ pub struct RunArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = TOP_USAGE_HELP)]
 pub struct TopArgs {
-    /// What to show: `nodes`, `tasks`, or the name of a service or replica [default: tasks]
+    /// What to show: `nodes`, `tasks`, `paths`, or the name of a service or replica [default: tasks]
     #[arg(add = NameKind::Slots)]
     pub what: Option<String>,
-    /// Show only the node or task with this name; use after `nodes` or `tasks`
+    /// Show only the node, task or service with this name; use after `nodes`, `tasks` or `paths`
     pub name: Option<String>,
-    /// Show averages and peak memory for this recent period, up to 1d
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
+    /// Sum up a recent period (6h) or the time since a moment (2026-01-31T12:00:00Z), up to 14d ago
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    pub since: Option<u64>,
+    /// For paths, end the period at this time
+    #[arg(long, value_name = "TIME", value_parser = parse_moment, requires = "since")]
+    pub until: Option<u64>,
+    /// For paths, what to sort by [default: errors]
+    #[arg(long, value_name = "COLUMN")]
+    pub sort: Option<PathOrder>,
     /// Print the usage once instead of refreshing it
     #[arg(long)]
     pub no_stream: bool,
@@ -144,6 +149,13 @@ pub struct TopArgs {
     pub scope: InProject,
     #[command(flatten)]
     pub output: Output,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub enum PathOrder {
+    Errors,
+    Requests,
+    Latency,
 }
 
 fn port_pair(text: &str) -> Result<(u16, u16), &'static str> {
@@ -201,6 +213,8 @@ EXAMPLES
   ctl top
   ctl top nodes
   ctl top web --since 6h       include tasks that no longer exist
+  ctl top paths web            requests of the last 5 minutes, by URL path
+  ctl top paths --since 9h --until 8h --sort latency
 
 A task's CPU usage is a percentage of one core. A node's CPU usage is a
 percentage of all its cores.";

@@ -1,44 +1,77 @@
-//! `ctl top`: what tasks or nodes use. Redrawn on a terminal, printed once elsewhere.
+//! `ctl top`: what tasks or nodes use, or which paths are requested. Redrawn on a terminal, printed once elsewhere.
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
+use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
 
-use crate::args::{Format, TopArgs};
+use crate::args::{Format, PathOrder, TopArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, Scope, object};
 use crate::output::json::{List, to_json, to_yaml};
-use crate::output::table::cut;
+use crate::output::paths::{self, PathRow};
+use crate::output::table::{Table, cut};
 use crate::output::usage::{self, UsageRow};
 use crate::session::Session;
+use crate::time::{now_ms, rfc3339};
 
 const HISTORY: Duration = Duration::from_secs(300);
-const HISTORY_MAX: Duration = Duration::from_secs(86_400);
 /// Between redraws, beside the second that a measurement takes.
 const PAUSE: Duration = Duration::from_secs(1);
+/// Nodes read their gateways this often.
+const PATHS_PAUSE: Duration = Duration::from_secs(5);
+
+struct Measurement {
+    rows: Rows,
+    /// What is missing.
+    problems: Vec<String>,
+    notes: Vec<String>,
+}
+
+#[derive(serde::Serialize)]
+#[serde(untagged)]
+enum Rows {
+    Usage(List<UsageRow>),
+    Paths(List<PathRow>),
+}
+
+impl Rows {
+    fn table(&self, whole: bool) -> Table {
+        match self {
+            Rows::Usage(list) => usage::table(&list.items, whole),
+            Rows::Paths(list) => paths::table(&list.items),
+        }
+    }
+
+    fn names(&self) -> String {
+        match self {
+            Rows::Usage(list) => list.items.iter().map(|row| format!("{}\n", row.name)).collect(),
+            Rows::Paths(list) => list.items.iter().map(|row| format!("{}\n", row.path)).collect(),
+        }
+    }
+}
 
 pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure> {
-    if args.since.is_some_and(|span| span > HISTORY_MAX) {
-        return Err(Failure::usage("nodes keep resource usage data for only one day").hint("use --since 1d or less"));
-    }
+    let span_ms = span_ms(args)?;
     let (scope, client) = (manifest_loader::scope(session, &args.scope), session.client().await?);
     let format = args.output.format;
     if session.terminal.out_is_terminal && format == Format::Table && !args.no_stream && args.since.is_none() {
         return tokio::select! {
-            failed = Box::pin(follow(session, &client, args, &scope)) => failed,
+            failed = Box::pin(follow(session, &client, args, &scope, span_ms)) => failed,
             _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
         };
     }
-    let (list, problems, notes) = measure(&client, args, &scope).await?;
+    let Measurement { rows, problems, notes } = measure(&client, args, &scope, span_ms).await?;
     session.terminal.notes(notes);
     session.terminal.print(&match format {
-        Format::Json => to_json(&list),
-        Format::Yaml => to_yaml(&list),
-        Format::Name => list.items.iter().map(|row| format!("{}\n", row.name)).collect(),
-        Format::Wide => usage::table(&list.items, args.since.is_some()).render(None),
-        Format::Table => usage::table(&list.items, args.since.is_some()).render(session.terminal.width),
+        Format::Json => to_json(&rows),
+        Format::Yaml => to_yaml(&rows),
+        Format::Name => rows.names(),
+        Format::Wide => rows.table(args.since.is_some()).render(None),
+        Format::Table => rows.table(args.since.is_some()).render(session.terminal.width),
     })?;
     if problems.is_empty() {
         Ok(Exit::Done)
@@ -47,12 +80,32 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
     }
 }
 
-async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &Scope) -> Result<Exit, Failure> {
+/// How far back the period begins. Beyond an hour, it is in whole minutes, so that `1d` stays a day.
+fn span_ms(args: &TopArgs) -> Result<u64, Failure> {
+    let Some(since) = args.since else { return Ok(HISTORY.as_millis() as u64) };
+    if args.until.is_some_and(|until| until <= since) {
+        return Err(Failure::usage("--until must be later than --since").hint("for example, use --since 9h --until 8h"));
+    }
+    let exact = now_ms().saturating_sub(since);
+    let span_ms = if exact > 3_600_000 { exact - exact % 60_000 } else { exact };
+    if span_ms > HISTORY_KEPT_MS {
+        return Err(Failure::usage("nodes keep usage and requests for only 14 days").hint("use --since 14d or less"));
+    }
+    Ok(span_ms)
+}
+
+async fn follow(
+    session: &mut Session,
+    client: &Client,
+    args: &TopArgs,
+    scope: &Scope,
+    span_ms: u64,
+) -> Result<Exit, Failure> {
     let mut erase = String::new();
     loop {
-        let (list, problems, notes) = measure(client, args, scope).await?;
+        let Measurement { rows, problems, notes } = measure(client, args, scope, span_ms).await?;
         let (width, height) = crate::output::window(std::io::stdout());
-        let table = usage::table(&list.items, false).render(Some(width));
+        let table = rows.table(false).render(Some(width));
         let mut lines: Vec<String> =
             problems.iter().chain(&notes).map(|p| cut(p, width)).chain(table.lines().map(str::to_owned)).collect();
         if lines.len() >= height {
@@ -61,17 +114,66 @@ async fn follow(session: &mut Session, client: &Client, args: &TopArgs, scope: &
         }
         session.terminal.redraw(&erase, &lines.join("\n"))?;
         erase = format!("\x1b[{}A\x1b[J", lines.len());
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(if matches!(rows, Rows::Paths(_)) { PATHS_PAUSE } else { PAUSE }).await;
     }
 }
 
-/// The rows, and what is missing.
-async fn measure(
+async fn measure(client: &Client, args: &TopArgs, scope: &Scope, span_ms: u64) -> Result<Measurement, Failure> {
+    let snapshot = client.snapshot("", 0).await?;
+    let has_path_flags = args.until.is_some() || args.sort.is_some();
+    // A service of that name keeps its meaning.
+    let is_service = args.name.is_none() && !has_path_flags && name::find("paths", scope, &snapshot).is_ok();
+    if args.what.as_deref() == Some("paths") && !is_service {
+        Box::pin(measure_paths(client, args, scope, span_ms, &snapshot)).await
+    } else if has_path_flags {
+        Err(Failure::usage("--until and --sort are only for `ctl top paths`"))
+    } else {
+        Box::pin(measure_usage(client, args, scope, span_ms, &snapshot)).await
+    }
+}
+
+async fn measure_paths(
     client: &Client,
     args: &TopArgs,
     scope: &Scope,
-) -> Result<(List<UsageRow>, Vec<String>, Vec<String>), Failure> {
-    let snapshot = client.snapshot("", 0).await?;
+    span_ms: u64,
+    snapshot: &v1::Snapshot,
+) -> Result<Measurement, Failure> {
+    let named = args.name.as_deref().map(|text| name::find(text, scope, snapshot)).transpose()?;
+    if named.as_ref().is_some_and(|named| named.slot.is_some()) {
+        return Err(Failure::usage("paths are counted for a whole service").hint("leave out the replica's number"));
+    }
+    let key = named.as_ref().map(|named| &named.key);
+    let request = v1::GetUsageRequest {
+        project: project(key, scope, snapshot)?,
+        service: key.map(|key| key.service.clone()).unwrap_or_default(),
+        paths: true,
+        since_unix_ms: args.since.unwrap_or(snapshot.at_unix_ms.saturating_sub(span_ms)),
+        until_unix_ms: args.until.unwrap_or(0),
+        ..Default::default()
+    };
+    let usage = ask(client, request).await?;
+    let mut report = usage.paths.unwrap_or_default();
+    let rank = |counts: &v1::RequestCounts| match args.sort {
+        None | Some(PathOrder::Errors) => counts.errors,
+        Some(PathOrder::Requests) => counts.requests,
+        Some(PathOrder::Latency) => counts.p95_us,
+    };
+    report.rows.sort_by_key(|row| Reverse(row.counts.as_ref().map(rank)));
+    let [since, until] = [report.since_unix_ms, report.until_unix_ms].map(|at| rfc3339(at).unwrap_or_default());
+    let which = if report.rows.is_empty() { "the gateway counted no requests" } else { "these are the requests" };
+    let items = report.rows.into_iter().map(PathRow::new).collect();
+    let rows = Rows::Paths(List { kind: "PathList", revision: snapshot.revision, items });
+    Ok(Measurement { rows, problems: usage.problems, notes: vec![format!("{which} from {since} to {until}")] })
+}
+
+async fn measure_usage(
+    client: &Client,
+    args: &TopArgs,
+    scope: &Scope,
+    span_ms: u64,
+    snapshot: &v1::Snapshot,
+) -> Result<Measurement, Failure> {
     let (nodes_only, only) = match (args.what.as_deref(), args.name.as_deref()) {
         (Some("nodes" | "node" | "no"), only) => (true, only),
         (None | Some("tasks" | "task" | "pods" | "pod"), only) | (only, None) => (false, only),
@@ -80,16 +182,11 @@ async fn measure(
                 .hint("`ctl top -p PROJECT` shows all services of a project"));
         }
     };
-    let named = only.filter(|_| !nodes_only).map(|text| name::find(text, scope, &snapshot)).transpose()?;
-    let node = only.filter(|_| nodes_only).map(|text| object::node(text, &snapshot)).transpose()?;
-    let project = match (&named, &scope.asked) {
-        (Some(named), _) => named.key.project.clone(),
-        (None, Some(project)) => object::project(project, &snapshot)?.name.clone(),
-        (None, None) => String::new(),
-    };
-    let (span_ms, whole) = (args.since.unwrap_or(HISTORY).as_millis() as u64, args.since.is_some());
+    let named = only.filter(|_| !nodes_only).map(|text| name::find(text, scope, snapshot)).transpose()?;
+    let node = only.filter(|_| nodes_only).map(|text| object::node(text, snapshot)).transpose()?;
+    let (project, whole) = (project(named.as_ref().map(|named| &named.key), scope, snapshot)?, args.since.is_some());
     let mut usage =
-        client.usage(v1::GetUsageRequest { project, nodes_only, span_ms, rate: true, ..Default::default() }).await?;
+        ask(client, v1::GetUsageRequest { project, nodes_only, span_ms, rate: true, ..Default::default() }).await?;
     usage.series.retain(|series| match &series.service {
         None => nodes_only && node.and_then(|node| node.info.as_ref()).is_none_or(|info| info.id == series.node),
         Some(key) => {
@@ -98,9 +195,29 @@ async fn measure(
         }
     });
     usage.series.sort_by_cached_key(|series| (series.service.as_ref().map(name::full), series.slot, series.task));
-    let mut items: Vec<UsageRow> = usage.series.iter().map(|series| UsageRow::new(series, &snapshot, whole)).collect();
+    let mut items: Vec<UsageRow> = usage.series.iter().map(|series| UsageRow::new(series, snapshot, whole)).collect();
     if nodes_only {
         items.sort_by(|a, b| a.name.cmp(&b.name));
     }
-    Ok((List { kind: "UsageList", revision: snapshot.revision, items }, usage.problems, usage.notes))
+    let rows = Rows::Usage(List { kind: "UsageList", revision: snapshot.revision, items });
+    Ok(Measurement { rows, problems: usage.problems, notes: usage.notes })
+}
+
+/// Empty for all projects.
+fn project(service: Option<&v1::ServiceKey>, scope: &Scope, snapshot: &v1::Snapshot) -> Result<String, Failure> {
+    Ok(match (service, &scope.asked) {
+        (Some(key), _) => key.project.clone(),
+        (None, Some(project)) => object::project(project, snapshot)?.name.clone(),
+        (None, None) => String::new(),
+    })
+}
+
+async fn ask(client: &Client, request: v1::GetUsageRequest) -> Result<v1::GetUsageResponse, Failure> {
+    let needs_long_history = request.needs_long_history();
+    let usage = client.usage(request).await?;
+    if needs_long_history && usage.kept_ms == 0 {
+        return Err(Failure::refused("this cluster's version keeps no paths, and only one day of usage")
+            .hint("upgrade its servers and nodes"));
+    }
+    Ok(usage)
 }

@@ -6,6 +6,7 @@ pub mod data_notes;
 pub mod findings;
 pub mod jobs;
 pub mod json;
+pub mod paths;
 pub mod plan;
 pub mod port_runs;
 pub mod progress;
