@@ -3,6 +3,7 @@
 //! It rests while no service is autoscaled or in a canary update.
 
 mod metric;
+pub mod responses;
 mod task_meter;
 
 use std::collections::BTreeMap;

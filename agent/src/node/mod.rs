@@ -122,6 +122,8 @@ async fn run_with(
     let network = network::start(&node, &config, &mut tasks)?;
     let rescan = Arc::default();
     let (sampler, streams) = node.start_streams(&config, Arc::clone(&rescan), &mut tasks);
+    let responses = crate::load::responses::report(sampler.history.clone(), network.load_sender.clone());
+    tasks.spawn("response reporter", responses);
     let (log_spool, exports) = node.start_exports(sampler.clone(), &mut tasks);
     let conditions = node.start_conditions(&config, &network, exports, &mut tasks);
     node.start_image_collection(&config, &mut tasks);

@@ -34,6 +34,7 @@ pub(super) struct Network {
     pub(super) connections: Connections,
     pub(super) gate: NetworkGate,
     pub(super) load: mpsc::Receiver<LoadReport>,
+    pub(super) load_sender: mpsc::Sender<LoadReport>,
 }
 
 pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<Network, AgentError> {
@@ -64,9 +65,14 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
         tasks.spawn("data plane client", client::run(dir, plans.clone(), status_tx));
         tasks.spawn("namespace setup", containers::set_up(sets(), views(), endpoints(), status.clone(), interfaces_tx));
         tasks.spawn("drain watcher", containers::watch_clients(sets(), views(), connections.clone()));
-        let reporter = LoadReporter { data_dir: config.data_dir.clone(), tables: endpoints(), views: views(), reports };
+        let reporter = LoadReporter {
+            data_dir: config.data_dir.clone(),
+            tables: endpoints(),
+            views: views(),
+            reports: reports.clone(),
+        };
         tasks.spawn("load reporter", reporter.run(status.clone()));
         tasks.spawn("firewall test", self_test::run(plans, firewall_problem_tx));
     }
-    Ok(Network { status, firewall_problem, advertised, connections, gate, load })
+    Ok(Network { status, firewall_problem, advertised, connections, gate, load, load_sender: reports })
 }
