@@ -35,11 +35,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.FetchSealingKeyResponse",
         "wherry.v1.Login",
         "wherry.v1.MirrorListener",
+        "wherry.v1.NewVariable",
         "wherry.v1.OpenIdProvider",
         "wherry.v1.Repository",
         "wherry.v1.PutChannelRequest",
         "wherry.v1.PutExportRequest",
         "wherry.v1.PutSecretRequest",
+        "wherry.v1.SealVariableRequest",
     ];
     tonic_prost_build::configure()
         .btree_map(".")

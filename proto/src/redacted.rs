@@ -1,8 +1,8 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
 use crate::v1::{
-    AwsSigning, EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, OpenIdProvider, PutChannelRequest,
-    PutExportRequest, PutSecretRequest, Repository,
+    AwsSigning, EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, NewVariable, OpenIdProvider,
+    PutChannelRequest, PutExportRequest, PutSecretRequest, Repository, SealVariableRequest,
 };
 use std::fmt::{Debug, Formatter, Result};
 
@@ -63,6 +63,18 @@ impl Debug for AwsSigning {
 impl Debug for PutSecretRequest {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("PutSecretRequest").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Debug for NewVariable {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("NewVariable").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+impl Debug for SealVariableRequest {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("SealVariableRequest").field("name", &self.name).finish_non_exhaustive()
     }
 }
 

@@ -27,7 +27,7 @@ use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
     INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES,
-    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, WIREGUARD,
+    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -361,6 +361,7 @@ impl Command {
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
             Command::ReportConditions { conditions, .. } if conditions.shutting_down => SHUTDOWNS,
             Command::ChangeSettings { change: SettingsChange::Limit { .. }, .. } => POOLS,
+            Command::ChangeSettings { change: SettingsChange::Variables(_), .. } => VARIABLES,
             Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,
             Command::RegisterNode { info } if !info.other_addresses.is_empty() => ISOLATION,
             Command::RegisterNode { info } if !info.routes.is_empty() => SHIPPING,

@@ -27,7 +27,7 @@ pub fn unknown_blobs(state: &State, spec: &ProjectSpec) -> BTreeSet<BlobDigest> 
     let mut unknown = BTreeSet::from_iter(digests(spec).filter(|digest| !is_uploaded(digest)));
     let releases = state.project(&spec.name).into_iter().flat_map(|project| &project.releases);
     let settings = [Some(&spec.name), None].into_iter().filter_map(|project| state.settings_of(project));
-    let secrets = settings.flat_map(|settings| settings.secrets.values().map(|secret| secret.digest.clone()));
+    let secrets = settings.flat_map(|settings| settings.usable_blobs().cloned());
     if !unknown.is_empty() {
         for given in releases.flat_map(|release| digests(&release.spec)).chain(secrets) {
             if state.blob(&given).is_some() {

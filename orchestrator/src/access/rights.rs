@@ -167,6 +167,8 @@ calls! {
         RevealLogin          No  No  Yes Own No  No  Leader       RevealLoginRequest      |r| One(&r.project);
         PutSecret            No  No  Yes Own No  No  Leader       PutSecretRequest        |r| One(&r.project);
         RemoveSecret         No  No  Yes Own No  No  Leader       RemoveSecretRequest     |r| One(&r.project);
+        ChangeVariables      No  No  Yes Own No  No  Leader       ChangeVariablesRequest  |r| One(&r.project);
+        SealVariable         No  No  Yes Own No  No  Leader       SealVariableRequest     |r| One(&r.project);
         KeepArtifact         No  No  Yes Own No  No  Leader       KeepArtifactRequest     |r| One(&r.project);
         ImportBuild          No  No  Yes Own No  No  Leader       ImportBuildRequest      |r| One(&r.project);
         PullImage            No  No  Yes Own No  No  Leader       PullImageRequest        |r| One(&r.project);

@@ -18,7 +18,7 @@ use crate::engine::{Command, State};
 use crate::pki::seal::SealError;
 
 /// Retryable: this server lacks the current sealing key and is fetching it in the background.
-fn unsealed(error: &SealError) -> Status {
+pub(super) fn unsealed(error: &SealError) -> Status {
     Status::unavailable(error.to_string())
 }
 
@@ -29,7 +29,7 @@ const ANNOUNCED_KEPT: usize = 10_000;
 pub(super) struct AnnouncedBlobs(Arc<Mutex<VecDeque<(BlobDigest, usize)>>>);
 
 impl AnnouncedBlobs {
-    fn add(&self, digest: &BlobDigest, size: usize) {
+    pub(super) fn add(&self, digest: &BlobDigest, size: usize) {
         let mut digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         digests.push_front((digest.clone(), size));
         digests.truncate(ANNOUNCED_KEPT);
@@ -54,7 +54,6 @@ pub(super) fn admit_uploads(
 // === impl Api ===
 
 impl Api {
-    /// Stores a blob if it is new, or so old that it could be garbage-collected before a spec references it.
     pub(super) async fn store_blob(
         &self,
         call: &CallContext,
@@ -71,24 +70,37 @@ impl Api {
             self.announced.add(&digest, content.len());
             return Ok(v1::PutBlobResponse { digest: digest.0 });
         }
+        self.keep_blob(call, request.request, kind, &digest, &content).await?;
+        Ok(v1::PutBlobResponse { digest: digest.0 })
+    }
+
+    /// Stores a blob if it is new, or so old that it could be garbage-collected before a spec references it.
+    pub(super) async fn keep_blob(
+        &self,
+        call: &CallContext,
+        id: Option<v1::RequestId>,
+        kind: BlobKind,
+        digest: &BlobDigest,
+        content: &[u8],
+    ) -> Result<(), Status> {
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         // A restricted caller must not learn that another project has the same content.
         let project = call.author(state.version()).project;
-        let own = state.blob(&digest).filter(|blob| project.as_ref().is_none_or(|own| blob.uploaded_for.contains(own)));
+        let own = state.blob(digest).filter(|blob| project.as_ref().is_none_or(|own| blob.uploaded_for.contains(own)));
         let known = own.is_some_and(|blob| now.since_ms(blob.put_at) < BLOB_KEPT_MS / 2);
         if !known {
             // The engine decides again, but by then the content is in the log.
             admit_uploads(&state, project.as_ref(), &[(digest.clone(), content.len())])?;
             let seal = |state: &State| {
-                let content = self.sealer.seal(state.key_in_use(), kind, &digest, &content);
+                let content = self.sealer.seal(state.key_in_use(), kind, digest, content);
                 Ok::<_, Status>(Command::PutBlob {
                     digest: digest.clone(),
                     kind,
                     content: content.map_err(|e| unsealed(&e))?,
                 })
             };
-            match self.change(call, request.request, seal(&state)?).await {
+            match self.change(call, id, seal(&state)?).await {
                 // The key was rotated meanwhile. Retry without the request id, which would replay the rejection.
                 Err(status) if status.code() == Code::Aborted => {
                     self.change(call, None, seal(&self.present())?).await?;
@@ -96,6 +108,6 @@ impl Api {
                 put => drop(put?),
             }
         }
-        Ok(v1::PutBlobResponse { digest: digest.0 })
+        Ok(())
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
     for settings in [None, Some(project)].into_iter().filter_map(|scope| state.settings_of(scope)) {
         usable.logins.extend(settings.logins.clone());
         usable.secrets.extend(settings.secrets.clone());
+        usable.variables.extend(settings.variables.clone());
     }
     let pulled = state.settings_of(Some(project)).into_iter().flat_map(|settings| &settings.pulled);
     v1::GetDeploymentResponse {
@@ -33,7 +34,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         volumes: volumes.into_iter().cloned().collect(),
         artifacts: artifacts.into_iter().map(without_layers).collect(),
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
-        settings: Some(settings_view(state, Some(project), &usable)),
+        settings: Some(settings_view(state, Some(project), &usable, true)),
         is_admin,
         state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
@@ -88,11 +89,13 @@ pub(super) fn settings_view(
     state: &State,
     project: Option<&ProjectName>,
     settings: &ProjectSettings,
+    with_variables: bool,
 ) -> v1::ProjectSettings {
     let secrets = settings.secrets.iter().map(|(name, secret)| {
         (name.clone(), v1::StoredSecret { digest: secret.digest.0.clone(), created_at_unix_ms: secret.created_at.0 })
     });
     let Quota { priority, replicas, cpu_millis, memory_bytes } = settings.quota;
+    let variables = settings.variables.iter().filter(|_| with_variables);
     let limited = project.filter(|_| settings.quota != Quota::default());
     v1::ProjectSettings {
         quota: limited.map(|_| v1::Quota { priority, replicas, cpu_millis, memory_bytes }),
@@ -104,5 +107,6 @@ pub(super) fn settings_view(
         permissions: settings.granted.iter().map(ToString::to_string).collect(),
         logins: settings.logins.iter().map(|(registry, login)| (registry.clone(), login.username.clone())).collect(),
         secrets: secrets.collect(),
+        variables: variables.map(|(name, variable)| (name.clone(), variable.into())).collect(),
     }
 }

@@ -42,6 +42,7 @@ mod spec;
 mod streams;
 mod take_over;
 mod timeline;
+mod variables;
 mod views;
 mod volume_changes;
 mod volume_copy;

@@ -32,7 +32,9 @@ impl Projects for Api {
         let pools = if request.pools { pools_view(&state, &asked)? } else { Vec::new() };
         let is_asked = |project: Option<&ProjectName>| project.is_none_or(|p| asked.has(p.as_str()));
         let settings = state.all_settings().filter(|(project, _)| is_asked(*project));
-        let settings = settings.map(|(project, settings)| settings_view(&state, project, settings)).collect();
+        let settings = settings
+            .map(|(project, settings)| settings_view(&state, project, settings, !request.project.is_empty()))
+            .collect();
         Ok(Response::new(v1::GetSettingsResponse { settings, revision: state.revision().0, pools }))
     }
 
@@ -129,6 +131,16 @@ impl Projects for Api {
         let (call, request) = admit_change(request)?;
         let change = SettingsChange::RemoveSecret { name: secret_name(request.name)? };
         self.change_settings(&call, request.request, scope(&call, &request.project)?, change).await
+    }
+
+    async fn change_variables(&self, request: Request<v1::ChangeVariablesRequest>) -> Answer<v1::ChangeResponse> {
+        let (call, request) = admit_change(request)?;
+        Box::pin(self.store_variables(&call, request)).await.map(Response::new)
+    }
+
+    async fn seal_variable(&self, request: Request<v1::SealVariableRequest>) -> Answer<v1::PutBlobResponse> {
+        let (call, request) = admit_change(request)?;
+        Box::pin(self.seal_override(&call, request)).await.map(Response::new)
     }
 
     async fn keep_artifact(&self, request: Request<v1::KeepArtifactRequest>) -> Answer<v1::Artifact> {

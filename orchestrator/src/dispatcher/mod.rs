@@ -311,10 +311,12 @@ impl Agents for Dispatcher {
 fn mounted(call: &CallContext, state: &State, node: NodeId, digest: &BlobDigest) -> Option<AuditNote> {
     state.tasks_on(node).find_map(|task| {
         let file = task.container.files.iter().find(|f| f.digest == *digest).map(|file| &file.name);
-        let name =
-            file.or_else(|| task.uploads().find(|upload| upload.digest == digest.0).map(|upload| &upload.name))?;
+        let name = file.or_else(|| task.uploads().find(|upload| upload.digest == digest.0).map(|upload| &upload.name));
+        let variable = task.container.sealed.iter().find(|value| value.digest == *digest);
+        let object =
+            name.map(|name| format!("secret/{name}")).or_else(|| Some(format!("variable/{}", variable?.name)))?;
         let detail = format!("to node {node} for {}.{}", task.service.service, task.slot.0);
-        Some(call.note(task.service.project.as_str(), format!("secret/{name}"), detail))
+        Some(call.note(task.service.project.as_str(), object, detail))
     })
 }
 

@@ -121,8 +121,17 @@ impl SealingKey {
 
     /// A secret's content address. The hash is keyed, so it cannot be used to confirm a guessed secret.
     pub fn digest(&self, content: &[u8]) -> BlobDigest {
+        self.digest_as(b"wherry secret digest, inner", content)
+    }
+
+    /// No secret has this digest, so only who may set the project's variables can compute that of a guess.
+    pub fn variable_digest(&self, project: &str, name: &str, value: &str) -> BlobDigest {
+        self.digest_as(b"wherry variable digest, inner", Zeroizing::new([project, name, value].join("\0")).as_bytes())
+    }
+
+    fn digest_as(&self, purpose: &[u8], content: &[u8]) -> BlobDigest {
         let mut inner = Sha256::new();
-        inner.update(b"wherry secret digest, inner");
+        inner.update(purpose);
         inner.update(self.key.as_slice());
         inner.update(content);
         let mut outer = Sha256::new();

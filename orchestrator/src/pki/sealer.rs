@@ -100,6 +100,17 @@ impl Sealer {
         }
     }
 
+    /// The digest of a sealed variable's value.
+    pub fn variable_digest(
+        &self,
+        state: &State,
+        project: &str,
+        name: &str,
+        value: &str,
+    ) -> Result<BlobDigest, SealError> {
+        Ok(self.digest_key(state)?.variable_digest(project, name, value))
+    }
+
     fn digest_key(&self, state: &State) -> Result<Arc<SealingKey>, SealError> {
         let Some(sealed) = &state.sealing().digest_key else { return self.using(state.key_in_use()) };
         let opened = self.open_sealed(&digest_label(), sealed)?;

@@ -28,6 +28,8 @@ pub const AWAITS_ATTACH: &str = "wherry.awaits-attach";
 pub const JOB: &str = "wherry.job";
 /// In the spec of a task of `ctl run`: the service that it is a copy of.
 pub const RUN_OF: &str = "wherry.run-of";
+/// A JSON map from the environment variables that hold a sealed value to the names of the stored variables.
+pub const SEALED: &str = "wherry.sealed";
 /// On an anonymous volume: its mount path in the container.
 pub const PATH: &str = "wherry.path";
 /// On a volume that holds what another one had before a restore or move: the name of that one.

@@ -41,5 +41,6 @@ pub mod states;
 pub mod syntax;
 pub mod task_state;
 pub mod template;
+pub mod variable;
 
 pub use proto_route as route;

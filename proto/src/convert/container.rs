@@ -6,7 +6,7 @@ use super::{ConvertError, map_from, map_to, or_default, said};
 use crate::spec::{
     BlobKind, BlockIo, ContainerSpec, CpuTuning, Device, DeviceRate, DeviceRequest, FileMount, Hook, Hooks, HostEntry,
     Isolation, Kernel, Limits, Logging, MemoryTuning, Mount, MountSource, Namespace, Naming, PullPolicy, Relabel,
-    Ulimit,
+    SealedValue, Ulimit,
 };
 use crate::v1;
 
@@ -46,9 +46,11 @@ mirror!(ContainerSpec {
     mac_address: same,
     unset_environment: set,
     no_init: same,
+    sealed: list,
     image_digest: same,
 });
 mirror!(FileMount { kind: word, name: same, digest: digest, target: same, uid: same, gid: same, mode: same });
+mirror!(SealedValue { name: same, digest: digest });
 mirror!(Limits { cpu_millis: same, memory_bytes: same, pids: same });
 mirror!(BlockIo {
     weight: same,

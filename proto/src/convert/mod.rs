@@ -69,6 +69,7 @@ mod schedules;
 mod spec;
 mod states;
 mod status;
+mod variable;
 
 pub use artifact::checked_manifest;
 #[cfg(test)]

@@ -26,4 +26,5 @@ mod second_node;
 mod server;
 mod servers_lab;
 mod three_servers;
+mod variables;
 mod wherry;

@@ -100,8 +100,10 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         }
         // In these, the project is the first field, and in the next the second.
         "GetReleases" | "GetSettings" | "GetDeployment" | "RevealLogin" | "KeepArtifact" | "ImportBuild"
-        | "PullImage" => v1::GetSettingsRequest { project: project.into(), pools: false }.encode_to_vec(),
-        "SetPermissions" | "PutLogin" | "RemoveLogin" | "PutSecret" | "RemoveSecret" => {
+        | "PullImage" | "SealVariable" => {
+            v1::GetSettingsRequest { project: project.into(), pools: false }.encode_to_vec()
+        }
+        "SetPermissions" | "PutLogin" | "RemoveLogin" | "PutSecret" | "RemoveSecret" | "ChangeVariables" => {
             v1::SetPermissionsRequest { project: project.into(), ..Default::default() }.encode_to_vec()
         }
         "FetchArtifact" => v1::FetchArtifactRequest { node: node.into(), ..Default::default() }.encode_to_vec(),

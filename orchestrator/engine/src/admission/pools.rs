@@ -190,7 +190,8 @@ fn files(state: &State, project: &ProjectName, spec: Option<&ProjectSpec>) -> u6
 fn size_of(state: &State, spec: Option<&ProjectSpec>, settings: Option<&ProjectSettings>) -> u64 {
     let stored = settings.into_iter().flat_map(|settings| settings.blobs().cloned());
     let all: BTreeSet<BlobDigest> = spec.into_iter().flat_map(digests).chain(stored).collect();
-    all.iter().filter_map(|digest| state.blob(digest)).map(|blob| counted(blob.content.size())).sum()
+    let blobs: u64 = all.iter().filter_map(|digest| state.blob(digest)).map(|blob| counted(blob.content.size())).sum();
+    blobs + settings.map_or(0, ProjectSettings::plain_variable_bytes) as u64
 }
 
 fn digests(spec: &ProjectSpec) -> impl Iterator<Item = BlobDigest> {

@@ -72,6 +72,9 @@ mod sources;
 mod status;
 mod steer;
 mod undo;
+#[cfg(test)]
+mod variable_tests;
+mod variables;
 mod volume;
 #[cfg(test)]
 mod world;

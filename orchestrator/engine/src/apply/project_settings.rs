@@ -3,10 +3,11 @@
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::limits::PROJECT_SETTINGS_MAX;
 use proto_model::needs::words;
+use proto_model::variable::StoredValue;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::done;
+use super::{done, variables};
 use crate::admission::pools;
 use crate::model::{ProjectSettings, SettingsChange, StoredSecret};
 use crate::outcome::{Outcome, Rejection};
@@ -32,6 +33,7 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
     match change {
         SettingsChange::Permissions { grant, revoke } => settings.granted = &(&settings.granted | grant) - revoke,
         SettingsChange::Quota(quota) => settings.quota = *quota,
+        SettingsChange::Variables(change) => variables::change(state, &mut settings, change)?,
         SettingsChange::Limit { pool, bytes: Some(bytes) } => _ = settings.limits.insert(*pool, *bytes),
         SettingsChange::Limit { pool, bytes: None } => _ = settings.limits.remove(pool),
         SettingsChange::PutLogin { registry, login } => _ = settings.logins.insert(registry.clone(), login.clone()),
@@ -105,8 +107,12 @@ pub(super) fn forget_pulled(state: &mut State, project: &ProjectName, only: Opti
 /// After a restore without the sealing key.
 pub(super) fn forget_sealed(state: &mut State) {
     for (project, settings) in state.project_settings.clone() {
-        let ProjectSettings { granted, quota, limits, .. } = (*settings).clone();
-        put(state, project.as_ref(), ProjectSettings { granted, quota, limits, ..Default::default() });
+        let ProjectSettings { granted, quota, limits, mut variables, .. } = (*settings).clone();
+        // The names stay, or the next apply would take the passwords for empty.
+        for variable in variables.values_mut().filter(|variable| variable.value.digest().is_some()) {
+            variable.value = StoredValue::Lost;
+        }
+        put(state, project.as_ref(), ProjectSettings { granted, quota, limits, variables, ..Default::default() });
     }
 }
 
@@ -127,6 +133,7 @@ pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String
             let detail = bytes.map_or("the default".to_owned(), |bytes| Bytes(bytes).to_string());
             ("SetPoolLimit", format!("pool/{pool}"), detail)
         }
+        SettingsChange::Variables(change) => ("ChangeVariables", "variables".to_owned(), variables::describe(change)),
         SettingsChange::PutSecret { name, .. } => ("PutSecret", format!("secret/{name}"), String::new()),
         SettingsChange::RemoveSecret { name } => ("RemoveSecret", format!("secret/{name}"), String::new()),
         SettingsChange::Pulled { image, digest } => ("PullImage", format!("image/{image}"), digest.clone()),

@@ -44,7 +44,7 @@ pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
-pub use project_settings::{ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret};
+pub use project_settings::{ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, VariablesChange};
 pub use queue::Queue;
 pub use recovery::{FoundNode, FoundTask, Recovery, RecoveryStep};
 pub use rollout::{Back, Earlier, Rollout, RolloutState, SlotFailure};

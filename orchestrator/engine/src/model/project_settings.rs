@@ -4,8 +4,9 @@ use proto_model::id::BlobDigest;
 use proto_model::needs::Grants;
 use proto_model::pool::Pool;
 use proto_model::revision::Wall;
+use proto_model::variable::{StoredValue, StoredVariable};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings of one project, or those that all projects share. They outlast the project.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -25,6 +26,9 @@ pub struct ProjectSettings {
     /// version 12.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub limits: BTreeMap<Pool, u64>,
+    /// By name. Since State version 12.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variables: BTreeMap<String, StoredVariable>,
 }
 
 /// How much of the cluster a project may have.
@@ -80,6 +84,7 @@ pub enum SettingsChange {
         digest: String,
     },
     Quota(Quota),
+    Variables(VariablesChange),
     /// `None` returns to the default.
     Limit {
         pool: Pool,
@@ -87,8 +92,33 @@ pub enum SettingsChange {
     },
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct VariablesChange {
+    pub set: BTreeMap<String, StoredValue>,
+    pub unset: BTreeSet<String>,
+    /// Those of `set` stand in for this `env_file`, besides those that they stood in for.
+    pub env_file: Option<String>,
+}
+
 impl ProjectSettings {
     pub fn blobs(&self) -> impl Iterator<Item = &BlobDigest> {
-        self.logins.values().map(|login| &login.password).chain(self.secrets.values().map(|secret| &secret.digest))
+        self.logins.values().map(|login| &login.password).chain(self.usable_blobs())
+    }
+
+    /// Those that a spec may refer to.
+    pub fn usable_blobs(&self) -> impl Iterator<Item = &BlobDigest> {
+        let sealed = self.variables.values().filter_map(|variable| variable.value.digest());
+        self.secrets.values().map(|secret| &secret.digest).chain(sealed)
+    }
+
+    /// The size of the variables, without their blobs.
+    pub fn plain_variable_bytes(&self) -> usize {
+        let size = |(name, variable): (&String, &StoredVariable)| {
+            name.len()
+                + variable.value.plain().map_or(0, str::len)
+                + variable.env_files.iter().map(String::len).sum::<usize>()
+        };
+        self.variables.iter().map(size).sum()
     }
 }

@@ -25,7 +25,7 @@ impl BlobReferences {
 
     pub(super) fn advance(&mut self, before: &State, after: &State) {
         self.recount(State::tasks_changed(before, after), |task: &Task| {
-            task.container.files.iter().map(|file| file.digest.clone()).chain(task.uploads().filter_map(Upload::blob))
+            task.container.contents().map(|(.., digest)| digest.clone()).chain(task.uploads().filter_map(Upload::blob))
         });
         self.recount(State::projects_changed(before, after), |project: &Project| {
             let initial = project.releases.iter().flat_map(|r| r.spec.initial_contents()).filter_map(Upload::blob);

@@ -273,6 +273,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("incidents-12", super::sample_scaling::incidents()));
     all.extend(of_history("roles-12", super::sample_console::with_several_roles()));
     all.extend(of_history("exports-11", super::sample_exports::history()));
+    all.extend(of_history("variables-12", super::sample_variables::history()));
     all.extend(of_history("completions-12", super::sample_schedules::with_completion()));
     all.extend(of_history("contents-12", super::sample_schedules::with_contents()));
     all.extend(of_history("sources-12", super::sample_sources::history()));

@@ -20,6 +20,7 @@ mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;
 mod sample_sources;
+mod sample_variables;
 
 use std::path::Path;
 use std::time::Duration;

@@ -134,6 +134,10 @@ fn fields(service: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> BTre
         flatten(&format!("routes.{}", route.name), Value::Object(set.collect()), &mut all);
     }
     flatten("", Value::Object(spec), &mut all);
+    all.remove("container.sealed");
+    for value in &service.container.sealed {
+        all.insert(format!("variables.{}", value.name), value.digest.0.clone().into());
+    }
     // Registry digest and local id both identify the image content; report them as one field.
     if let Some(digest) = all.remove("container.image_digest") {
         all.insert("container.image_id".to_owned(), digest);
@@ -307,7 +311,11 @@ fn is_secret(path: &str, before: Option<&str>, after: Option<&str>) -> bool {
     let name = path.strip_prefix("container.environment.").map(str::to_ascii_uppercase);
     let by_name = name.is_some_and(|name| SECRET_WORDS.iter().any(|word| name.contains(word)));
     let of_route = path.starts_with("routes.") && (path.ends_with(".middlewares") || path.ends_with(".certificate"));
-    is_content || of_route || by_name || [before, after].into_iter().flatten().any(has_credentials)
+    is_content
+        || path.starts_with("variables.")
+        || of_route
+        || by_name
+        || [before, after].into_iter().flatten().any(has_credentials)
 }
 
 /// Detects URLs such as `postgres://user:password@host`.

@@ -44,6 +44,7 @@ pub(super) fn admit(
     call: &CallContext,
 ) -> Result<(Command, Vec<String>), Status> {
     let caller = call.caller();
+    let knows_variables = request.knows_variables;
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, partial, source, .. } = request;
     let omitted = omitted(prune, partial)?;
     let source = source.map(|source| required("source", Some(source))).transpose();
@@ -56,6 +57,12 @@ pub(super) fn admit(
         problems.extend(unreadable(error));
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
+    if !knows_variables && state.settings_of(Some(&spec.name)).is_some_and(|own| !own.variables.is_empty()) {
+        return Err(Status::failed_precondition(
+            "the project has stored variables, which this client would ignore; upgrade ctl, or set `knows_variables` \
+             in your own request",
+        ));
+    }
     problems.extend(check_project(&spec, state, prune));
     if problems.is_empty() {
         notices.extend(copies::notices::of(state, &spec));

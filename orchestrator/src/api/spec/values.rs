@@ -234,6 +234,8 @@ impl Checker {
         self.texts("stop_signal", filled(&container.stop_signal), SIGNAL);
         self.range("stop_grace_ms", container.stop_grace_ms, TIME_MS);
         self.require("no_init", !(container.init && container.no_init), "conflicts with `init`");
+        self.range("sealed", container.sealed.len(), 0..=proto::variable::VARIABLES_MAX);
+        self.texts("sealed", container.sealed.iter().map(|value| &value.name), (VARIABLE.0, proto::variable::is_name));
         self.mounts(container);
         self.within("limits", &container.limits, |checker, limits| {
             checker.range("cpu_millis", limits.cpu_millis, CPU_MILLIS);

@@ -81,6 +81,8 @@ pub const SLEEP_WITH_JOBS_AND_DATA: u32 = 12;
 pub const HOST_PATH_RETRIES: u32 = 12;
 /// An upload has the modification times of its files.
 pub const FILE_TIMES: u32 = 12;
+/// Projects store variables, and containers refer to sealed ones.
+pub const VARIABLES: u32 = 12;
 /// A release records its commit, and an apply can be limited to some services.
 pub const RELEASE_SOURCES: u32 = 12;
 /// A canary update counts 4xx responses.

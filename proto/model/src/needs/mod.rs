@@ -61,6 +61,8 @@ pub enum Ability {
     LaterContainerKeys,
     /// The agent keeps shipped images, mounts uploads, fills volumes and expands placeholders.
     Artifacts,
+    /// The agent fills references to sealed variables.
+    SealedValues,
     /// The engine mounts a part of a volume: Docker Engine 26.0 (API 1.45).
     VolumeSubpath,
     /// The engine passes annotations to its runtime: Docker Engine 24.0 (API 1.43).
@@ -267,6 +269,9 @@ fn abilities(container: &ContainerSpec, volumes: &Volumes) -> Vec<Ability> {
     if has_placeholder || container.uploads().next().is_some() || container.mounts.iter().any(is_seeded) {
         abilities.push(Ability::Artifacts);
     }
+    if !container.sealed.is_empty() {
+        abilities.push(Ability::SealedValues);
+    }
     if container.mac_address.is_some() {
         abilities.push(Ability::MacAddress);
     }
@@ -329,6 +334,7 @@ impl Ability {
             Ability::ContainerKeys => "container-keys",
             Ability::LaterContainerKeys => "container-keys-10",
             Ability::Artifacts => "artifacts",
+            Ability::SealedValues => "sealed-values",
             Ability::VolumeSubpath => "volume-subpath",
             Ability::Annotations => "annotations",
             Ability::MacAddress => "mac-address",
@@ -372,6 +378,9 @@ impl fmt::Display for Lack {
                     "the node's agent is too old and would ignore some of the container's settings; upgrade \
                      the agent"
                 )
+            }
+            Lack::Ability(Ability::SealedValues) => {
+                write!(f, "the node's agent is too old for sealed variables; upgrade the agent")
             }
             Lack::Ability(Ability::VolumeSubpath) => {
                 write!(

@@ -88,6 +88,17 @@ pub struct ContainerSpec {
     /// No init process, even if the engine starts one by default. Excludes `init`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub no_init: bool,
+    /// The sealed variables that its texts and files refer to. See `variable`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sealed: Vec<SealedValue>,
+}
+
+/// The value that a sealed variable has in one release.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SealedValue {
+    pub name: String,
+    pub digest: BlobDigest,
 }
 
 /// A container's DNS settings. The cluster's own names always resolve first.
@@ -422,6 +433,12 @@ impl ContainerSpec {
             MountSource::Bind { .. } => m.data_path().map(|path| format!("`{path}` on its host")),
             MountSource::Tmpfs { .. } | MountSource::Image { .. } | MountSource::Upload(_) => None,
         })
+    }
+
+    /// Its configs, secrets and sealed values, with their names.
+    pub fn contents(&self) -> impl Iterator<Item = (BlobKind, &str, &BlobDigest)> {
+        let sealed = self.sealed.iter().map(|value| (BlobKind::Secret, value.name.as_str(), &value.digest));
+        self.files.iter().map(|file| (file.kind, file.name.as_str(), &file.digest)).chain(sealed)
     }
 
     pub fn uploads(&self) -> impl Iterator<Item = &Upload> {

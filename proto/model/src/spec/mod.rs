@@ -35,7 +35,7 @@ use crate::route::Route;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
-    is_configuration, is_file,
+    SealedValue, is_configuration, is_file,
 };
 pub use copies::{
     BACKUP_EXCLUDES_MAX, BACKUP_HOOK_DEFAULT_MS, BACKUP_HOOKS_MAX, BackupHook, BackupPolicy, CopyPolicy,
@@ -199,9 +199,9 @@ pub struct ServiceSpec {
 }
 
 impl ServiceSpec {
-    /// The configs, secrets and sealed uploads that it uses, with their names.
+    /// The configs, secrets, sealed values and sealed uploads that it uses, with their names.
     pub fn blobs(&self) -> impl Iterator<Item = (BlobKind, &str, BlobDigest)> {
-        let files = self.container.files.iter().map(|file| (file.kind, file.name.as_str(), file.digest.clone()));
+        let files = self.container.contents().map(|(kind, name, digest)| (kind, name, digest.clone()));
         let secrets = self.routes.iter().flat_map(|route| &route.certificate);
         let uploads = self.container.uploads().filter_map(|u| Some((BlobKind::Secret, u.name.as_str(), u.blob()?)));
         files

@@ -143,6 +143,7 @@ pub fn container() -> ContainerSpec {
         mac_address: text("02:42:ac:11:65:43"),
         unset_environment: BTreeSet::from(["DEBUG".to_owned()]),
         no_init: true,
+        sealed: vec![SealedValue { name: "PASSWORD".to_owned(), digest: BlobDigest("cd".repeat(32)) }],
         image_digest: "sha256:34".to_owned(),
         ..first_container()
     }

@@ -46,6 +46,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.container.mounts.source.image", 10),
     ("services.*.container.mounts.source.upload", 11),
     ("services.*.container.no_init", 10),
+    ("services.*.container.sealed", 12),
     ("services.*.container.unset_environment", 10),
     ("services.*.depends_on.*.restart", 10),
     ("services.*.discovery", 11),

@@ -33,6 +33,7 @@ pub fn capable_node(id: NodeId) -> NodeInfo {
         Ability::ContainerKeys.feature(),
         Ability::LaterContainerKeys.feature(),
         Ability::Artifacts.feature(),
+        Ability::SealedValues.feature(),
         Permission::HostPaths.feature(),
         Permission::Cluster.feature(),
     ];

@@ -12,8 +12,8 @@ use proto::route::{Middleware, Route};
 use proto::spec::{
     BackupPolicy, BlobKind, CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, CopyPolicy, Cron,
     Dependency, DependencyCondition, FailureAction, FileMount, JobSchedule, JobSpec, Mount, MountSource,
-    NetworkAttachment, OnLost, PortMode, PortSpec, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, ServiceMode,
-    ServiceSpec, StandbyPolicy, UpdateOrder, UpdateSpec, VolumeSpec,
+    NetworkAttachment, OnLost, PortMode, PortSpec, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, SealedValue,
+    ServiceMode, ServiceSpec, StandbyPolicy, UpdateOrder, UpdateSpec, VolumeSpec,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -122,7 +122,12 @@ fn embellish(draw: &Draw<'_>, project: &mut ProjectSpec, spec: &mut ServiceSpec,
     }
     if draw.chance(150) {
         let (kind, name, target) = (BlobKind::Secret, "key".to_owned(), "/run/secrets/key".to_owned());
-        container.files.push(FileMount { kind, name, digest: draw.blob(), target, uid: 0, gid: 0, mode: 0o400 });
+        match draw.flip() {
+            true => {
+                container.files.push(FileMount { kind, name, digest: draw.blob(), target, uid: 0, gid: 0, mode: 0o400 })
+            }
+            false => container.sealed.push(SealedValue { name, digest: draw.blob() }),
+        }
     }
     if draw.chance(150) {
         let shared = NetworkAttachment { name: Some("shared".to_owned()), ..NetworkAttachment::default() };

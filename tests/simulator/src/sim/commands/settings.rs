@@ -2,7 +2,9 @@
 
 use orchestrator::engine::model::export::{EventProgress, ExportChange};
 use orchestrator::engine::model::gateway::{AcmeOrder, GatewayChange, ImagePort, KeyAndChain, ManagedCertificate};
-use orchestrator::engine::model::{Alert, AlertChange, AlertChannel, AlertStep, Quota, SettingsChange, StoredLogin};
+use orchestrator::engine::model::{
+    Alert, AlertChange, AlertChannel, AlertStep, Quota, SettingsChange, StoredLogin, VariablesChange,
+};
 use orchestrator::engine::{Command, certificates};
 use proto::export::{Export, ExportStatus, Signal};
 use proto::id::{BlobDigest, ProjectName};
@@ -11,6 +13,7 @@ use proto::pool::Pool;
 use proto::revision::Wall;
 use proto::route::Middleware;
 use proto::states::{AlertKind, ChannelType, Severity};
+use proto::variable::StoredValue;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -19,7 +22,7 @@ use super::draw::Draw;
 const ACME: &str = "https://acme.example.com/directory";
 
 pub(super) fn of_project(draw: &Draw<'_>) -> Command {
-    let choice = draw.range(0, 9);
+    let choice = draw.range(0, 10);
     draw.plausible(&|| {
         let (name, registry) = (draw.word(&["password", "key"]), draw.word(&["docker.io", "ghcr.io"]));
         let permissions = || draw.maybe(700, || draw.one(&Permission::ALL)).into_iter().collect();
@@ -42,6 +45,15 @@ pub(super) fn of_project(draw: &Draw<'_>) -> Command {
                 cpu_millis: draw.maybe(100, || draw.number(8_000)),
                 memory_bytes: draw.maybe(100, || draw.number(1 << 32)),
             }),
+            9 => {
+                let value =
+                    if draw.flip() { StoredValue::Plain(draw.text()) } else { StoredValue::sealed(draw.blob(), "") };
+                SettingsChange::Variables(VariablesChange {
+                    set: [(name, value)].into(),
+                    unset: draw.maybe(200, || "key".to_owned()).into_iter().collect(),
+                    env_file: draw.maybe(300, || draw.word(&[".env", "db.env"])),
+                })
+            }
             _ => SettingsChange::Limit { pool: draw.one(&Pool::ALL), bytes: draw.maybe(700, || draw.number(1 << 12)) },
         };
         Command::ChangeSettings { project: draw.maybe(800, || draw.project()), change }
