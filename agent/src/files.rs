@@ -4,12 +4,14 @@
 //! refused. Called before a container is created, and again before each start, because a reboot empties the tmpfs.
 
 use async_trait::async_trait;
+use futures_util::future::join_all;
 use proto::assignment::Assignment;
 use proto::digest::sha256_hex;
 use proto::id::{BlobDigest, ProjectName, TaskId};
 use proto::limits::BLOB_MAX_BYTES;
 use proto::login::RegistryAccess;
-use proto::spec::{BlobKind, FileMount};
+use proto::spec::{BlobKind, ContainerSpec, FileMount};
+use proto::variable::{VALUE_MAX_BYTES, fill, references};
 use rustix::fs::{Gid, Uid};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Debug;
@@ -19,9 +21,12 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use crate::runtime::sealed::SealedValues;
 use crate::secret_memory::{self, SecretMemory};
 
 const RESOLV_CONF: &str = "resolv.conf";
+/// Sealed values that are fetched at once, so that their audit records share a write to the log.
+const FETCHED_AT_ONCE: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
@@ -125,6 +130,43 @@ impl Files {
         &self.source
     }
 
+    /// Fetches those of `names` that are sealed variables of the container.
+    pub async fn sealed_values(
+        &self,
+        container: &ContainerSpec,
+        names: &BTreeSet<&str>,
+    ) -> Result<SealedValues, FilesError> {
+        let wanted = Vec::from_iter(container.sealed.iter().filter(|value| names.contains(value.name.as_str())));
+        let (mut values, kind) = (SealedValues::default(), "variable");
+        for some in wanted.chunks(FETCHED_AT_ONCE) {
+            let fetches = Vec::from_iter(some.iter().map(|value| self.source.fetch(&value.digest)));
+            for (content, value) in join_all(fetches).await.into_iter().zip(some) {
+                let name = || value.name.clone();
+                let content = content.map_err(|cause| FilesError::Fetch { kind, name: name(), cause })?;
+                let text = String::from_utf8(content).ok().filter(|text| text.len() <= VALUE_MAX_BYTES);
+                values.0.insert(name(), text.ok_or_else(|| FilesError::Damaged { kind, name: name() })?);
+            }
+        }
+        Ok(values)
+    }
+
+    /// Fills the references to sealed variables in a file.
+    async fn filled(
+        &self,
+        container: &ContainerSpec,
+        file: &FileMount,
+        content: Vec<u8>,
+    ) -> Result<Vec<u8>, FilesError> {
+        let mut text = match String::from_utf8(content) {
+            Ok(text) => text,
+            Err(binary) => return Ok(binary.into_bytes()),
+        };
+        let names = BTreeSet::from_iter(references(&text));
+        let values = self.sealed_values(container, &names).await?;
+        fill([&mut text], &values.0).map_err(|why| FilesError::NoRoom { name: file.name.clone(), why })?;
+        Ok(text.into_bytes())
+    }
+
     async fn place(&self, assignment: &Assignment, index: usize, file: &FileMount) -> Result<PathBuf, FilesError> {
         let task = assignment.task;
         let (root, kind) = match file.kind {
@@ -145,12 +187,13 @@ impl Files {
             return Ok(path);
         }
         let name = || file.name.clone();
-        let content =
+        let mut content =
             self.source.fetch(&file.digest).await.map_err(|cause| FilesError::Fetch { kind, name: name(), cause })?;
         if content.len() > BLOB_MAX_BYTES || !is_content_of(file, &content) {
             return Err(FilesError::Damaged { kind, name: name() });
         }
         if file.kind == BlobKind::Secret {
+            content = self.filled(&assignment.container, file, content).await?;
             // That file is written last, and to disk.
             let is_new = !self.plain.join(task.to_string()).join(RESOLV_CONF).exists();
             let reserved = self.memory.reserve(&assignment.service.project, task, index, content.len(), is_new);

@@ -69,6 +69,7 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     features.insert(proto::node::FEATURE_GATEWAY_BUDGET.to_owned());
     // The first hello comes before Docker's answer. Without this, images and paths would not be shipped meanwhile.
     features.insert(proto::needs::Ability::Artifacts.feature().to_owned());
+    features.insert(proto::needs::Ability::SealedValues.feature().to_owned());
     features.extend([FEATURE_PREPARE, FEATURE_OVERLAY, FEATURE_VOLUMES].map(str::to_owned));
     features.extend(advertised.encrypt.then(|| FEATURE_ENCRYPT.to_owned()));
     features.extend(advertised.is_server_host.then(|| FEATURE_SERVER_HOST.to_owned()));

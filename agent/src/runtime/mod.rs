@@ -8,6 +8,7 @@ pub mod docker;
 #[cfg(any(test, feature = "fake"))]
 pub mod fake;
 pub mod pauses;
+pub mod sealed;
 pub mod translate;
 
 use async_trait::async_trait;

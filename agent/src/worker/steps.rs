@@ -171,6 +171,7 @@ impl StepRunner {
         paths(context).await?;
         let image = self.image(context, pull).await?;
         let placed = self.files(context).await?;
+        let filled = self.with_sealed_values(context).await?;
         self.fill_volumes(context).await?;
         let permit = tokio::select! {
             permit = self.creates.acquire() => permit,
@@ -178,7 +179,7 @@ impl StepRunner {
         };
         let volumes = slot_volumes(context, &image, volumes);
         self.check_data(context, &volumes).await?;
-        let Created { id, warnings } = self.create(names, context, &placed, &volumes, &image).await?;
+        let Created { id, warnings } = self.create(names, &filled, &placed, &volumes, &image).await?;
         let seen = self.look(&id).await;
         drop(permit);
         Ok((Outcome::Prepared { container: id, image_check: image_check(image), warnings }, seen))
@@ -259,6 +260,20 @@ impl StepRunner {
         };
         let placed = context.cancel.run_until_cancelled(Box::pin(place)).await.ok_or(StepError::Cancelled)?;
         placed.map_err(|why| StepError::Failed(StepFailure::Fetch(why)))
+    }
+
+    /// A copy for creating the container, and for nothing else.
+    async fn with_sealed_values(&self, context: &StepContext) -> Result<Box<StepContext>, StepError> {
+        let (mut filled, spec) = (Box::new(context.clone()), &context.assignment.container);
+        if !spec.sealed.is_empty() {
+            let names = proto::variable::referenced_by(spec, &context.assignment.health);
+            let fetch = Box::pin(self.files.sealed_values(spec, &names));
+            let values = context.cancel.run_until_cancelled(fetch).await.ok_or(StepError::Cancelled)?;
+            let values = values.map_err(|error| StepError::Failed(StepFailure::Fetch(error.to_string())))?;
+            let container = values.filled(spec).map_err(|why| StepError::Failed(StepFailure::Refused(why)))?;
+            filled.assignment.container = Arc::new(container);
+        }
+        Ok(filled)
     }
 
     /// Comes after a check of the data, since it creates what is missing. It is never abandoned half way.

@@ -244,14 +244,17 @@ impl DockerRuntime {
                 docker.inspect_container(id, None::<InspectContainerOptions>).await
             })
             .await;
-        match typed {
-            Ok(full) => Ok(full.into()),
+        let mut inspected: Inspected = match typed {
+            Ok(full) => full.into(),
             Err(RuntimeError::Nonsense { .. }) => {
                 let path = format!("/containers/{}/json", plain::encode(id));
-                self.call(INSPECT, thing, limit, |_| plain::get(self.socket_path(), &path)).await
+                self.call(INSPECT, thing, limit, |_| plain::get(self.socket_path(), &path)).await?
             }
-            Err(other) => Err(other),
-        }
+            Err(other) => return Err(other),
+        };
+        // It quotes a command that could not be started.
+        inspected.sealed_values().hide_in(&mut inspected.state.error);
+        Ok(inspected)
     }
 
     pub(super) async fn list_containers(&self, identity: &Identity) -> Result<Vec<Container>, RuntimeError> {

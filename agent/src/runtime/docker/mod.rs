@@ -19,6 +19,7 @@ mod network;
 mod plain;
 mod process;
 mod scratch;
+mod sealed;
 mod volumes;
 
 use super::translate;
@@ -318,7 +319,11 @@ impl ContainerRuntime for DockerRuntime {
         within(containers::CREATE, self.deadlines().make, steps).await
     }
     async fn start(&self, container_id: &str) -> Result<(), RuntimeError> {
-        self.start_container(container_id).await
+        let mut started = self.start_container(container_id).await;
+        if let Err(error) = &mut started {
+            self.hide_sealed_in_error(container_id, error).await;
+        }
+        started
     }
     async fn stop(&self, container_id: &str, grace_ms: u64) -> Result<(), RuntimeError> {
         let grace = Duration::from_millis(grace_ms);
@@ -344,7 +349,7 @@ impl ContainerRuntime for DockerRuntime {
         self.hints(identity).await
     }
     async fn exec(&self, container_id: &str, argv: &[String], timeout_ms: u64) -> Result<ExecOutcome, RuntimeError> {
-        self.exec_to_the_end(container_id, translate::command(argv), timeout_ms).await
+        self.exec_filled(container_id, translate::command(argv), timeout_ms).await
     }
     async fn server_user(&self, container_id: &str) -> Option<String> {
         match self.inspect_container(container_id).await.ok()?.state {
@@ -353,7 +358,7 @@ impl ContainerRuntime for DockerRuntime {
         }
     }
     async fn run_hook(&self, container_id: &str, hook: &Hook, timeout_ms: u64) -> Result<ExecOutcome, RuntimeError> {
-        self.exec_to_the_end(container_id, translate::hook(hook), timeout_ms).await
+        self.exec_filled(container_id, translate::hook(hook), timeout_ms).await
     }
     async fn logs(
         &self,

@@ -13,7 +13,8 @@ const SINCE: [(Ability, u32); 4] =
 pub fn features(allowed: &BTreeSet<Permission>, api_version: &str) -> BTreeSet<String> {
     let minor = api_version.strip_prefix("1.").and_then(|minor| minor.parse().ok()).unwrap_or(0);
     let able = SINCE.iter().filter(|(_, since)| minor >= *since).map(|(ability, _)| ability.feature());
-    let always = [Ability::ContainerKeys, Ability::LaterContainerKeys, Ability::Artifacts].map(Ability::feature);
+    let always = [Ability::ContainerKeys, Ability::LaterContainerKeys, Ability::Artifacts, Ability::SealedValues]
+        .map(Ability::feature);
     allowed.iter().map(|p| p.feature()).chain(able).chain(always).map(str::to_owned).collect()
 }
 
@@ -29,6 +30,7 @@ mod tests {
                 .collect::<Vec<_>>()
                 .join(" ")
                 .replace("artifacts ", "")
+                .replace(" sealed-values", "")
         };
         let keys = "container-keys container-keys-10";
         assert_eq!(of(&[], "1.41"), keys);

@@ -190,7 +190,8 @@ fn labels(request: &CreateRequest) -> HashMap<String, String> {
     let address = a.own_address().map(|address| (label::ADDRESS, address.to_string()));
     let for_tools = compose::grouping_labels(&a.service).map(|(k, v)| (k.to_owned(), v));
     let run_of = run_of(a).map(|name| (label::RUN_OF, name.clone()));
-    let ours = ours.into_iter().chain(image).chain(address).chain(run_of).map(|(k, v)| (k.to_owned(), v));
+    let sealed = a.container.labels.get(label::SEALED).map(|names| (label::SEALED, names.clone()));
+    let ours = ours.into_iter().chain(image).chain(address).chain(run_of).chain(sealed).map(|(k, v)| (k.to_owned(), v));
     // Later entries win.
     for_tools.into_iter().chain(theirs).chain(ours).collect()
 }

@@ -3,6 +3,7 @@
 //! Reads only the needed fields and maps unknown states to `Transitional`, so that a newer Docker cannot make running
 //! containers look gone.
 
+use super::super::sealed::SealedValues;
 use super::super::{Container, ContainerState, Exit};
 use super::timestamp;
 use bollard::models::{ContainerInspectResponse, ContainerSummary};
@@ -105,6 +106,7 @@ pub struct State {
 pub struct Config {
     pub labels: Option<HashMap<String, String>>,
     pub stop_signal: Option<String>,
+    pub env: Option<Vec<String>>,
 }
 
 /// The fields we use of an entry in Docker's container list.
@@ -128,6 +130,16 @@ pub struct Listed {
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedHostConfig {
     pub network_mode: Option<String>,
+}
+
+impl Inspected {
+    pub fn sealed_values(&self) -> SealedValues {
+        let names = self.config.labels.as_ref().and_then(|labels| labels.get(label::SEALED));
+        names
+            .zip(self.config.env.as_ref())
+            .map(|(names, env)| SealedValues::of_container(names, env))
+            .unwrap_or_default()
+    }
 }
 
 impl NetworkSettings {
@@ -156,7 +168,7 @@ impl From<ContainerInspectResponse> for Inspected {
                 started_at: state.started_at.unwrap_or_default(),
                 finished_at: state.finished_at.unwrap_or_default(),
             },
-            config: Config { labels: config.labels, stop_signal: config.stop_signal },
+            config: Config { labels: config.labels, stop_signal: config.stop_signal, env: config.env },
             image: full.image.unwrap_or_default(),
             mounts: full.mounts.unwrap_or_default().into_iter().map(MountPoint::from).collect(),
             host_config: full.host_config.map(HostConfig::from).unwrap_or_default(),
