@@ -66,6 +66,7 @@ pub fn config(options: &LoadOptions, sources: &dyn Sources, interpolates: bool) 
         return Err(cx.finish().0);
     };
     let files = if interpolates { files(&mut cx, &root) } else { MergedVariables::new() };
+    cx.take_variables();
     if cx.has_problems() {
         return Err(cx.finish().0);
     }

@@ -306,8 +306,7 @@ fn bad_name(key: &str) -> Option<String> {
     if key.is_empty() {
         return Some("a variable has no name".into());
     }
-    let is_bad = |c: &char| !(c.is_alphanumeric() || matches!(c, '_' | '.' | '-' | '[' | ']'));
-    let bad = key.chars().find(is_bad)?;
+    let bad = key.chars().find(|c| !proto_model::variable::is_name_character(*c))?;
     Some(format!("a variable name cannot contain `{}`", bad.escape_default()))
 }
 

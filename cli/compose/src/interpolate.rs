@@ -16,6 +16,9 @@ const NESTING_MAX: usize = 16;
 const SUBSTITUTED_MAX_BYTES: usize = 4 * MANIFEST_MAX_BYTES;
 const FORMS: &str = "write `${NAME}`, `${NAME:-default}` or `${NAME:?message}`; for a literal dollar sign, write `$$`";
 
+/// Begins the hint for a missing variable, which `Context` replaces in a project with stored variables.
+pub const SET_LOCALLY: &str = "set the variable in the environment or in `.env`";
+
 /// Looks up a variable by name.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;
 
@@ -219,7 +222,7 @@ fn refusal(offset: usize, message: impl Into<String>, hint: &str) -> Refusal {
 fn required(start: usize, name: &str, empty_counts: bool, word: &str) -> Refusal {
     let state = if empty_counts { "is not set or is empty" } else { "is not set" };
     let colon = if word.is_empty() { "" } else { ": " };
-    let hint = format!("set the variable in the environment or in `.env`: {name}=...");
+    let hint = format!("{SET_LOCALLY}: {name}=...");
     refusal(start, format!("the variable `{name}` {state}{colon}{word}"), &hint)
 }
 

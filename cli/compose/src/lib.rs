@@ -24,6 +24,7 @@ mod suggest;
 mod toml;
 mod tree;
 mod typography;
+mod variables;
 mod windows_paths;
 mod words;
 
@@ -37,7 +38,7 @@ use std::sync::Arc;
 
 use proto_model::build::BuildSpec;
 use proto_model::id::{BlobDigest, ProjectName, ServiceName};
-use proto_model::spec::{BlobKind, ProjectSpec};
+use proto_model::spec::{BlobKind, FileMount, ProjectSpec};
 use zeroize::Zeroizing;
 
 pub use assemble::profiles::PROFILES_OF_SERVICE;
@@ -49,6 +50,7 @@ pub use middleware_files::{MiddlewareFiles, middleware_files};
 pub use problem::{Notice, Position, Problem};
 pub use project::absolute;
 pub use spans::Spans;
+pub use variables::{EnvFileUse, Stored, VariableSource, VariableUse};
 pub use words::{bytes, cpu_millis, duration_ms, split_command};
 
 use context::Context;
@@ -56,6 +58,11 @@ use context::Context;
 /// File access: the disk in production, a map in tests.
 pub trait Sources {
     fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError>;
+
+    /// The project's stored variables, if it has any.
+    fn stored(&self) -> Option<&Stored> {
+        None
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -131,6 +138,7 @@ pub struct Loaded {
     pub notices: Vec<Notice>,
     /// The source position of each field, to locate errors that the server reports.
     pub spans: Spans,
+    pub variables: VariableUse,
 }
 
 /// The content of a config or a secret. Wiped from memory when dropped, never shown.
@@ -140,6 +148,17 @@ pub struct Blob {
     /// Key under `configs:` or `secrets:`.
     pub name: String,
     pub content: Zeroizing<Vec<u8>>,
+}
+
+impl Blob {
+    fn is_for(&self, file: &FileMount) -> bool {
+        self.kind == file.kind && self.name == file.name
+    }
+
+    /// The names of the sealed variables in it.
+    fn references(&self) -> impl Iterator<Item = &str> {
+        proto_model::variable::references(std::str::from_utf8(&self.content).unwrap_or_default())
+    }
 }
 
 impl fmt::Debug for Blob {
@@ -179,8 +198,10 @@ impl Loaded {
         for service in spec.services.values_mut().filter(|s| !s.container.files.is_empty()) {
             for file in &mut Arc::make_mut(&mut service.container).files {
                 file.digest = digest(file.kind, &file.name)?;
-                // The cluster stores them all as secrets.
-                if self.external.contains_key(&(file.kind, file.name.clone())) {
+                let is_sealed = |name: &str| self.variables.sealed.contains_key(name);
+                let has_sealed = self.blobs.iter().any(|blob| blob.is_for(file) && blob.references().any(is_sealed));
+                // The cluster stores all external ones as secrets, and a node keeps only secrets off its disk.
+                if has_sealed || self.external.contains_key(&(file.kind, file.name.clone())) {
                     file.kind = BlobKind::Secret;
                 }
             }
@@ -198,15 +219,40 @@ pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<
     let dir = cx.dir(tree::Mark::default()).to_owned();
     let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
     let implied = std::mem::take(&mut cx.implied);
+    let variables = cx.take_variables();
     let (problems, notices) = cx.finish();
     match (assembled, lowered) {
         (Some(assembled), Some((spec, blobs, builds))) if problems.is_empty() => {
             let spans = Spans::of(&assembled.root, files, implied);
-            Ok(Loaded { spec, blobs, builds, dir, relative_paths, external, notices, spans })
+            Ok(Loaded { spec, blobs, builds, dir, relative_paths, external, notices, spans, variables })
         }
         _ if !problems.is_empty() => Err(problems),
         _ => Err(vec![nameless(files.first().cloned().unwrap_or_default())]),
     }
+}
+
+/// How a manifest uses variables, even an invalid one. Fails only if its files cannot be read.
+pub fn variable_use(options: &LoadOptions, sources: &dyn Sources) -> Result<VariableUse, Vec<Problem>> {
+    let mut cx = Context::new(sources);
+    let Some(assembled) = assemble::assemble(options, &mut cx) else { return Err(cx.finish().0) };
+    lower::lower(&assembled.root, &mut cx, assembled.name.as_ref());
+    Ok(cx.take_variables())
+}
+
+/// The variables of an env file, and notices about it.
+pub type EnvFileContent = (BTreeMap<String, String>, Vec<Notice>);
+
+/// Parses an env file. Its `${NAME}` looks in the file itself, and then in `shell`.
+pub fn env_file(
+    name: &str,
+    bytes: &[u8],
+    is_raw: bool,
+    shell: &BTreeMap<String, String>,
+) -> Result<EnvFileContent, Vec<Problem>> {
+    let mut cx = Context::new(&Disk);
+    let variables = dotenv::variables(&mut cx, name, bytes, is_raw, &|_| None, shell);
+    let (problems, notices) = cx.finish();
+    if problems.is_empty() { Ok((variables, notices)) } else { Err(problems) }
 }
 
 /// The manifest's project name, if its files are readable. Does not validate the manifest.

@@ -28,6 +28,10 @@ pub fn name(
     if let Some(name) = &options.project_name {
         return parsed(cx, Mark::default(), name, "-p ");
     }
+    // They were looked up by this name, which may come from the `.env` that is now ignored.
+    if let Some(stored) = cx.sources.stored() {
+        return Some(stored.project.clone());
+    }
     if let Some(name) = env.get(VARIABLE).filter(|n| !n.is_empty()) {
         return parsed(cx, Mark::default(), name, "COMPOSE_PROJECT_NAME=");
     }
@@ -98,7 +102,7 @@ pub fn absolute(dir: &Path, path: &Path) -> PathBuf {
 /// file's own if it is included or extended.
 pub fn host_path(cx: &Context<'_>, at: Mark, text: &str) -> Result<PathBuf, String> {
     let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(is_separator));
-    match (in_home, cx.variable(at, "HOME")) {
+    match (in_home, cx.home.clone().or_else(|| cx.env(at).get("HOME").cloned())) {
         (Some(rest), Some(home)) => Ok(absolute(Path::new(&home), Path::new(rest.trim_start_matches(is_separator)))),
         (Some(_), None) => Err("`~` cannot be expanded, because the environment variable HOME is not set".into()),
         (None, _) if text.starts_with('~') => Err("`~` can refer only to your own home directory, as in `~/`".into()),

@@ -11,6 +11,7 @@ use super::super::project;
 use super::super::tree::{Entry, Mark, Node, Value, shorten};
 use super::{Assembly, INCLUDE_MAX_DEPTH, merge, over, remote};
 use crate::context::{Context, Environment, Field, Origin};
+use crate::variables::{EnvFileUse, VariableSource, env_file_key};
 
 /// The top-level sections that are imported.
 const SECTIONS: [&str; 6] = ["services", "jobs", "volumes", "networks", "configs", "secrets"];
@@ -120,7 +121,17 @@ impl Assembly<'_, '_> {
         let mut found = BTreeMap::new();
         for (written, at) in &included.env_files {
             let path = self.local(written, *at)?;
+            let key = env_file_key(self.cx.dir(Mark::default()), &path, written);
+            self.cx.variables.env_files.insert(path.clone(), EnvFileUse { key: key.clone(), is_raw: false });
+            // `outer` has the stored variables.
+            if self.cx.sources.stored().is_some_and(|stored| key == ".env" || !stored.standing_in(&key).is_empty()) {
+                self.cx.ignore_env_file(&key, &path);
+                continue;
+            }
             let more = self.dotenv(&self.shown(&path), &path, Some(*at), &outer, &found);
+            for name in more.keys() {
+                self.cx.variables.sources.entry(name.clone()).or_insert_with(|| VariableSource::File(written.clone()));
+            }
             found.extend(more);
         }
         Some(over(&outer, found))

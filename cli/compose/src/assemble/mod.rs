@@ -7,6 +7,7 @@ mod extends;
 mod include;
 pub(super) mod merge;
 pub mod profiles;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,7 @@ use super::source::Source;
 use super::tree::{Fault, Mark, Node, Value};
 use super::{Input, LoadOptions, ReadError, dotenv, encoding, files, project, typography};
 use crate::context::{Context, Environment, Origin};
+use crate::variables::VariableSource;
 
 /// Files that one manifest may be made of.
 const FILES_MAX: usize = 100;
@@ -68,6 +70,8 @@ pub fn assemble(options: &LoadOptions, cx: &mut Context<'_>) -> Option<Assembled
     }
     let mut root = whole?;
     merge::settle(assembly.cx, &mut root);
+    // Again, for what `extends` has taken from other files.
+    assembly.cx.check_sealed(&root);
     let profiles = profiles::apply(assembly.cx, &options.profiles, &mut root);
     Some(Assembled { root, name, is_named, profiles })
 }
@@ -147,18 +151,37 @@ impl<'c, 's> Assembly<'c, 's> {
     }
 
     /// The variables for interpolation. By precedence: the process environment, then the `--env-file` files or, without
-    /// any, `.env` in the working directory and then `.env` next to the manifest.
+    /// any, `.env` in the working directory and then `.env` next to the manifest. Stored variables replace `.env`.
     fn variables(&mut self, options: &LoadOptions, dir: &Path, dotenv: &Path) -> Option<Environment> {
-        let outer = Arc::new(options.env.clone());
+        self.cx.home = options.env.get("HOME").cloned();
+        let Some(stored) = self.cx.sources.stored() else {
+            let shell = Arc::new(options.env.clone());
+            return Some(over(&shell, self.of_files(options, dir, dotenv, &shell, BTreeMap::new())?));
+        };
+        let shell = stored::of_shell(stored, &options.env);
+        let (above, below) = stored::around_files(stored, &shell);
+        let mut local = self.of_files(options, dir, dotenv, &Arc::new(above), below)?;
+        self.cx.variables.sources.extend(shell.keys().map(|name| (name.clone(), VariableSource::Shell)));
+        local.extend(shell);
+        Some(stored::combined(self.cx, stored, local))
+    }
+
+    /// The variables of `--env-file` or `.env`. Their values see `outer`, each other, and then `earlier`.
+    fn of_files(
+        &mut self,
+        options: &LoadOptions,
+        dir: &Path,
+        dotenv: &Path,
+        outer: &Environment,
+        mut earlier: BTreeMap<String, String>,
+    ) -> Option<BTreeMap<String, String>> {
         let named = files::env_files(&options.env);
         if named.is_empty() {
-            let env = self.with_dotenv(".env", &options.working_dir.join(".env"), &outer);
-            let is_elsewhere = dir != options.working_dir;
-            return Some(if is_elsewhere {
-                self.with_dotenv(&dotenv.to_string_lossy(), &dir.join(".env"), &env)
-            } else {
-                env
-            });
+            let mut env = self.with_dotenv(".env", &options.working_dir.join(".env"), outer);
+            if dir != options.working_dir {
+                env = self.with_dotenv(&dotenv.to_string_lossy(), &dir.join(".env"), &env);
+            }
+            return Some(Arc::unwrap_or_clone(env));
         }
         let mut found = BTreeMap::new();
         for file in named {
@@ -172,10 +195,15 @@ impl<'c, 's> Assembly<'c, 's> {
                 );
                 return None;
             }
-            let more = self.dotenv(&name, &path, None, &outer, &found);
+            let more = self.dotenv(&name, &path, None, outer, &earlier);
+            self.cx
+                .variables
+                .sources
+                .extend(more.keys().map(|key| (key.clone(), VariableSource::File(name.to_string()))));
+            earlier.extend(more.clone());
             found.extend(more);
         }
-        Some(over(&outer, found))
+        Some(found)
     }
 
     /// Reads and parses a manifest file. `by`: the reference to it in another file, where read errors are reported.
@@ -242,6 +270,7 @@ impl<'c, 's> Assembly<'c, 's> {
     fn resolve(&mut self, root: &mut Node, before: Option<&Node>, including: &mut Vec<PathBuf>) {
         let env = self.cx.env(root.at);
         self.substitute(&env, |substitution, findings| substitution.document(root, findings));
+        self.cx.check_sealed(root);
         self.include(root, including);
         self.extend(root, before);
     }
@@ -252,7 +281,10 @@ impl<'c, 's> Assembly<'c, 's> {
             return;
         }
         let mut findings = Findings { substituted_bytes: self.substituted_bytes, ..Findings::default() };
-        let variables = |name: &str| env.get(name).cloned();
+        let variables = |name: &str| {
+            self.cx.note_use(name);
+            env.get(name).cloned()
+        };
         let dollars = |at: Mark, nth: usize| self.texts.get(&at.file).map_or(at, |text| text.dollar(at, nth));
         run(Substitution { variables: &variables, dollars: &dollars }, &mut findings);
         self.substituted_bytes = findings.substituted_bytes;
@@ -269,6 +301,10 @@ impl<'c, 's> Assembly<'c, 's> {
 
     /// Adds the variables of an optional `.env` file to `outer`, which takes precedence.
     fn with_dotenv(&mut self, name: &str, path: &Path, outer: &Environment) -> Environment {
+        if self.cx.sources.stored().is_some() {
+            self.cx.ignore_env_file(name, path);
+            return outer.clone();
+        }
         let found = self.dotenv(name, path, None, outer, &BTreeMap::new());
         over(outer, found)
     }

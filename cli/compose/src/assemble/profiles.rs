@@ -55,6 +55,9 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
             wanted
         });
     }
+    if asked.is_empty() && !known.is_empty() {
+        cx.note_use(VARIABLE);
+    }
     let Some(at) = first_section else { return known };
     say(cx, &left_out, at, before == left_out.len());
     for profile in asked.iter().flat_map(|p| p.split(',')).filter(|p| *p != "*" && !known.contains(*p)) {
@@ -72,9 +75,11 @@ fn of_services(root: &Node, named: &[String]) -> Vec<String> {
     lists.flat_map(|list| list.name_marks().into_keys()).map(str::to_owned).collect()
 }
 
-fn active(cx: &Context<'_>, asked: &[String]) -> BTreeSet<String> {
+fn active(cx: &mut Context<'_>, asked: &[String]) -> BTreeSet<String> {
     // As in Compose, the variable applies only if there is no `--profile`.
-    let variable = if asked.is_empty() { cx.variable(Mark::default(), VARIABLE) } else { None };
+    let variable = cx.env(Mark::default()).get(VARIABLE).cloned();
+    cx.refuse_sealed(Mark::default(), variable.as_deref().unwrap_or_default(), "the list of active profiles");
+    let variable = variable.filter(|_| asked.is_empty());
     let words = asked.iter().chain(&variable).flat_map(|profiles| profiles.split(','));
     words.map(str::trim).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }

@@ -112,6 +112,7 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     let (record, replaced) = (cx.take_record(), std::mem::take(&mut cx.replaced));
     let dir = cx.dir(Mark::default()).to_owned();
     let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
+    let variables = cx.take_variables();
     let (problems, notices) = cx.finish();
     let loaded = lowered.take_if(|_| problems.is_empty()).map(|(spec, blobs, builds)| Loaded {
         spec,
@@ -122,6 +123,7 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
         external,
         notices: Vec::new(),
         spans: Spans::default(),
+        variables,
     });
     let key_places = key_places(&files, &problems, &notices, &record, assembled.as_ref());
     let mut bench = Bench::new(files, record, key_places);

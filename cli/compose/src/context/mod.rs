@@ -4,7 +4,9 @@
 
 mod fields;
 mod values;
+mod variables;
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -13,9 +15,11 @@ use std::sync::Arc;
 pub use fields::{Field, Fields, Record};
 
 use crate::Sources;
+use crate::interpolate::SET_LOCALLY;
 use crate::problem::{Notice, Notices, PROBLEMS_KEPT, PROBLEMS_KEPT_BY_CHECK, Problem};
 use crate::suggest::nearest;
 use crate::tree::{Fault, Mark};
+use crate::variables::VariableUse;
 use proto_model::spec::BlobKind;
 
 /// A file's interpolation variables: `.env` or an include's `env_file`, overridden by the process environment.
@@ -55,6 +59,13 @@ pub struct Context<'a> {
     pub external: BTreeMap<(BlobKind, String), String>,
     /// The path of each job that labels define, and where they are.
     pub implied: BTreeMap<String, Mark>,
+    pub variables: VariableUse,
+    /// The shell's HOME. A stored variable of that name is for containers.
+    pub home: Option<String>,
+    /// The names of the variables that were looked up.
+    pub used: Rc<RefCell<BTreeSet<String>>>,
+    /// The local env files that stored variables replace.
+    ignored: BTreeSet<PathBuf>,
 }
 
 /// Sort rank for messages about other files, such as env files: after all manifest files.
@@ -79,6 +90,10 @@ impl<'a> Context<'a> {
             relative_paths: BTreeSet::new(),
             external: BTreeMap::new(),
             implied: BTreeMap::new(),
+            variables: VariableUse::default(),
+            home: None,
+            used: Rc::default(),
+            ignored: BTreeSet::new(),
         }
     }
 
@@ -136,6 +151,7 @@ impl<'a> Context<'a> {
 
     /// Looks up a variable as the file that contains `at` sees it.
     pub fn variable(&self, at: Mark, name: &str) -> Option<String> {
+        self.note_use(name);
         self.origin(at)?.env.get(name).cloned()
     }
 
@@ -188,7 +204,9 @@ impl<'a> Context<'a> {
         if self.is_full() {
             return self.leave_out();
         }
-        let hint = (!hint.is_empty()).then(|| hint.to_owned());
+        let missing = hint.strip_prefix(SET_LOCALLY).map(|rest| rest.trim_matches([':', ' ', '=', '.']));
+        let to_store = self.sources.stored().zip(missing).map(|(stored, name)| stored.hint_to_set(name));
+        let hint = to_store.or_else(|| (!hint.is_empty()).then(|| hint.to_owned()));
         let problem = Problem { path: file.to_owned(), line: at.line, col: at.col, message: message.into(), hint };
         self.problems.insert((rank, problem));
     }

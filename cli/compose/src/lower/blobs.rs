@@ -275,7 +275,8 @@ pub fn content(
             let value = cx.variable(at, variable).map(|v| Zeroizing::new(v.into_bytes()));
             if value.is_none() {
                 let message = format!("the {word} `{name}`: the variable `{}` is not set", shorten(variable));
-                cx.problem(at, message, "set the variable in the environment or in `.env`");
+                let hint = cx.sources.stored().map(|stored| stored.hint_to_set(variable));
+                cx.problem(at, message, hint.as_deref().unwrap_or(crate::interpolate::SET_LOCALLY));
             }
             value
         }

@@ -90,6 +90,7 @@ fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String>
     for (name, value, at) in cx.pairs(&field) {
         match value.or_else(|| cx.variable(at, &name)) {
             Some(value) => {
+                cx.refuse_sealed(at, &value, &field.path);
                 args.insert(name, value);
             }
             None => cx.remark(
@@ -214,6 +215,9 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
         }
         let origin = declared.origins.get(&(BlobKind::Secret, name.to_owned()));
         let content = origin.and_then(|(origin, at)| blobs::content(cx, BlobKind::Secret, name, origin, *at));
+        if let Some(content) = &content {
+            cx.refuse_sealed(source.at, std::str::from_utf8(content).unwrap_or_default(), "the input of a build");
+        }
         secrets.extend(content.map(|content| (id.unwrap_or_else(|| name.to_owned()), BuildSecret(content))));
     }
     secrets

@@ -11,6 +11,7 @@ use super::super::project::host_path;
 use super::super::tree::{Mark, Value, shorten};
 use super::super::{ReadError, dotenv};
 use crate::context::{Context, Field, Fields};
+use crate::variables::{EnvFileUse, env_file_key};
 
 /// Variables by name; `None` if listed without a value and not set in ctl's environment.
 pub type Written = BTreeMap<String, Option<String>>;
@@ -22,7 +23,7 @@ pub fn resolved(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Written {
     let own = keys.take("environment").map(|f| written(cx, &f)).unwrap_or_default();
     let mut variables = BTreeMap::new();
     for file in files {
-        let more = read(cx, "env_file", &file, &own, &variables);
+        let more = stored_or_read(cx, &file, &own, &variables);
         variables.extend(more);
     }
     let mut variables: Written = variables.into_iter().map(|(name, value)| (name, Some(value))).collect();
@@ -97,6 +98,7 @@ pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, S
         for item in items {
             let Some(file) = cx.filled_text(&item).and_then(|text| named(cx, text, item.node.at)) else { continue };
             for (name, value) in read(cx, "label_file", &file, &Written::new(), &labels) {
+                cx.refuse_sealed(item.node.at, &value, &field.path);
                 match name.starts_with("wherry.") {
                     true => cx.reserved_label(item.node.at, &name),
                     false => _ = labels.insert(name, value),
@@ -174,6 +176,40 @@ fn named(cx: &mut Context<'_>, text: &str, at: Mark) -> Option<EnvFile> {
     }
 }
 
+/// The variables of a service's env file: the stored ones that stand in for it, or else its own.
+fn stored_or_read(
+    cx: &mut Context<'_>,
+    file: &EnvFile,
+    own: &Written,
+    earlier: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let key = env_file_key(cx.dir(Mark::default()), &file.path, &file.written);
+    cx.variables.env_files.insert(file.path.clone(), EnvFileUse { key: key.clone(), is_raw: file.raw });
+    let Some(stored) = cx.sources.stored() else { return read(cx, "env_file", file, own, earlier) };
+    let (names, hint) = (stored.standing_in(&key), stored.hint_to_import(&key));
+    let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
+    // The `.env` beside a Compose file has a developer's own values, even if a service names it.
+    if names.is_empty() && !is_missing && file.path != cx.dir(file.at).join(".env") {
+        let found = read(cx, "env_file", file, own, earlier);
+        for (name, value) in &found {
+            if cx.variables.sealed.contains_key(name) && cx.env(file.at).get(name) != Some(value) {
+                cx.remark(
+                    file.at,
+                    format!("`{name}` comes unsealed from `{key}`, not from the stored variable; {hint}"),
+                );
+            }
+        }
+        return found;
+    }
+    if names.is_empty() && file.required {
+        let why =
+            if is_missing { "there is no such file" } else { "a project with stored variables ignores this file" };
+        cx.problem(file.at, format!("env_file `{}`: {why}", shorten(&file.written)), &hint);
+    }
+    cx.ignore_env_file(&key, &file.path);
+    names.into_iter().filter_map(|name| Some((name.clone(), cx.variable(file.at, name)?))).collect()
+}
+
 /// Reads an env file. Interpolation looks in ctl's environment, then in the service's `own`, then in `earlier`.
 fn read(
     cx: &mut Context<'_>,
@@ -184,8 +220,11 @@ fn read(
 ) -> BTreeMap<String, String> {
     match cx.sources.read(&file.path, MANIFEST_MAX_BYTES) {
         Ok(bytes) => {
-            let env = cx.env(file.at);
-            let outer = |name: &str| env.get(name).or_else(|| own.get(name)?.as_ref()).cloned();
+            let (env, used) = (cx.env(file.at), cx.used.clone());
+            let outer = |name: &str| {
+                let value = env.get(name).inspect(|_| _ = used.borrow_mut().insert(name.to_owned()));
+                value.or_else(|| own.get(name)?.as_ref()).cloned()
+            };
             dotenv::variables(cx, &file.written, &bytes, file.raw, &outer, earlier)
         }
         Err(ReadError::NotFound) if !file.required => BTreeMap::new(),

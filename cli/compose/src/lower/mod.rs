@@ -31,6 +31,7 @@ mod restart;
 mod routes;
 mod scaling;
 mod scheduler_labels;
+mod sealed;
 mod service;
 mod service_contexts;
 mod triggers;
@@ -76,6 +77,7 @@ pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -
     top.finish(cx, keys::TOP);
     let (mut spec, blobs, builds) = lower_sections(&sections, is_listed, root, cx, project)?;
     integrations.add_to(cx, root, &mut spec);
+    sealed::list(cx, &mut spec, &blobs);
     Some((spec, blobs, builds))
 }
 

@@ -17,6 +17,7 @@ mod scheduler_labels;
 mod schema;
 mod service_contexts;
 mod slips;
+mod stored;
 mod usual_file;
 mod variables;
 
@@ -34,9 +35,14 @@ struct World {
     env: BTreeMap<String, String>,
     project_name: Option<String>,
     profiles: Vec<String>,
+    stored: Option<crate::Stored>,
 }
 
 impl Sources for World {
+    fn stored(&self) -> Option<&crate::Stored> {
+        self.stored.as_ref()
+    }
+
     fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError> {
         let bytes = self.files.get(path).ok_or(ReadError::NotFound)?;
         if bytes.len() > max_bytes { Err(ReadError::TooLarge { max_bytes }) } else { Ok(bytes.clone()) }

@@ -158,6 +158,9 @@ fn labels_of(cx: &mut Context<'_>, service: &Service, section: Option<&Field<'_>
             if let Some(at) = at {
                 cx.understood(format!("services.{}.{path}.{:.160}", service.name, key.escape_debug().to_string()), at);
             }
+            if path == "environment" {
+                cx.refuse_sealed(at.unwrap_or(service.at), value, "a route");
+            }
             labels.push(Label { key: key.clone(), value: value.clone(), at: at.unwrap_or(service.at) });
         }
     }

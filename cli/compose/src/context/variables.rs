@@ -1,0 +1,143 @@
+//! Records which variables a manifest uses, and refuses sealed ones where a node would not fill them.
+
+use proto_model::command;
+use proto_model::variable::{SELECTORS, StoredValue, reference, references};
+
+use super::Context;
+use crate::tree::{Mark, Node, Value};
+use crate::variables::{VariableSource, VariableUse};
+use crate::words::split_command;
+
+/// What a place in a Compose file does with a text that may be sealed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Whole,
+    SplitIntoWords,
+    /// `NAME=value`.
+    Pair,
+}
+
+/// The segment of a path for any item of a list.
+const ITEM: &str = "[]";
+
+/// `None` where no secret can go.
+fn place(path: &[&str]) -> Option<Place> {
+    let of_process = match path {
+        ["name"] | ["configs", _, "content"] => return Some(Place::Whole),
+        ["services" | "jobs", _, "post_start" | "pre_stop" | "pre_start", ITEM, rest @ ..] => rest,
+        ["services" | "jobs", _, rest @ ..] => rest,
+        _ => return None,
+    };
+    match of_process {
+        ["command" | "entrypoint"] => Some(Place::SplitIntoWords),
+        ["environment", ITEM] => Some(Place::Pair),
+        ["command" | "entrypoint" | "environment", _] | ["healthcheck", "test", ..] => Some(Place::Whole),
+        // The extensions of other tools go nowhere.
+        [key, ..] if key.starts_with("x-") && *key != "x-wherry" => Some(Place::Whole),
+        _ => None,
+    }
+}
+
+impl Context<'_> {
+    pub fn note_use(&self, name: &str) {
+        self.used.borrow_mut().insert(name.to_owned());
+    }
+
+    /// Checks every value of a document.
+    pub fn check_sealed(&mut self, root: &Node) {
+        if !self.variables.sealed.is_empty() {
+            self.check_below(root, &mut Vec::new());
+        }
+    }
+
+    fn check_below<'n>(&mut self, node: &'n Node, path: &mut Vec<&'n str>) {
+        let children: Vec<(&str, &Node)> = match &node.value {
+            Value::Null => return,
+            Value::Scalar(scalar) => return self.check_text(node.at, &scalar.text, path),
+            Value::List(items) => items.iter().map(|item| (ITEM, item)).collect(),
+            Value::Map(entries) => entries.iter().map(|entry| (entry.key.as_str(), &entry.value)).collect(),
+        };
+        for (key, child) in children {
+            path.push(key);
+            self.check_below(child, path);
+            path.pop();
+        }
+    }
+
+    fn check_text(&mut self, at: Mark, text: &str, path: &[&str]) {
+        let shown = Vec::from_iter(path.iter().copied().filter(|key| *key != ITEM)).join(".");
+        match place(path) {
+            None => self.refuse_sealed(at, text, &shown),
+            Some(Place::Whole) => {}
+            Some(Place::Pair) => self.refuse_sealed(at, text.split('=').next().unwrap_or_default(), &shown),
+            Some(Place::SplitIntoWords) => {
+                let count = |text: &str| split_command(text).map(|split| split.words.len());
+                for name in references(text) {
+                    let has_spaces =
+                        matches!(self.variables.sealed.get(name), Some(StoredValue::Sealed { has_spaces: true, .. }));
+                    if has_spaces && count(text) != count(&text.replace(&reference(name), "a b")) {
+                        self.misplaced(
+                            at,
+                            name,
+                            &shown,
+                            "would split its value at the spaces",
+                            "put quotes around it, or ",
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    /// Reports the sealed variables in a text that ctl or the servers must be able to read.
+    pub fn refuse_sealed(&mut self, at: Mark, text: &str, place: &str) {
+        let names = Vec::from_iter(references(text).filter(|name| self.variables.sealed.contains_key(*name)));
+        for name in &names {
+            self.misplaced(at, name, place, "cannot hold a secret", "");
+        }
+        if !names.is_empty() {
+            self.silence(at);
+        }
+    }
+
+    fn misplaced(&mut self, at: Mark, name: &str, place: &str, why: &str, otherwise: &str) {
+        let Some(stored) = self.sources.stored() else { return };
+        let plain = command!("{} env set --plain {}=VALUE -p {}", stored.ctl, name, stored.project);
+        let hint = format!("{otherwise}if the value is not secret, make it plain with `{plain}`");
+        self.problem(at, format!("the variable `{name}` is sealed, and {place} {why}"), &hint);
+        self.variables.misplaced.entry(name.to_owned()).or_insert_with(|| place.to_owned());
+    }
+
+    /// Ends the record, with a note for each override and an error for each lost value that the manifest uses.
+    pub fn take_variables(&mut self) -> VariableUse {
+        let (mut found, mut used) = (std::mem::take(&mut self.variables), self.used.take());
+        used.retain(|name| !SELECTORS.contains(&name.as_str()));
+        found.matters = !used.is_empty() || !found.env_files.is_empty();
+        let Some(stored) = self.sources.stored() else { return VariableUse { sources: Default::default(), ..found } };
+        found.unused = stored.variables.keys().filter(|name| !used.contains(*name)).cloned().collect();
+        found.overrides.retain(|name, _| used.contains(name));
+        found.sources.retain(|name, _| used.contains(name));
+        for name in used {
+            let source = found.sources.entry(name.clone()).or_insert(VariableSource::Unset);
+            let Some(variable) = stored.variables.get(&name) else { continue };
+            if variable.value == StoredValue::Lost {
+                let message =
+                    format!("the value of `{name}` was lost when the cluster was restored without its sealing key");
+                self.problem(Mark::default(), message, &stored.hint_to_set(&name));
+            } else if *source != VariableSource::Stored {
+                self.remark(Mark::default(), format!("`{name}` {source} overrides the stored value"));
+            }
+        }
+        found
+    }
+
+    /// Says that a local env file is not read, if it exists.
+    pub fn ignore_env_file(&mut self, name: &str, path: &std::path::Path) {
+        if self.sources.read(path, proto_model::limits::MANIFEST_MAX_BYTES).is_ok()
+            && self.ignored.insert(path.to_owned())
+        {
+            let text = "this file is ignored, because the project has stored variables; see `ctl env list`";
+            self.remark_in(name, Mark::default(), text.to_owned());
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Stored variables: which value wins, where a sealed one may go, and which env files are read.
+
+use proto_model::id::BlobDigest;
+use proto_model::revision::Wall;
+use proto_model::spec::BlobKind;
+use proto_model::variable::{StoredValue, StoredVariable};
+
+use super::{World, indented, notices, service, shown};
+use crate::{Loaded, Problem, Stored, VariableSource};
+
+/// `PW` and `TAG` stand in for `app.env`.
+fn world() -> World {
+    let sealed = |text| StoredValue::sealed(BlobDigest("1".repeat(64)), text);
+    let plain = |text: &str| StoredValue::Plain(text.to_owned());
+    let all = [
+        ("PW", sealed("x")),
+        ("TAG", plain("7")),
+        ("EMPTY", sealed("")),
+        ("FLAGS", sealed("-a -b")),
+        ("USER", plain("app")),
+        ("OLD", StoredValue::Lost),
+    ];
+    let variables = all.map(|(name, value)| {
+        let env_files = ["PW", "TAG"].contains(&name).then(|| "app.env".to_owned()).into_iter().collect();
+        (name.to_owned(), StoredVariable { value, env_files, changed_at: Wall(0) })
+    });
+    let stored = Stored {
+        project: "shop".parse().expect("a name"),
+        variables: variables.into(),
+        ctl: proto_model::command!("ctl"),
+    };
+    World { stored: Some(stored), ..World::default() }
+}
+
+fn load(world: World, keys: &str, rest: &str) -> Result<Loaded, Vec<Problem>> {
+    world.load(format!("services:\n  web:\n    image: a:${{TAG}}\n{}{rest}", indented(keys)))
+}
+
+fn environment(loaded: &Loaded) -> String {
+    let variables = &service(loaded, "web").container.environment;
+    Vec::from_iter(variables.iter().map(|(name, value)| format!("{name}={value}"))).join(" ")
+}
+
+#[test]
+fn operators_work_on_sealed_values() {
+    let keys =
+        "environment: [PW, 'A=u:${PW:?}@db', 'B=${PW:+on}${EMPTY:+on}', 'C=${EMPTY:-x}${EMPTY-y}', 'D=${NO:-${PW}}']";
+    let loaded = load(world(), keys, "").unwrap();
+    assert_eq!(environment(&loaded), "A=u:{{.Sealed.PW}}@db B=on C=x D={{.Sealed.PW}} PW={{.Sealed.PW}}");
+    assert_eq!(loaded.variables.sources["NO"], VariableSource::Unset);
+    assert_eq!(Vec::from_iter(&loaded.variables.unused), ["FLAGS", "OLD", "USER"]);
+}
+
+#[test]
+fn a_container_lists_exactly_the_sealed_values_that_it_uses() {
+    let job = "jobs: {j: {image: a, command: 'x ${PW}', triggers: {manual: true}}}";
+    for (keys, rest) in [
+        ("command: redis-server --requirepass ${PW}", ""),
+        ("command: serve '${FLAGS}'", ""),
+        ("entrypoint: [x, '${FLAGS}']", ""),
+        ("healthcheck: {test: 'ping ${PW}'}", ""),
+        ("post_start: [{command: x, environment: [PW]}]", ""),
+        ("pre_stop: [{command: 'x ${PW}'}]", ""),
+        ("pre_start: [{command: 'x ${PW}'}]", ""),
+        ("env_file: url.env", ""),
+        ("secrets: [s]", "secrets: {s: {environment: PW}}"),
+        ("", job),
+    ] {
+        let loaded = load(world().file("url.env", "URL=u:${PW}@db"), keys, rest).unwrap();
+        assert_eq!(loaded.spec.services.values().flat_map(|s| &s.container.sealed).count(), 1, "{keys}");
+    }
+}
+
+#[test]
+fn a_config_with_a_sealed_value_is_mounted_as_a_secret() {
+    let loaded = load(world(), "configs: [c]", "configs: {c: {content: 'password ${PW}'}}").unwrap();
+    let mut spec =
+        loaded.with_digests(&[((BlobKind::Config, "c".to_owned()), BlobDigest(String::new()))].into()).unwrap();
+    let container = spec.services.pop_first().unwrap().1.container;
+    assert_eq!((container.files[0].kind, container.sealed.len()), (BlobKind::Secret, 1));
+}
+
+#[test]
+fn a_sealed_value_is_refused_where_no_secret_can_go() {
+    for (keys, rest) in [
+        ("ports: ['${PW}:80']", ""),
+        ("labels: {a: '${PW}'}", ""),
+        ("label_file: url.env", ""),
+        ("profiles: ['${PW}']", ""),
+        ("environment: ['${PW}=1']", ""),
+        ("environment: {VIRTUAL_HOST: '${PW}'}", ""),
+        ("command: serve ${FLAGS}", ""),
+        ("build: {context: ., args: [PW]}", ""),
+        ("build: {context: ., secrets: [s]}", "secrets: {s: {environment: PW}}"),
+        ("extends: {file: base.yaml, service: b}", ""),
+        ("", "include: ['${PW}.yaml']"),
+    ] {
+        let world = world().file("url.env", "a=${PW}").file("base.yaml", "services: {b: {user: '${PW}'}}");
+        let said = shown(&load(world, keys, rest).unwrap_err());
+        assert!(said.contains("`ctl env set --plain ") && said.contains("=VALUE -p shop`"), "{keys}: {said}");
+    }
+}
+
+#[test]
+fn local_files_are_ignored_with_a_note() {
+    let world = world().file(".env", "TAG=dev\nDEBUG=1").file("app.env", "DEBUG=1").file("part/.env", "DEBUG=1");
+    let world = world.file("part/c.yaml", "services: {db: {image: 'b:${DEBUG:-0}'}}");
+    let loaded = load(world, "env_file: ./app.env\nenvironment: ['D=${DEBUG:-0}']", "include: [part/c.yaml]").unwrap();
+    assert_eq!(environment(&loaded), "D=0 PW={{.Sealed.PW}} TAG=7");
+    assert_eq!(service(&loaded, "db").container.image, "b:0");
+    assert_eq!(notices(&loaded).matches("this file is ignored").count(), 3, "{}", notices(&loaded));
+}
+
+#[test]
+fn what_is_missing_comes_with_the_command_that_stores_it() {
+    for (keys, words) in [
+        ("env_file: other.env", "ctl env import FILE --for other.env -p shop"),
+        ("env_file: .env", "ctl env import FILE --for .env -p shop"),
+        ("user: ${NEW:?}", "ctl env set NEW -p shop"),
+        ("user: ${EMPTY:?}", "ctl env set EMPTY -p shop"),
+        ("environment: [OLD]", "ctl env set OLD -p shop"),
+    ] {
+        let said = shown(&load(world().file(".env", "NEW=1"), keys, "").unwrap_err());
+        assert!(said.contains(words), "{keys}: {said}");
+    }
+}
+
+#[test]
+fn an_override_wins_with_a_note_and_stays_sealed() {
+    let world = world().env("TAG", "9").env("USER", "me").env("COMPOSE_ENV_FILES", "x.env");
+    let world = world.file("x.env", "TAG=8\nPW=hunter2\nURL=${USER}:${PW}@db\nFLAGS=-p${PW}");
+    let loaded = load(world, "environment: [FLAGS, TAG, URL]", "").unwrap();
+    assert_eq!(environment(&loaded), "FLAGS={{.Sealed.FLAGS}} TAG=9 URL=app:{{.Sealed.PW}}@db");
+    assert_eq!(Vec::from_iter(loaded.variables.overrides.values().map(|text| text.as_str())), ["-phunter2", "hunter2"]);
+    assert!(!format!("{loaded:?}").contains("hunter2"));
+    let said = notices(&loaded);
+    assert!(said.contains("`TAG` from the shell overrides") && said.contains("`PW` from x.env overrides"), "{said}");
+}

@@ -1,0 +1,110 @@
+//! A project's stored variables as an input of loading, and what a load has found out about its variables.
+//!
+//! A sealed variable is interpolated as a reference, so no sealed value is in a tree, a message or a spec.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use proto_model::command;
+use proto_model::hint::CommandLine;
+use proto_model::id::ProjectName;
+use proto_model::variable::{StoredValue, StoredVariable, reference};
+use zeroize::Zeroizing;
+
+/// The variables that the cluster stores for a project.
+#[derive(Debug, Clone)]
+pub struct Stored {
+    pub project: ProjectName,
+    pub variables: BTreeMap<String, StoredVariable>,
+    /// How hints call ctl for this cluster.
+    pub ctl: CommandLine,
+}
+
+impl Stored {
+    /// The names of the variables that stand in for an `env_file`.
+    pub(crate) fn standing_in(&self, key: &str) -> Vec<&String> {
+        self.variables.iter().filter(|(_, variable)| variable.env_files.contains(key)).map(|(name, _)| name).collect()
+    }
+
+    pub(crate) fn hint_to_set(&self, name: &str) -> String {
+        format!("store the variable with `{}`", command!("{} env set {} -p {}", self.ctl, name, self.project))
+    }
+
+    pub(crate) fn hint_to_import(&self, key: &str) -> String {
+        let import = command!("{} env import FILE --for {} -p {}", self.ctl, key, self.project);
+        format!("let stored variables stand in for it with `{import}`")
+    }
+}
+
+/// Where the value of a variable comes from.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VariableSource {
+    Stored,
+    Shell,
+    /// A file of `--env-file`, or the `env_file` of an `include`.
+    File(String),
+    Unset,
+}
+
+impl fmt::Display for VariableSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            VariableSource::Stored => f.write_str("stored"),
+            VariableSource::Shell => f.write_str("from the shell"),
+            VariableSource::File(name) => write!(f, "from {name}"),
+            VariableSource::Unset => f.write_str("not set"),
+        }
+    }
+}
+
+/// What a load has found out about variables. `Debug` hides the values.
+#[derive(Clone, Default)]
+pub struct VariableUse {
+    /// Whether stored variables can change the result: the manifest has variables, env files or profiles.
+    pub matters: bool,
+    /// The variables that the manifest uses. Empty if the project stores none.
+    pub sources: BTreeMap<String, VariableSource>,
+    /// The stored variables that it does not use.
+    pub unused: BTreeSet<String>,
+    pub sealed: BTreeMap<String, StoredValue>,
+    /// Local values for sealed variables. Until they are sealed too, the spec has the digests of the stored ones.
+    pub overrides: BTreeMap<String, Zeroizing<String>>,
+    /// The sealed variables that are used where no secret can go, each with one such place.
+    pub misplaced: BTreeMap<String, String>,
+    /// The env files of services and of `include`, by their absolute paths.
+    pub env_files: BTreeMap<PathBuf, EnvFileUse>,
+}
+
+#[derive(Debug, Clone)]
+pub struct EnvFileUse {
+    /// The path by which variables stand in for it.
+    pub key: String,
+    /// It has `format: raw`.
+    pub is_raw: bool,
+}
+
+impl fmt::Debug for VariableUse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("VariableUse").field("sources", &self.sources).finish_non_exhaustive()
+    }
+}
+
+/// What `${name}` becomes.
+pub fn interpolated(name: &str, value: &StoredValue) -> String {
+    match value {
+        StoredValue::Plain(text) => text.clone(),
+        StoredValue::Sealed { is_empty: true, .. } => String::new(),
+        StoredValue::Sealed { .. } | StoredValue::Lost => reference(name),
+    }
+}
+
+/// A path for an env file that is the same in every checkout, and on every system.
+pub fn env_file_key(project_dir: &Path, path: &Path, written: &str) -> String {
+    if written.starts_with(['/', '~']) {
+        return written.to_owned();
+    }
+    let common = project_dir.iter().zip(path).take_while(|(ours, its)| ours == its).count();
+    let up = project_dir.iter().skip(common).map(|_| "..".to_owned());
+    Vec::from_iter(up.chain(path.iter().skip(common).map(|part| part.to_string_lossy().into_owned()))).join("/")
+}
