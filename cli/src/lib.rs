@@ -129,8 +129,8 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         #[cfg(not(target_os = "linux"))]
         Command::Dev(_) => Err(Failure::needs_linux()),
         Command::Apply(args) => Box::pin(command::apply::run(session, args)).await,
-        Command::Check(args) => command::check::run(session, args),
-        Command::Config(args) => command::config::run(session, args),
+        Command::Check(args) => Box::pin(command::check::run(session, args)).await,
+        Command::Config(args) => Box::pin(command::config::run(session, args)).await,
         Command::Plan(args) => Box::pin(command::plan::run(session, args)).await,
         Command::Build(args) => Box::pin(command::build::run(session, args)).await,
         Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
@@ -138,6 +138,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Export(args) => Box::pin(command::export::run(session, &args.command)).await,
         Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
+        Command::Env(args) => Box::pin(command::env::run(session, &args.command)).await,
         Command::Secret(args) => Box::pin(command::secret::run(session, &args.command)).await,
         Command::Quota(args) => Box::pin(command::quota::run(session, &args.command)).await,
         Command::Permission(args) => Box::pin(command::permission::run(session, &args.command)).await,

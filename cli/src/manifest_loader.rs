@@ -1,23 +1,124 @@
-//! Loads the manifest that the command line selects, with its variables.
+//! Loads the manifest that the command line selects, with its local or stored variables.
 //!
-//! Never sends or prints. Also finds the working directory's project, the default for name lookups.
+//! Changes nothing in the cluster. Also finds the working directory's project, the default for name lookups.
 
 use std::collections::BTreeMap;
 use std::io::Read;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use compose::{Disk, Input, LoadOptions, Loaded};
+use compose::{Disk, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
+use proto::id::ProjectName;
 use proto::limits::MANIFEST_MAX_BYTES;
 
 use crate::args::{InProject, ManifestArgs};
+use crate::client::Client;
 use crate::exit::Failure;
 use crate::name::{Scope, plural};
 use crate::session::Session;
 
-/// Loads the manifest from `-f` (`-` for stdin) or the working directory. The failure lists all errors.
-pub fn load(session: &Session, args: &ManifestArgs) -> Result<Loaded, Failure> {
-    let options = options(session, args)?;
-    compose::load(&options, &Disk).map_err(|problems| refuse(&problems))
+/// How long a command that also works without a cluster waits for the stored variables.
+const STORED_WITHIN: Duration = Duration::from_secs(5);
+
+/// The files on this machine, with the project's stored variables.
+#[derive(Debug, Default)]
+pub struct Checkout(pub Option<Stored>);
+
+impl Sources for Checkout {
+    fn read(&self, path: &Path, max_bytes: usize) -> Result<Vec<u8>, ReadError> {
+        Disk.read(path, max_bytes)
+    }
+
+    fn stored(&self) -> Option<&Stored> {
+        self.0.as_ref().filter(|stored| !stored.variables.is_empty())
+    }
+}
+
+impl Checkout {
+    async fn on(session: &Session, client: &Client, options: &LoadOptions) -> Result<Checkout, Failure> {
+        let Some(project) = compose::name(options, &Disk) else { return Ok(Checkout(None)) };
+        Ok(Checkout(Some(stored_variables(session, client, project).await?)))
+    }
+
+    /// For the commands that need no cluster. They ask it only if its answer can matter.
+    pub async fn if_reachable(session: &mut Session, options: &LoadOptions) -> Checkout {
+        if !depends_on_variables(options) {
+            return Checkout(None);
+        }
+        let ask = Box::pin(async { Checkout::on(session, &session.client().await?, options).await });
+        let why = match tokio::time::timeout(STORED_WITHIN, ask).await {
+            Ok(Ok(checkout)) => return checkout,
+            Ok(Err(failure)) => failure.message,
+            Err(_) => "the cluster does not answer".to_owned(),
+        };
+        if session.has_remote_cluster() {
+            session
+                .terminal
+                .notes([format!("only local variables are used, because stored ones cannot be read: {why}")]);
+        }
+        Checkout(None)
+    }
+
+    /// The failure lists all errors.
+    pub fn load(&self, options: &LoadOptions) -> Result<Loaded, Failure> {
+        compose::load(options, self).map_err(|problems| refuse(&problems))
+    }
+}
+
+/// A manifest whose stored variables are not known yet.
+#[derive(Debug)]
+pub struct Manifest {
+    options: LoadOptions,
+    /// What it is if the project stores none.
+    local: Result<Box<Loaded>, Vec<Problem>>,
+}
+
+impl Manifest {
+    /// Reads it from `-f` (`-` for stdin) or the working directory. Fails for errors that no variable can fix.
+    pub fn read(session: &Session, args: &ManifestArgs) -> Result<Manifest, Failure> {
+        let options = options(session, args)?;
+        match compose::load(&options, &Disk).map(Box::new) {
+            Err(problems) if !depends_on_variables(&options) => Err(refuse(&problems)),
+            local => Ok(Manifest { options, local }),
+        }
+    }
+
+    pub fn local(&self) -> Result<&Loaded, Failure> {
+        self.local.as_deref().map_err(|problems| refuse(problems))
+    }
+
+    /// Loads it with the variables that this cluster stores.
+    pub async fn load(self, session: &Session, client: &Client) -> Result<Loaded, Failure> {
+        let checkout = Box::pin(Checkout::on(session, client, &self.options)).await?;
+        match checkout.stored() {
+            Some(_) => checkout.load(&self.options),
+            None => self.local.map(|loaded| *loaded).map_err(|problems| refuse(&problems)),
+        }
+    }
+
+    /// The same for the session's cluster. If there is none at all, the manifest's own errors come first.
+    pub async fn connect(self, session: &Session) -> Result<(Loaded, Client), Failure> {
+        match session.client().await {
+            Ok(client) => Ok((self.load(session, &client).await?, client)),
+            Err(failure) => Err(self.local().err().filter(|_| !session.has_remote_cluster()).unwrap_or(failure)),
+        }
+    }
+}
+
+/// Connects to the cluster, and loads the manifest with its stored variables.
+pub async fn connect(session: &Session, args: &ManifestArgs) -> Result<(Loaded, Client), Failure> {
+    Box::pin(Manifest::read(session, args)?.connect(session)).await
+}
+
+/// An older cluster has none.
+pub async fn stored_variables(session: &Session, client: &Client, project: ProjectName) -> Result<Stored, Failure> {
+    let settings = client.deployment(project.as_str()).await?.and_then(|answer| answer.settings).unwrap_or_default();
+    let variables = settings.variables.into_iter().map(|(name, variable)| (name, variable.into())).collect();
+    Ok(Stored { project, variables, ctl: session.ctl() })
+}
+
+fn depends_on_variables(options: &LoadOptions) -> bool {
+    compose::variable_use(options, &Disk).is_ok_and(|found| found.matters)
 }
 
 /// Builds the `LoadOptions` from the command line, reading stdin for `-f -`.

@@ -96,6 +96,11 @@ impl Session {
         self.ask(&format!("{question} [y/N]")).is_some_and(|answer| answer == "y" || answer == "yes")
     }
 
+    /// Whether a cluster on other hosts is selected, whether or not it answers.
+    pub fn has_remote_cluster(&self) -> bool {
+        self.env.get("WHERRY_API").is_some_and(|servers| !servers.is_empty()) || matches!(self.context(), Ok(Some(_)))
+    }
+
     /// The selected context, or the default one if no context, socket or dev cluster is given.
     fn context(&self) -> Result<Option<String>, Failure> {
         let from_environment = |name: &str, value: &str| self.env.get(name).is_some_and(|v| v == value);

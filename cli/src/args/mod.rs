@@ -9,6 +9,7 @@ mod cluster;
 mod console;
 mod dev;
 mod doctor;
+mod env;
 mod export;
 mod gateway;
 mod host;
@@ -38,6 +39,7 @@ pub use cluster::*;
 pub use console::*;
 pub use dev::*;
 pub use doctor::*;
+pub use env::*;
 pub use export::*;
 pub use gateway::*;
 pub use host::*;
@@ -151,6 +153,8 @@ pub enum Command {
     Registry(RegistryArgs),
     /// Manage the secrets and configs that Compose files declare as `external: true`
     Secret(SecretArgs),
+    /// Store the variables of a Compose file in the cluster
+    Env(EnvArgs),
     /// Grant a project privileges, such as host paths
     Permission(PermissionArgs),
     /// Set a project's priority, and limit its replicas, CPU and memory

@@ -39,7 +39,12 @@ impl Client {
     /// Creates or updates a project. `prune` removes services that the spec lacks. With `expected_release`, fails
     /// unless that is the current release (0 for a new project).
     pub async fn apply(&self, request: v1::ApplyProjectRequest) -> Result<v1::ApplyProjectResponse, CallError> {
-        let request = v1::ApplyProjectRequest { request: self.next_id(), wait_for_capacity: true, ..request };
+        let request = v1::ApplyProjectRequest {
+            request: self.next_id(),
+            wait_for_capacity: true,
+            knows_variables: true,
+            ..request
+        };
         self.change("applying the project", request, async |mut c, r| c.apply_project(r).await).await
     }
 
@@ -56,7 +61,7 @@ impl Client {
         grant: &Grants,
     ) -> Result<v1::PlanProjectResponse, CallError> {
         let grant = grant.iter().map(ToString::to_string).collect();
-        let request = v1::ApplyProjectRequest { wait_for_capacity: true, grant, ..request };
+        let request = v1::ApplyProjectRequest { wait_for_capacity: true, knows_variables: true, grant, ..request };
         self.read("planning the project", request, async |mut c, r| c.plan_project(r).await).await
     }
 
@@ -146,6 +151,15 @@ impl Client {
         let request =
             v1::RemoveSecretRequest { request: self.next_id(), project: project.to_owned(), name: name.to_owned() };
         call!(self, change, "removing the secret", remove_secret, request).map(drop)
+    }
+
+    pub async fn change_variables(&self, request: v1::ChangeVariablesRequest) -> Result<v1::ChangeResponse, CallError> {
+        let request = v1::ChangeVariablesRequest { request: self.next_id(), ..request };
+        call!(self, change, "changing the variables", change_variables, request)
+    }
+
+    pub async fn seal_variable(&self, request: v1::SealVariableRequest) -> Result<v1::PutBlobResponse, CallError> {
+        call!(self, read, "sealing a variable", seal_variable, request)
     }
 
     pub async fn keep_artifact(&self, project: &str, id: &str) -> Result<v1::Artifact, CallError> {

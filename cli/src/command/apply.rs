@@ -27,10 +27,9 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
     if args.dry_run {
         return super::plan::run(session, &args.plan()).await;
     }
-    let loaded = manifest_loader::load(session, &args.ship.with_profiles(&args.manifest))?;
+    let (loaded, client) = manifest_loader::connect(session, &args.ship.with_profiles(&args.manifest)).await?;
     // Before the build, during which the user may go on working.
     let source = checkout::source(&loaded.dir, &session.env, args.message.as_deref().unwrap_or_default());
-    let client = session.client().await?;
     let asked = ApplyOptions {
         waiting: args.waiting,
         prune: args.prune,

@@ -1,10 +1,11 @@
 //! `ctl build`: builds a Compose file's images and stores them in the cluster. Nothing is rolled out.
 
+use compose::Loaded;
 use proto::id::ServiceName;
 
 use crate::args::{BuildArgs, ShipArgs};
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
+use crate::manifest_loader::Manifest;
 use crate::session::Session;
 use crate::ship::builds::{self, LocalEngine};
 use crate::ship::cluster::Deployment;
@@ -12,13 +13,18 @@ use crate::ship::selection::chosen;
 use crate::ship::{Purpose, Shipment, build_order};
 
 pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failure> {
-    let loaded = manifest_loader::load(session, &args.manifest)?;
-    let services = chosen(&loaded, &args.services)?;
-    if !services.iter().any(|name| loaded.builds.contains_key(*name)) {
-        session.terminal.say("no service has a `build` section; there is nothing to do");
+    let manifest = Manifest::read(session, &args.manifest)?;
+    if let Ok(local) = manifest.local()
+        && !local.variables.matters
+        && is_nothing_to_build(session, local, args)?
+    {
         return Ok(Exit::Done);
     }
-    let client = &session.client().await?;
+    let (loaded, client) = Box::pin(manifest.connect(session)).await?;
+    if is_nothing_to_build(session, &loaded, args)? {
+        return Ok(Exit::Done);
+    }
+    let (services, client) = (chosen(&loaded, &args.services)?, &client);
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
     let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply, take_over: false };
     let engine = LocalEngine::find(session, shipment).await;
@@ -35,4 +41,12 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
         session.terminal.line(&format!("{}  {id}", build.spec.tag()))?;
     }
     Ok(Exit::Done)
+}
+
+fn is_nothing_to_build(session: &mut Session, loaded: &Loaded, args: &BuildArgs) -> Result<bool, Failure> {
+    let is_nothing = !chosen(loaded, &args.services)?.iter().any(|name| loaded.builds.contains_key(*name));
+    if is_nothing {
+        session.terminal.say("no service has a `build` section; there is nothing to do");
+    }
+    Ok(is_nothing)
 }

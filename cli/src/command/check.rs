@@ -1,15 +1,15 @@
-//! `ctl check`: reports, offline, whether each key of a manifest is supported.
+//! `ctl check`: reports whether each key of a manifest is supported.
 //!
-//! Checks what `ctl apply` would send, without contacting a server or building. Called by `lib.rs`.
+//! Checks what `ctl apply` would send, without building. A cluster is asked only for stored variables.
 
 use anstyle::Style;
-use compose::{CheckReport, Disk, KeyReport, Support};
+use compose::{CheckReport, KeyReport, Support};
 use serde::Serialize;
 use std::fmt::Write;
 
 use crate::args::{CheckArgs, Format, ManifestArgs};
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
+use crate::manifest_loader::{self, Checkout};
 use crate::name::plural;
 use crate::output::json::{to_json, to_yaml};
 use crate::output::style::{BAD, BOLD, DIM, GOOD, MOVING, paint};
@@ -64,12 +64,13 @@ struct Remark<'c> {
     text: &'c str,
 }
 
-pub fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
+pub async fn run(session: &mut Session, args: &CheckArgs) -> Result<Exit, Failure> {
     let manifest = match &args.path {
         Some(path) => ManifestArgs { file: vec![path.clone()], ..args.manifest.clone() },
         None => args.manifest.clone(),
     };
-    let checked = compose::check(&manifest_loader::options(session, &manifest)?, &Disk);
+    let options = manifest_loader::options(session, &manifest)?;
+    let checked = compose::check(&options, &Checkout::if_reachable(session, &options).await);
     let conditions = checked.loaded.as_ref().map(conditions::of).unwrap_or_default();
     let now_ms = crate::time::now_ms();
     let schedules = checked.loaded.as_ref().map(|loaded| timetable::of(&loaded.spec, now_ms)).unwrap_or_default();

@@ -1,31 +1,32 @@
 //! `ctl config`: prints the resolved Compose file in canonical form, or lists parts of it.
 //!
-//! Never contacts a server or prints the content of a secret. Called by `lib.rs`.
+//! Never prints a secret. A cluster is asked only for stored variables. Called by `lib.rs`.
 
 use std::fmt::Write;
 
-use compose::{Config, Disk, Loaded};
+use compose::{Config, Loaded};
 use serde_json::{Map, Value};
 
 use crate::args::{ConfigArgs, ConfigFormat, ConfigPart};
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
+use crate::manifest_loader::{self, Checkout};
 use crate::output::json::to_json;
 use crate::session::Session;
 
-pub fn run(session: &mut Session, args: &ConfigArgs) -> Result<Exit, Failure> {
+pub async fn run(session: &mut Session, args: &ConfigArgs) -> Result<Exit, Failure> {
+    let options = manifest_loader::options(session, &args.manifest)?;
+    let checkout = Checkout::if_reachable(session, &options).await;
     if args.quiet {
-        let loaded = manifest_loader::load(session, &args.manifest)?;
+        let loaded = checkout.load(&options)?;
         session.terminal.notes(&loaded.notices);
         return Ok(Exit::Done);
     }
     if let Some(service) = &args.part.hash {
-        let hashes = hashes(&manifest_loader::load(session, &args.manifest)?, service)?;
+        let hashes = hashes(&checkout.load(&options)?, service)?;
         session.terminal.print(&hashes)?;
         return Ok(Exit::Done);
     }
-    let options = manifest_loader::options(session, &args.manifest)?;
-    let config = compose::config(&options, &Disk, !args.no_interpolate).map_err(|p| manifest_loader::refuse(&p))?;
+    let config = compose::config(&options, &checkout, !args.no_interpolate).map_err(|p| manifest_loader::refuse(&p))?;
     session.terminal.notes(&config.notices);
     let text = match (part(&config, &args.part), args.format) {
         (Some(lines), _) => lines.iter().map(|line| format!("{line}\n")).collect(),

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::time::Duration;
 
-use compose::Loaded;
 use proto::states::VolumeState;
 use proto::v1;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -25,12 +24,13 @@ use crate::dev::daemon::Build;
 use crate::dev::home::Home;
 use crate::dev::{checks, daemon};
 use crate::exit::{Exit, Failure};
+use crate::manifest_loader::{self, Manifest};
+use crate::name;
 use crate::output::style::{BOLD, DIM, paint};
 use crate::paths::{self, DEFAULT_DEV};
 use crate::session::Session;
 use crate::time::now_ms;
 use crate::wait::{self, WaitOutcome};
-use crate::{manifest_loader, name};
 
 const OPTIONS: ApplyOptions = ApplyOptions {
     waiting: Waiting { no_wait: false, timeout: Duration::from_secs(300) },
@@ -63,8 +63,11 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
     if args.foreground_daemon {
         return serve(&home, config).await;
     }
-    // Report manifest errors before creating anything.
-    let loaded = manifest(session, args)?;
+    // Report manifest errors before creating anything. Only a cluster that exists can have stored variables.
+    let manifest = manifest(session, args)?;
+    if let Some(manifest) = manifest.as_ref().filter(|_| !home.dir.exists()) {
+        manifest.local()?;
+    }
     root()?;
     checks::network()?;
     if args.upgrade {
@@ -78,7 +81,7 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
             let words = "--label and --allow are ignored while the cluster is running; restart it to change them";
             session.terminal.say(words);
         }
-        return beside(session, &client, loaded, args.detach, None).await;
+        return beside(session, &client, manifest, args.detach, None).await;
     }
     checks::docker(&config.docker).await?;
     home.make()?;
@@ -89,9 +92,9 @@ pub async fn run(session: &mut Session, args: &DevArgs) -> Result<Exit, Failure>
         session.terminal.say(&format!("starting dev cluster {}", paint(BOLD, &config.name)));
         let client = daemon::ready(&home, &config, Some(&mut child)).await?;
         say_started(session, &client).await?;
-        return beside(session, &client, loaded, true, Some(started)).await;
+        return beside(session, &client, manifest, true, Some(started)).await;
     }
-    foreground(session, &home, config, loaded).await
+    foreground(session, &home, config, manifest).await
 }
 
 /// Stops a background cluster that runs another executable, so that this one can take over. Containers and
@@ -127,12 +130,12 @@ fn config(session: &Session, place: &DevPlace, range: Option<String>) -> Result<
 }
 
 /// The named manifest, or that of the directory if there is one.
-fn manifest(session: &Session, args: &DevArgs) -> Result<Option<Loaded>, Failure> {
+fn manifest(session: &Session, args: &DevArgs) -> Result<Option<Manifest>, Failure> {
     if args.file.is_none() && manifest_loader::chosen(session).is_empty() {
         return Ok(None);
     }
     let manifest = ManifestArgs { profile: args.profile.clone(), ..ManifestArgs::of(args.file.as_ref()) };
-    manifest_loader::load(session, &manifest).map(Some)
+    Manifest::read(session, &manifest).map(Some)
 }
 
 async fn say_started(session: &mut Session, client: &Client) -> Result<(), Failure> {
@@ -146,15 +149,16 @@ async fn say_started(session: &mut Session, client: &Client) -> Result<(), Failu
 async fn beside(
     session: &mut Session,
     client: &Client,
-    loaded: Option<Loaded>,
+    manifest: Option<Manifest>,
     detach: bool,
     cluster_since_unix_ms: Option<u64>,
 ) -> Result<Exit, Failure> {
-    let Some(loaded) = loaded else {
+    let Some(manifest) = manifest else {
         let ctl = session.ctl();
         session.terminal.say(&format!("{} {ctl} apply -f compose.yaml", paint(DIM, "next:")));
         return Ok(Exit::Done);
     };
+    let loaded = manifest.load(session, client).await?;
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let after = if detach { After::Return } else { After::Follow };
     let exit = apply::send(
@@ -181,7 +185,7 @@ async fn foreground(
     session: &mut Session,
     home: &Home,
     config: DevConfig,
-    loaded: Option<Loaded>,
+    manifest: Option<Manifest>,
 ) -> Result<Exit, Failure> {
     let lock = home.lock()?.ok_or_else(|| Failure::refused("the cluster is already starting").hint("try again"))?;
     proto::journal::open("warn");
@@ -194,7 +198,7 @@ async fn foreground(
         biased;
         () = end.next() => Ok(Exit::Interrupted),
         error = cluster.lost() => Err(Failure::refused(format!("the cluster exited: {}", proto::chain::in_one_line(error.as_ref())))),
-        lived = live(session, home, &config, loaded, started) => lived.map(|()| Exit::Done),
+        lived = live(session, home, &config, manifest, started) => lived.map(|()| Exit::Done),
     };
     let exit = lived?;
     let again = async {
@@ -232,18 +236,28 @@ async fn live(
     session: &mut Session,
     home: &Home,
     config: &DevConfig,
-    loaded: Option<Loaded>,
+    manifest: Option<Manifest>,
     started_unix_ms: u64,
 ) -> Result<(), Failure> {
     let client = daemon::ready(home, config, None).await?;
     say_started(session, &client).await?;
-    let Some(loaded) = loaded else {
+    let Some(manifest) = manifest else {
         let ctl = session.ctl();
         session.terminal.say(&format!(
             "{} run `{ctl} apply -f compose.yaml` in another terminal. Ctrl-C here stops the cluster",
             paint(DIM, "next:")
         ));
         return std::future::pending().await;
+    };
+    let loaded = match manifest.load(session, &client).await {
+        Ok(loaded) => loaded,
+        Err(failure) => {
+            crate::report(&mut session.terminal, &failure);
+            session
+                .terminal
+                .say(&paint(DIM, "the cluster keeps running, so that you can apply again; Ctrl-C stops it"));
+            return std::future::pending().await;
+        }
     };
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let asked = ApplyOptions { after: After::Follow, cluster_since_unix_ms: Some(started_unix_ms), ..OPTIONS };

@@ -18,6 +18,7 @@ pub mod describe;
 pub mod dev;
 pub mod dns;
 pub mod doctor;
+pub mod env;
 pub mod events;
 pub mod exec;
 pub mod export;

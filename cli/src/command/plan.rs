@@ -14,7 +14,7 @@ use crate::manifest_loader;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
 use crate::output::style::{DIM, paint};
-use crate::output::{timetable, volumes};
+use crate::output::{timetable, variables, volumes};
 use crate::session::Session;
 use crate::ship::Purpose;
 use crate::ship::paths::PathReport;
@@ -29,13 +29,14 @@ struct Document<'a> {
     paths: &'a [PathReport],
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     schedules: &'a [timetable::Entry],
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    variables: &'a [variables::Entry<'a>],
     #[serde(skip_serializing_if = "Vec::is_empty")]
     obstacles: Vec<serde_json::Value>,
 }
 
 pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure> {
-    let loaded = manifest_loader::load(session, &args.ship.with_profiles(&args.manifest))?;
-    let client = session.client().await?;
+    let (loaded, client) = manifest_loader::connect(session, &args.ship.with_profiles(&args.manifest)).await?;
     let prepared =
         Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true, args.take_over)).await?;
     let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await;
@@ -59,7 +60,7 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
             Err(why) => vec![neighbours::unchecked(host, &why.message)],
         });
     }
-    show(session, &prepared, &answer, args.output.format)?;
+    show(session, &prepared, &variables::of(&loaded.variables), &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
     let would_be_refused = !prepared.noted.is_empty() || prepared.paths.iter().any(|path| path.action == "missing");
     if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !would_be_refused {
@@ -85,11 +86,13 @@ fn is_nothing(answer: &v1::PlanProjectResponse) -> bool {
 fn show(
     session: &mut Session,
     prepared: &Prepared,
+    variables: &[variables::Entry<'_>],
     answer: &v1::PlanProjectResponse,
     form: Format,
 ) -> Result<(), Failure> {
     let (project, paths) = (prepared.spec.name.as_str(), &prepared.paths);
     let lines: String = paths.iter().map(|one| format!("{} {}\n", one.path, one.detail)).collect();
+    let lines = variables::text(variables) + &lines;
     let before = if lines.is_empty() { lines } else { lines + "\n" };
     let schedules = &timetable::of(&prepared.spec, crate::time::now_ms());
     let after = timetable::text(schedules);
@@ -98,8 +101,12 @@ fn show(
         serde_json::json!({"reason": one.message, "detail": detail, "hints": one.hints})
     }));
     let text = match form {
-        Format::Json => to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules, obstacles }),
-        Format::Yaml => to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules, obstacles }),
+        Format::Json => {
+            to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules, variables, obstacles })
+        }
+        Format::Yaml => {
+            to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules, variables, obstacles })
+        }
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
             let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));
@@ -118,6 +125,7 @@ fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     words.extend(args.manifest.file.iter().map(|file| command!("-f {}", file.display())));
     words.extend(args.manifest.project.iter().map(|project| command!("-p {}", project)));
     words.extend(args.manifest.profile.iter().map(|profile| command!("--profile {}", profile)));
+    words.extend(args.manifest.env_file.iter().map(|file| command!("--env-file {}", file.display())));
     let answer = |(path, mode): &(Option<String>, DirectoryMode)| match path {
         Some(path) => command!("--directory {}={}", path, mode.as_str()),
         None => command!("--directory {}", mode.as_str()),

@@ -13,8 +13,8 @@ use crate::ship::cluster::Deployment;
 use crate::ship::selection::chosen;
 
 pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure> {
-    let loaded = manifest_loader::load(session, &args.manifest)?;
-    let (client, project) = (session.client().await?, &loaded.spec.name);
+    let (loaded, client) = manifest_loader::connect(session, &args.manifest).await?;
+    let project = &loaded.spec.name;
     let cluster = Deployment::of(&client, project).await?;
     let mut images = BTreeMap::new();
     for name in chosen(&loaded, &args.services)? {

@@ -14,6 +14,7 @@ pub mod style;
 pub mod table;
 pub mod timetable;
 pub mod usage;
+pub mod variables;
 pub mod views;
 pub mod volumes;
 

@@ -19,6 +19,7 @@ mod node_engine;
 mod obstacles;
 pub mod paths;
 pub mod permissions;
+mod sealed;
 pub mod selection;
 pub(crate) mod submit;
 mod upload;

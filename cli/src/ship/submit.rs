@@ -23,6 +23,7 @@ use crate::session::Session;
 use crate::ship::cluster::Deployment;
 use crate::ship::obstacles::{Obstacles, note, problem_at, without_relative_paths, without_uploads};
 use crate::ship::paths::{PathReport, Paths};
+use crate::ship::sealed::SealedDigests;
 use crate::ship::{Purpose, Shipment, host_paths, images, permissions, selection};
 
 /// A spec whose images are pinned, and whose configs, secrets and uploads are referenced by digest.
@@ -275,15 +276,17 @@ fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> R
 /// Uploads configs and secrets; for a plan the server only says which digests they would have.
 async fn with_digests(shipment: Shipment<'_>, loaded: &Loaded, mut digests: Digests) -> Result<ProjectSpec, Failure> {
     let Shipment { client, purpose, .. } = shipment;
+    let sealed = SealedDigests::of(shipment, loaded).await?;
     for blob in &loaded.blobs {
         let (kind, content) = (v1::BlobKind::from(&blob.kind), blob.content.to_vec());
         let digest = match purpose {
+            _ if let Some(digest) = sealed.of_blob(blob) => Ok(digest.0),
             Purpose::Apply => client.put_blob(shipment.cluster.project.as_str(), kind, content).await,
             Purpose::Plan => client.digest(kind, content).await,
         };
         digests.insert((blob.kind, blob.name.clone()), BlobDigest(digest.map_err(|e| locate(e, loaded))?));
     }
-    loaded.with_digests(&digests).map_err(|e| Failure::refused(e.to_string()))
+    loaded.with_digests(&digests).map(|spec| sealed.pinned(spec)).map_err(|e| Failure::refused(e.to_string()))
 }
 
 /// Converts a call error, mapping each field that the server rejected to its position in the manifest.

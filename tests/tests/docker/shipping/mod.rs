@@ -10,3 +10,4 @@ mod registry;
 mod releases;
 mod rights;
 mod swarm;
+mod variables;

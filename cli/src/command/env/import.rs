@@ -1,0 +1,140 @@
+//! `ctl env import`: reads an env file, and decides which of its variables stay plain.
+//!
+//! It loads the Compose file as if all were sealed, and keeps plain those that an apply would then refuse.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use compose::{EnvFileUse, LoadOptions, Stored};
+use proto::id::BlobDigest;
+use proto::limits::MANIFEST_MAX_BYTES;
+use proto::revision::Wall;
+use proto::v1;
+use proto::variable::{SELECTORS, StoredValue, StoredVariable};
+
+use crate::args::{EnvImportArgs, ManifestArgs};
+use crate::exit::Failure;
+use crate::manifest_loader::{self, Checkout};
+use crate::session::Session;
+use crate::stored;
+
+type Values = BTreeMap<String, String>;
+
+/// Fills the request, and returns a line for each variable that stays plain.
+pub(super) fn prepare(
+    session: &mut Session,
+    args: &EnvImportArgs,
+    manifest: &ManifestArgs,
+    before: &Stored,
+    request: &mut v1::ChangeVariablesRequest,
+) -> Result<Vec<String>, Failure> {
+    let bytes = read(session, args)?;
+    let (name, wanted) =
+        (args.source.to_string_lossy(), args.env_file.as_deref().map(|path| path.trim_start_matches("./")));
+    let options = compose_file(session, manifest)?;
+    let mut target = wanted.map(|key| EnvFileUse { key: key.to_owned(), is_raw: false });
+    if let Some(options) = &options {
+        // The path of an `env_file` may itself have one of the variables.
+        let (values, _) = compose::env_file(&name, &bytes, false, &session.env).unwrap_or_default();
+        let mut files = survey(options, before, &values, &values, "")?.env_files;
+        target = match wanted {
+            None => files.remove(&compose::absolute(&session.dir, &args.source)),
+            Some(key) => Some(files.into_values().find(|file| file.key == key).ok_or_else(|| no_such_env_file(key))?),
+        };
+    }
+    let values = parse(session, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
+    request.env_file = target.map(|file| file.key).unwrap_or_default();
+    let plain = plain_ones(options.as_ref(), before, &values, &request.env_file)?;
+    request.set = values
+        .into_iter()
+        .map(|(name, value)| v1::NewVariable { plain: plain.contains_key(&name), name, value })
+        .collect();
+    Ok(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")).collect())
+}
+
+fn no_such_env_file(key: &str) -> Failure {
+    Failure::refused(format!("no service has the env_file `{key}`; nothing was stored"))
+        .hint("give `--for` the path from the directory of the Compose file")
+}
+
+fn read(session: &Session, args: &EnvImportArgs) -> Result<zeroize::Zeroizing<Vec<u8>>, Failure> {
+    if args.source.as_os_str() == "-" {
+        return stored::read(std::io::stdin().lock(), MANIFEST_MAX_BYTES, "standard input");
+    }
+    let (name, file) = (args.source.to_string_lossy(), std::fs::File::open(session.dir.join(&args.source)));
+    stored::read(file.map_err(|e| Failure::refused(format!("cannot read {name}: {e}")))?, MANIFEST_MAX_BYTES, &name)
+}
+
+fn parse(session: &mut Session, name: &str, bytes: &[u8], is_raw: bool) -> Result<Values, Failure> {
+    let invalid = |problems| {
+        Failure::refused(format!("{name} is not a valid env file; nothing was stored")).with_problems(problems)
+    };
+    let (mut values, notices) = compose::env_file(name, bytes, is_raw, &session.env).map_err(invalid)?;
+    session.terminal.notes(&notices);
+    for selector in SELECTORS.into_iter().filter(|selector| values.remove(*selector).is_some()) {
+        session.terminal.notes([format!(
+            "`{selector}` is not stored, because ctl needs it to find the project. A clone without this file needs \
+             `name:` in the Compose file, `-p` or `-f` instead"
+        )]);
+    }
+    if values.is_empty() {
+        return Err(Failure::refused(format!("{name} has no variables; nothing was stored")));
+    }
+    Ok(values)
+}
+
+/// With all its profiles, since any of them may be applied later.
+fn compose_file(session: &mut Session, manifest: &ManifestArgs) -> Result<Option<LoadOptions>, Failure> {
+    if manifest.file.is_empty() && manifest_loader::chosen(session).is_empty() {
+        session
+            .terminal
+            .notes(["there is no Compose file here to tell which variables must be plain; specify one with `-f FILE`"]);
+        return Ok(None);
+    }
+    Ok(Some(LoadOptions { profiles: vec!["*".to_owned()], ..manifest_loader::options(session, manifest)? }))
+}
+
+/// The names, each with its reason. One round may reveal more, as when a variable chooses a file to include.
+fn plain_ones(
+    options: Option<&LoadOptions>,
+    before: &Stored,
+    values: &Values,
+    env_file: &str,
+) -> Result<Values, Failure> {
+    let mut plain = Values::new();
+    loop {
+        let found = options.map(|options| survey(options, before, values, &plain, env_file)).transpose()?;
+        let mut more = found.unwrap_or_default().misplaced;
+        more.retain(|name, _| values.contains_key(name) && !plain.contains_key(name));
+        if more.is_empty() {
+            break;
+        }
+        plain.extend(more);
+    }
+    for name in values.keys().filter(|name| before.variables.get(*name).is_some_and(|old| old.value.plain().is_some()))
+    {
+        plain.entry(name.clone()).or_insert_with(|| "it was plain before".to_owned());
+    }
+    Ok(plain)
+}
+
+/// Loads the Compose file as it would be after the import.
+fn survey(
+    options: &LoadOptions,
+    before: &Stored,
+    values: &Values,
+    plain: &Values,
+    env_file: &str,
+) -> Result<compose::VariableUse, Failure> {
+    let (mut options, mut after) = (options.clone(), before.clone());
+    for (name, text) in values {
+        let value = match plain.contains_key(name) {
+            true => StoredValue::Plain(text.clone()),
+            false => StoredValue::sealed(BlobDigest(String::new()), text),
+        };
+        let mut env_files = before.variables.get(name).map_or_else(BTreeSet::new, |old| old.env_files.clone());
+        env_files.insert(env_file.to_owned());
+        after.variables.insert(name.clone(), StoredVariable { value, env_files, changed_at: Wall(0) });
+        options.env.remove(name);
+    }
+    compose::variable_use(&options, &Checkout(Some(after))).map_err(|problems| manifest_loader::refuse(&problems))
+}

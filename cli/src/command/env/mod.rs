@@ -1,0 +1,121 @@
+//! `ctl env`: sets, imports, lists and removes a project's stored variables.
+
+mod import;
+mod list;
+
+use std::collections::BTreeSet;
+
+use compose::Stored;
+use proto::id::ProjectName;
+use proto::variable::VALUE_MAX_BYTES;
+use proto::{command, v1};
+
+use crate::args::{EnvCommand, EnvProject, EnvSetArgs, ManifestArgs};
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader;
+use crate::session::Session;
+use crate::stored::{self, for_whom};
+
+pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Failure> {
+    let of = match command {
+        EnvCommand::Set(args) => &args.of,
+        EnvCommand::Import(args) => &args.of,
+        EnvCommand::List(args) => &args.of,
+        EnvCommand::Unset(args) => &args.of,
+    };
+    let manifest = ManifestArgs { file: of.file.clone(), project: of.project.clone(), ..Default::default() };
+    let (project, client) = (project(session, of, &manifest)?, session.client().await?);
+    if let EnvCommand::List(args) = command {
+        return list::run(session, &client, project.as_str(), args.output.format).await;
+    }
+    let before = manifest_loader::stored_variables(session, &client, project).await?;
+    let mut request = v1::ChangeVariablesRequest { project: before.project.to_string(), ..Default::default() };
+    let mut details = Vec::new();
+    match command {
+        EnvCommand::Set(args) => {
+            (request.set, request.env_file) = (values(session, args)?, args.env_file.clone().unwrap_or_default())
+        }
+        EnvCommand::Import(args) => details = import::prepare(session, args, &manifest, &before, &mut request)?,
+        EnvCommand::Unset(args) => request.unset.clone_from(&args.keys),
+        EnvCommand::List(_) => {}
+    }
+    let is_changed = client.change_variables(request.clone()).await?.changed;
+    session.terminal.say(&summary(&request, is_changed));
+    details.iter().for_each(|line| session.terminal.say(line));
+    if is_changed {
+        session.terminal.notes(consequences(&before, &request));
+    }
+    Ok(Exit::Done)
+}
+
+fn project(session: &Session, of: &EnvProject, manifest: &ManifestArgs) -> Result<ProjectName, Failure> {
+    let name = match of.project.is_none() && !of.file.is_empty() {
+        true => manifest_loader::project_of(session, manifest)?,
+        false => stored::project(session, of.project.as_ref())?,
+    };
+    name.parse::<ProjectName>().map_err(|error| Failure::usage(error.to_string()))
+}
+
+fn values(session: &mut Session, args: &EnvSetArgs) -> Result<Vec<v1::NewVariable>, Failure> {
+    let variable = |key: &String| {
+        let (name, value) = match key.split_once('=') {
+            Some((name, value)) if args.plain => (name, value.to_owned()),
+            None if args.keys.len() == 1 => (key.as_str(), typed(session, key)?),
+            _ => {
+                return Err(Failure::usage(
+                    "a sealed value cannot be an argument, which the shell's history would keep",
+                )
+                .hint("pass only one KEY, and type the value or pipe it in")
+                .hint("for a value that is not secret, write `--plain KEY=VALUE`"));
+            }
+        };
+        Ok(v1::NewVariable { name: name.to_owned(), value, plain: args.plain })
+    };
+    args.keys.iter().map(variable).collect()
+}
+
+/// An empty value is refused: it is more often a command in the pipe that has failed.
+fn typed(session: &mut Session, name: &str) -> Result<String, Failure> {
+    let bytes = match crate::tty::hidden_line(|| session.terminal.say_inline(&format!("Value of {name}: "))) {
+        Some(typed) => typed,
+        None => stored::read(std::io::stdin().lock(), VALUE_MAX_BYTES + "\r\n".len(), "the value")?,
+    };
+    match std::str::from_utf8(stored::without_line_end(&bytes)) {
+        Ok("") => {
+            Err(Failure::refused("the value is empty; nothing was stored")
+                .hint("for an empty value, write `--plain KEY=`"))
+        }
+        Ok(text) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
+        Err(_) => Err(Failure::refused("the value is not UTF-8 text; nothing was stored")),
+    }
+}
+
+fn summary(request: &v1::ChangeVariablesRequest, is_changed: bool) -> String {
+    let (verb, whom) = (if is_changed { "stored" } else { "no change to" }, for_whom(&request.project));
+    match &request.set[..] {
+        [] => format!("removed {}, {whom}", request.unset.join(", ")),
+        [one] => format!("{verb} {} ({}), {whom}", one.name, if one.plain { "plain" } else { "sealed" }),
+        all => {
+            format!("{verb} {} variables ({} sealed), {whom}", all.len(), all.iter().filter(|one| !one.plain).count())
+        }
+    }
+}
+
+fn consequences(before: &Stored, request: &v1::ChangeVariablesRequest) -> Vec<String> {
+    let mut notes = Vec::new();
+    let env_files = BTreeSet::from_iter(before.variables.values().flat_map(|variable| &variable.env_files));
+    let has_new = request.set.iter().any(|variable| !before.variables.contains_key(&variable.name));
+    if !request.env_file.is_empty() {
+        notes.push(format!("stored variables stand in for `env_file: {}`, so that file is not read", request.env_file));
+    } else if let Some(file) = env_files.first().filter(|_| has_new) {
+        let option = command!("--for {}", file);
+        notes.push(format!("services with `env_file: {file}` get a new variable only if you store it with `{option}`"));
+    }
+    if before.variables.is_empty() {
+        notes.push("from now on, this project ignores `.env`; store every variable that it needs".to_owned());
+    } else if before.variables.keys().all(|name| request.unset.contains(name)) {
+        notes.push("the project has no stored variables left, so `.env` is read again".to_owned());
+    }
+    notes.push("the change takes effect at the next `ctl apply`".to_owned());
+    notes
+}

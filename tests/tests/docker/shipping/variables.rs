@@ -1,0 +1,99 @@
+//! A bare clone deploys with stored variables, and their sealed values reach the containers and nothing else.
+
+use rustix::process::Signal;
+use tests::docker::dev::{project, service};
+use tests::docker::engine_kind::EngineKind;
+use tests::docker::host::Host;
+use tests::docker::laptop::IDLE;
+use tests::docker::{IMAGE, until_true};
+
+const KEYS: &str = r#"    env_file: .env
+    environment: {URL: "db://app:${PW:?}@db"}
+    labels: {tag: "${TAG:?}"}
+    healthcheck: {test: "echo ${PW} > /checked", interval: 1s}
+    post_start: [{command: [/bin/sh, -c, "echo ${PW} > /hooked"]}]
+"#;
+
+fn deployed(keys: &str, rest: &str) -> Host {
+    let host = Host::bare(EngineKind::Classic);
+    host.init();
+    host.write("compose.yaml", &(project("app", &[service("web", IDLE, &format!("{KEYS}{keys}"))]) + rest));
+    host.write(".env", "PW=planted-one\nTAG=7\n");
+    let said = host.ok("ctl env import .env 2>&1; rm .env");
+    assert!(said.contains("(1 sealed)") && said.contains("kept plain: TAG (services.web.labels.tag)"), "{said}");
+    host.ok("ctl check; ctl config -q; ctl build; ctl apply");
+    host
+}
+
+#[track_caller]
+fn assert_nowhere(host: &Host) {
+    let shown = host.ok("exec 2>&1; ctl env list -o json; ctl config; ctl plan -o json; ctl describe web; ctl get audit -o json; ctl ps -o json");
+    assert!(!shown.contains("planted-"), "{shown}");
+    // The directory of that name is in memory.
+    let found = host.sh(&format!("grep -rla -D skip --exclude-dir=secrets planted- {}", host.path("")));
+    assert_eq!(found.out, "");
+}
+
+#[test]
+fn a_release_keeps_its_sealed_values() {
+    let files = "secrets: {s: {environment: PW}}\nconfigs: {c: {content: 'pass ${PW};'}}\n";
+    let host = deployed("    secrets: [s]\n    configs: [c]\n", files);
+    let assert_has = |password: &str| {
+        let seen = host.ok("ctl exec web -- /bin/sh -c 'echo $PW $TAG $URL; busybox cat /hooked /c /run/secrets/s'");
+        assert_eq!(seen, "X 7 db://app:X@db\nX\npass X;X".replace('X', password));
+    };
+    assert_has("planted-one");
+    // Only its end is printed, because the agent keeps the container's log.
+    assert_eq!(host.ok("ctl run --rm --entrypoint /bin/sh web -- -c 'echo ${URL#*-}'"), "one@db");
+
+    host.write(".env", "PW=local\nTAG=dev\n");
+    let said = host.ok("exec 2>&1; echo planted-one | ctl env set PW; ctl apply; PW=planted-two ctl plan");
+    for words in
+        ["no change to PW", "this file is ignored", "release 1: no change", "variable PW: from the shell, sealed"]
+    {
+        assert!(said.contains(words), "{words}: {said}");
+    }
+    host.ok("PW=planted-two ctl apply");
+    assert_has("planted-two");
+    assert!(host.ok("echo planted-two | ctl env set PW; ctl apply").contains("no change"));
+    host.ok("ctl rollout undo app/web");
+    assert_has("planted-one");
+    assert_nowhere(&host);
+
+    assert!(host.sh("ctl env set PW=typed").expect(2).err.contains("history"));
+    host.refuses("echo 8 | ctl env set TAG; ctl apply", "ctl env set --plain TAG=VALUE -p app");
+    host.refuses("ctl env unset TAG; ctl apply", "ctl env set TAG -p app");
+}
+
+#[test]
+fn failures_do_not_quote_sealed_values() {
+    let host = deployed("", "");
+    let services = [
+        service("web", IDLE, "    healthcheck: {test: 'echo bad ${PW}; exit 1', interval: 1s, retries: 1}\n"),
+        service("hook", IDLE, "    post_start: [{command: [/bin/sh, -c, 'echo bad ${PW}; exit 1']}]\n"),
+        format!("  start:\n    image: {IMAGE}\n    entrypoint: ['bad ${{PW}}']\n"),
+    ];
+    host.write("compose.yaml", &project("other", &services));
+    host.ok("echo planted-one | ctl env set PW; ctl apply --no-wait");
+    for name in ["web", "hook", "start"] {
+        until_true(name, || host.sh(&format!("ctl why other/{name}")).out.contains("bad (sealed)"));
+    }
+    assert_nowhere(&host);
+}
+
+#[test]
+fn a_container_and_its_check_start_again_without_a_server() {
+    let host = deployed("", "");
+    let container = host.ok("docker ps -q --filter label=wherry.service=web");
+    let agent = host.process("agent").as_raw_nonzero();
+    host.ok(&format!("cat /proc/{agent}/cmdline > agent.words"));
+    host.end("orchestrator", Signal::KILL);
+    host.end("agent", Signal::KILL);
+    host.ok(&format!("docker kill {container}; echo stale > checked; docker cp checked {container}:/checked"));
+    host.ok(
+        "mapfile -d '' words < agent.words; \"${words[@]}\" < /dev/null > agent.out 2>&1 & echo $! > w/run/agent.pid",
+    );
+    until_true("the check has the value", || {
+        host.sh(&format!("docker exec {container} busybox cat /checked")).out == "planted-one"
+    });
+}
