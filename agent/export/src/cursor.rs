@@ -6,7 +6,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::batch::{Batch, LINE_MAX_BYTES};
+use crate::batch::{Batch, LINE_MAX_BYTES, Mark};
 use crate::entry::{Entry, Parsed};
 use crate::segment::{self, Entries, Position, SEGMENTS_MAX, Segment};
 use crate::source::LogFiles;
@@ -26,6 +26,44 @@ pub enum Gap {
     Damaged,
 }
 
+/// Where a cursor puts its lines.
+pub trait LineSink {
+    type Mark;
+
+    /// Whether it has room for a line of this time.
+    fn takes(&self, at_unix_ns: u64) -> bool;
+    /// Whether it cannot even wait for the end of a line.
+    fn is_overfull(&self) -> bool;
+    fn add(&mut self, line: Entry);
+    fn mark(&self) -> Self::Mark;
+    /// Drops the lines that were added after `mark`.
+    fn rewind(&mut self, mark: Self::Mark);
+}
+
+impl LineSink for Batch {
+    type Mark = Mark;
+
+    fn takes(&self, at_unix_ns: u64) -> bool {
+        Batch::takes(self, at_unix_ns)
+    }
+
+    fn is_overfull(&self) -> bool {
+        Batch::is_overfull(self)
+    }
+
+    fn add(&mut self, line: Entry) {
+        self.push(line.at_unix_ns, line.stderr, line.text);
+    }
+
+    fn mark(&self) -> Mark {
+        Batch::mark(self)
+    }
+
+    fn rewind(&mut self, mark: Mark) {
+        Batch::rewind(self, mark);
+    }
+}
+
 #[derive(Default)]
 pub struct Cursor {
     /// `None` until the log has an entry.
@@ -36,6 +74,12 @@ pub struct Cursor {
     segment: Option<Segment>,
     /// Kept between turns only for a compressed file, in which seeking is slow.
     entries: Option<Entries>,
+}
+
+impl std::fmt::Debug for Cursor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cursor").field("position", &self.position).finish_non_exhaustive()
+    }
 }
 
 impl Cursor {
@@ -53,6 +97,12 @@ impl Cursor {
         let Some(position) = self.position else { return true };
         let plain = self.segment.as_ref().filter(|segment| !segment.is_compressed);
         plain.is_some_and(|segment| segment.file.metadata().is_ok_and(|file| file.len() == position.offset))
+    }
+
+    /// What is left of its open file; `None` if the file was truncated.
+    pub fn unread_bytes(&self) -> Option<u64> {
+        let Some((segment, position)) = self.segment.as_ref().zip(self.position) else { return Some(0) };
+        segment.file.metadata().ok()?.len().checked_sub(position.offset)
     }
 
     /// Opens the file of its position, or else the oldest that is left.
@@ -100,7 +150,13 @@ impl Cursor {
 
     /// Adds lines from `since_ns` on to the batch, and returns whether more are waiting. If the log `may_grow`, an
     /// unfinished line is left for a later turn.
-    pub fn read(&mut self, files: &LogFiles, since_ns: u64, may_grow: bool, batch: &mut Batch) -> io::Result<bool> {
+    pub fn read(
+        &mut self,
+        files: &LogFiles,
+        since_ns: u64,
+        may_grow: bool,
+        batch: &mut impl LineSink,
+    ) -> io::Result<bool> {
         if let Some((segment, position)) = self.segment.as_ref().zip(self.position)
             && !segment.still_holds(position.offset)?
         {
@@ -205,7 +261,7 @@ impl Unfinished {
         self.0.iter().flatten().map(|line| line.at_unix_ns).min()
     }
 
-    fn add(&mut self, mut entry: Entry, batch: &mut Batch) {
+    fn add(&mut self, mut entry: Entry, batch: &mut impl LineSink) {
         let slot = &mut self.0[usize::from(entry.stderr)];
         if let Some(mut line) = slot.take() {
             line.text.append(&mut entry.text);
@@ -214,11 +270,11 @@ impl Unfinished {
         if entry.continues && entry.text.len() < LINE_MAX_BYTES {
             *slot = Some(entry);
         } else {
-            batch.push(entry.at_unix_ns, entry.stderr, entry.text);
+            batch.add(entry);
         }
     }
 
-    fn flush(self, batch: &mut Batch) {
-        self.0.into_iter().flatten().for_each(|line| batch.push(line.at_unix_ns, line.stderr, line.text));
+    fn flush(self, batch: &mut impl LineSink) {
+        self.0.into_iter().flatten().for_each(|line| batch.add(line));
     }
 }

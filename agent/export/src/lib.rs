@@ -20,7 +20,11 @@ mod sender;
 mod source;
 mod spool;
 
+pub use cursor::{Cursor, Gap, LineSink, unix_ns};
 pub use destination::Destination;
+pub use entry::Entry;
 pub use health::{Health, StatusPace};
+pub use segment::Position;
 pub use sender::{LogSender, Removal};
 pub use source::{LogFiles, Origin, Source, Sources};
+pub use spool::save as save_to_spool;

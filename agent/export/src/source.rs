@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use proto_model::export::{Export, Signal};
-use proto_model::id::{ServiceKey, ServiceName, Slot};
+use proto_model::id::{ServiceKey, ServiceName, Slot, TaskId};
 use proto_otlp::KeyValue;
 use serde::{Deserialize, Serialize};
 
@@ -17,6 +17,7 @@ pub type Sources = BTreeMap<String, Source>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Source {
     pub origin: Origin,
+    pub task: TaskId,
     /// The error says why the log cannot be read.
     pub files: Result<LogFiles, String>,
 }
@@ -95,11 +96,11 @@ impl LogFiles {
     }
 
     /// Whether the container was removed. A data root that is not mounted yet does not count.
-    pub(crate) fn is_removed(&self) -> bool {
+    pub fn is_removed(&self) -> bool {
         matches!(self.container_dir.try_exists(), Ok(false)) && self.container_dir.parent().is_some_and(Path::exists)
     }
 
-    pub(crate) fn moved_to(&self, dir: &Path) -> LogFiles {
+    pub fn moved_to(&self, dir: &Path) -> LogFiles {
         LogFiles { path: dir.join(self.path.file_name().unwrap_or_default()), ..self.clone() }
     }
 }

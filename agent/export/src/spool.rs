@@ -15,7 +15,7 @@ const FREE_MIN_BYTES: u64 = 1 << 30;
 /// This much is copied whatever the deadline.
 const COPY_STEP_BYTES: u64 = 4 << 20;
 
-#[derive(Default)]
+#[derive(Debug, Default)]
 pub struct Saved {
     pub bytes: u64,
     /// Where the saved part begins.

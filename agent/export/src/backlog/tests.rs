@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use proto_model::id::{BlobDigest, Slot};
+use proto_model::id::{BlobDigest, Slot, TaskId};
 use proto_otlp::logs::LogsRequest;
 use proto_otlp::{Message, Value};
 
@@ -50,7 +50,7 @@ impl Node {
         File::create(&files.path).unwrap();
         let origin =
             Origin { container: container.clone(), service: service.parse().unwrap(), slot: Slot(1), run_of: None };
-        let source = Source { origin, files: Ok(files.clone()) };
+        let source = Source { origin, task: TaskId(1), files: Ok(files.clone()) };
         self.sources.insert(container, source.clone());
         Container { source, files, dir }
     }

@@ -33,6 +33,7 @@ impl DockerRuntime {
         let run_of = labels.get(proto::label::RUN_OF).and_then(|name| name.parse().ok());
         Ok(Some(Source {
             origin: Origin { container: ours.id, service: ours.service, slot: ours.slot, run_of },
+            task: ours.task,
             files,
         }))
     }
