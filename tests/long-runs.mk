@@ -105,7 +105,7 @@ leftovers-after: ## compare it with what was noted; fails if something was left
 	@tests/scripts/leftovers after
 
 # === Measurements ===
-.PHONY: figures bench gateway-bench paths-bench tracing-bench
+.PHONY: figures bench gateway-bench log-search-bench paths-bench tracing-bench
 
 figures: ## the figures of docs/measured.md, on a release build; SECTIONS="peers memory" for some; needs root
 	@tests/scripts/figures $(SECTIONS)
@@ -120,6 +120,9 @@ gateway-bench: ## the gateway beside nginx, HAProxy and Caddy; needs root, those
 paths-bench: ## the gateway with and without counting by path, and its memory under a million paths; needs root and wrk
 	cargo build --profile dist --locked -p gateway --example standalone
 	tests/gateway-bench --paths $(or $(CARGO_TARGET_DIR),target)/dist/examples/standalone
+
+log-search-bench: ## a search in 1 GiB of archived logs, beside zstdgrep
+	cargo run --profile dist --locked -p agent-archive --example search
 
 tracing-bench: ## the gateway with and without tracing; needs root and wrk
 	cargo build --profile dist --locked -p gateway --example standalone
