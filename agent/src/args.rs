@@ -1,5 +1,6 @@
 //! The agent's command line.
 
+use agent_archive::Limits;
 use clap::Parser;
 use proto::needs::Permission;
 use std::path::PathBuf;
@@ -69,6 +70,12 @@ pub struct Args {
     /// The UDP port of encrypted tunnels [default: 51877]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1024..))]
     pub wireguard_port: Option<u16>,
+    /// Keep rotated logs and the logs of removed containers for this many days; 0 keeps none
+    #[arg(long, value_name = "DAYS", env = "WHERRY_LOG_DAYS", default_value_t = Limits::default().days)]
+    pub log_days: u32,
+    /// The disk space that these logs can use after compression, for all projects together
+    #[arg(long, value_name = "MIB", env = "WHERRY_LOG_BUDGET_MIB", default_value_t = Limits::default().budget_mib)]
+    pub log_budget_mib: u32,
 }
 
 impl From<Args> for Config {
@@ -91,6 +98,7 @@ impl From<Args> for Config {
             labels: args.labels.into_iter().collect(),
             allow: args.allow.into_iter().collect(),
             deny: args.deny.into_iter().collect(),
+            log_limits: Limits { days: args.log_days, budget_mib: args.log_budget_mib },
             watchdog: Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
             shutdown: Default::default(),

@@ -28,6 +28,8 @@ pub struct Config {
     pub allow: BTreeSet<Permission>,
     /// Privileges that they never get here, whatever `allow` and the cluster say (`--deny`).
     pub deny: BTreeSet<Permission>,
+    /// How long and how much of rotated logs and those of removed containers is kept.
+    pub log_limits: agent_archive::Limits,
     /// Ticked by each iteration of the worker loop.
     pub watchdog: Watchdog,
     /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not

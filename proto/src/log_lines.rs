@@ -103,6 +103,14 @@ impl LogPosition {
         }
     }
 
+    /// Moves the position to `at_unix_ms`, unless it is further on.
+    pub fn skip_to(&mut self, at_unix_ms: u64) {
+        let at_unix_ns = at_unix_ms.saturating_mul(NS_IN_MS);
+        for mark in self.marks.get_or_insert_default().iter_mut().filter(|mark| mark.at_unix_ns < at_unix_ns) {
+            *mark = Mark { at_unix_ns, lines: 0 };
+        }
+    }
+
     /// Advances the position past `line`.
     pub fn read(&mut self, line: Line<'_>) {
         // The first line sets the start for both streams: nothing earlier was requested.
@@ -165,6 +173,15 @@ impl Resumption {
                 self.left[stream] = None;
                 true
             }
+        }
+    }
+
+    /// Keeps the lines of a batch that have not been delivered yet.
+    pub fn retain_new(&mut self, lines: &mut v1::LogLines) {
+        if !self.is_over() {
+            let mut new = lines.part(0..0, 0..0);
+            lines.lines().filter(|line| self.is_new(*line)).for_each(|line| new.push(line));
+            *lines = new;
         }
     }
 

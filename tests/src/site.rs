@@ -255,6 +255,7 @@ impl Guest {
             labels: [("name".to_owned(), name.to_owned())].into(),
             allow: Default::default(),
             advertised: Default::default(),
+            log_limits: Default::default(),
             watchdog: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
             shutdown: Default::default(),

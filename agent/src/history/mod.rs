@@ -2,6 +2,7 @@
 //!
 //! Nothing depends on it. It is bounded by size, and begins anew if it cannot be read.
 
+mod archive;
 pub(crate) mod kernel;
 mod logs;
 mod store;
@@ -15,6 +16,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tokio::sync::broadcast;
 
+pub use archive::{LogArchive, SearchPermit};
 use store::HistoryStore;
 use timeline::Timeline;
 pub use traffic::TrafficWindow;
@@ -23,6 +25,7 @@ pub use usage::Sampler;
 /// The default keeps nothing, for nodes whose containers are simulated.
 #[derive(Debug, Clone, Default)]
 pub struct NodeHistory {
+    pub archive: LogArchive,
     store: Option<Arc<Mutex<HistoryStore>>>,
     /// The samples of the last minutes, closer together than those on disk.
     recent: Arc<Mutex<VecDeque<(u64, v1::GetUsageResponse)>>>,

@@ -36,7 +36,7 @@ use crate::export::{Exporter, LogSpool, Statuses};
 use crate::files::{BlobSource, Files};
 use crate::fingerprint::Advertised;
 use crate::halt::stop_all;
-use crate::history::{NodeHistory, Sampler};
+use crate::history::{LogArchive, NodeHistory, Sampler};
 use crate::images::garbage_collection;
 use crate::ledger::Ledger;
 use crate::link::{Host, Link, ServerAddress, ServerBlobs};
@@ -243,7 +243,12 @@ impl Node {
         rescan: Arc<Notify>,
         tasks: &mut Tasks,
     ) -> (Sampler, mpsc::UnboundedSender<StreamRequest>) {
-        let history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
+        let mut history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
+        if self.mode == Mode::Host {
+            history.archive = LogArchive::of(&config.data_dir, config.log_limits);
+            let (runtime, is_new_node) = (Arc::clone(&self.runtime), self.sets.borrow().is_none());
+            tasks.spawn("log archive", history.archive.clone().run(runtime, self.views.clone(), is_new_node));
+        }
         let sampler = Sampler {
             history,
             sets: self.sets.clone(),

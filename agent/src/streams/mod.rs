@@ -5,6 +5,7 @@
 
 mod artifacts;
 mod copy;
+mod log_search;
 mod measure;
 mod mirror;
 mod port_forward;
@@ -197,6 +198,9 @@ impl Streams {
             }
             Some(Action::PreviousLogs(request)) => {
                 outputs.send(Output::PreviousLogs(self.sampler.history.previous_logs(request).await)).await?;
+            }
+            Some(Action::SearchLogs(action)) => {
+                outputs.while_open(log_search::serve(self.sampler.history.archive.clone(), action, outputs)).await?;
             }
             Some(Action::PutArtifact(put)) => outputs.while_open(self.put_artifact(put, inputs, outputs)).await?,
             Some(Action::ReadLayer(read)) => outputs.while_open(self.read_layer(read, outputs)).await?,

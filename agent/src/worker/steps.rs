@@ -348,6 +348,7 @@ impl StepRunner {
         if !self.log_spool.save(&*self.runtime, container).await? {
             return Err(StepError::Cancelled);
         }
+        self.history.archive.save(&*self.runtime, container).await?;
         self.runtime.remove(container).await?;
         Ok((Outcome::Done, ContainerLook::Gone(container.to_owned())))
     }

@@ -354,6 +354,11 @@ EXAMPLES
   ctl logs report-run-12       show the logs of an earlier run
   ctl logs -f --tail 20 web db
   ctl logs --since 5m --timestamps shop/web.1
+  ctl logs --since 3d --grep ERROR
+
+With --since or --until, the nodes also search rotated logs and the logs of
+removed containers, which they keep for 14 days by default. For a job, they
+search all its runs. If a part of the period is missing, ctl says why.
 
 With --follow, the logs of new containers are also shown, from their first
 line. If a replica has both an old and a new container, their prefixes look

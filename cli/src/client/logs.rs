@@ -15,6 +15,8 @@ const READING: &str = "reading logs";
 const AGAIN_PAUSE: Duration = Duration::from_millis(300);
 /// After this much silence, the existing log lines are assumed to have all arrived.
 const QUIET: Duration = Duration::from_secs(1);
+const SERVER_TOO_OLD: &str = "the server is too old to search the logs of removed containers; add --previous to see \
+    their last lines, or run `ctl cluster upgrade`";
 
 /// A resumable log stream.
 #[derive(Debug)]
@@ -28,6 +30,8 @@ pub struct Logs {
     lost: Option<Outage>,
     /// The server is an older version that sends no end-of-log marker.
     is_earlier: bool,
+    /// What the nodes have for a search, once the server has responded.
+    pub summary: Option<v1::LogSearchSummary>,
 }
 
 /// How far one container's output was read.
@@ -57,8 +61,23 @@ impl Logs {
             }
             _ => (None, None),
         };
-        let request = v1::LogsRequest { service, slot, query, targets, positions: Vec::new() };
-        Logs { client, request, stream: None, tasks: BTreeMap::new(), latest_unix_ns: 0, lost: None, is_earlier: false }
+        let request = v1::LogsRequest { service, slot, query, targets, positions: Vec::new(), search: None };
+        Logs {
+            client,
+            request,
+            stream: None,
+            tasks: BTreeMap::new(),
+            latest_unix_ns: 0,
+            lost: None,
+            is_earlier: false,
+            summary: None,
+        }
+    }
+
+    /// Has the nodes search their logs, including those of removed containers. Some lines may arrive unfiltered.
+    pub fn searching(mut self, search: v1::LogSearch) -> Logs {
+        self.request.search = Some(search);
+        self
     }
 
     /// The next lines, or `None` at the end. Cancel-safe.
@@ -86,7 +105,11 @@ impl Logs {
                 Ok(Some(chunk)) => {
                     self.lost = None;
                     self.is_earlier |= !chunk.data.is_empty();
-                    let lines = chunk.into_lines();
+                    self.summary = chunk.search.or(self.summary);
+                    let mut lines = chunk.into_lines();
+                    if self.summary.is_none() && self.request.search.take().is_some() {
+                        lines.push(v1::LogLines { problem: SERVER_TOO_OLD.to_owned(), ..v1::LogLines::default() });
+                    }
                     lines.iter().for_each(|lines| self.note(lines));
                     return Ok(Some(lines));
                 }
@@ -95,7 +118,9 @@ impl Logs {
                 Err(status) => self.client.stream_error(READING, &status),
             };
             self.stream = None;
-            if self.follows() {
+            // A search can be quiet for long, while earlier lines are yet to come.
+            let counts_from_end = self.request.query.is_some_and(|query| query.tail.is_some());
+            if self.follows() && (self.request.search.is_none() || counts_from_end) {
                 self.settle(waits_since.elapsed() >= QUIET);
             }
             if let Some(note) = self.lose(problem)? {
@@ -105,7 +130,7 @@ impl Logs {
         }
     }
 
-    fn follows(&self) -> bool {
+    pub fn follows(&self) -> bool {
         self.request.query.is_some_and(|query| query.follow)
     }
 

@@ -80,6 +80,7 @@ impl Client {
                 Action::Build(_) => tasks.build(inputs).await,
                 Action::Usage(_)
                 | Action::PreviousLogs(_)
+                | Action::SearchLogs(_)
                 | Action::MeasureData(_)
                 | Action::CheckHost(_)
                 | Action::ReadLayer(_)

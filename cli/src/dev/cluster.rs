@@ -104,6 +104,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
         allow: allowed(config),
         deny: BTreeSet::new(),
         advertised: Default::default(),
+        log_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
         shutdown: Default::default(),

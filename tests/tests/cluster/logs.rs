@@ -92,6 +92,19 @@ async fn all_lines_of_several_services_come_by_time_and_a_missing_container_is_t
     let (exit, out, _) = said(site.dir.path(), "logs web.2 --tail 1").await;
     assert_eq!((exit, out.lines().count()), (0, 1));
 
+    // This node has no files to search, so its engine is read.
+    let (exit, out, err) = said(site.dir.path(), "logs shop --since 1h --grep e.59999 --no-log-prefix").await;
+    assert_eq!((exit, out.as_str(), err.as_str()), (0, "line 59999\n", ""));
+    let client = Client::connect(&site.dir.path().join("api.sock")).await.expect("connects");
+    for (targets, pattern, why) in
+        [(1, "(".to_owned(), "regular"), (1, "x".repeat(4097), "4096"), (257, String::new(), "256")]
+    {
+        let targets = vec![v1::LogTarget { project: "shop".into(), ..Default::default() }; targets];
+        let search = v1::LogSearch { pattern, until_unix_ms: None };
+        let refused = Logs::new(client.clone(), targets, Default::default()).searching(search).next().await;
+        assert!(format!("{refused:?}").contains(why), "{refused:?}");
+    }
+
     // Who may see another project only is refused, whatever else is asked for.
     let guest_of_blog = channel_as(&site.operator("bob", "viewer", "blog").await, site.operators());
     let target = |project: &str| v1::LogTarget { project: project.into(), ..Default::default() };
@@ -184,6 +197,7 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
         labels: Default::default(),
         allow: Default::default(),
         advertised: Default::default(),
+        log_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
         shutdown: Default::default(),

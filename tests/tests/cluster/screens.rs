@@ -91,6 +91,7 @@ impl Screen {
             labels: Default::default(),
             allow: Default::default(),
             advertised: Default::default(),
+            log_limits: Default::default(),
             watchdog: Default::default(),
             halt: Default::default(),
             shutdown: Default::default(),

@@ -25,6 +25,7 @@ mod jobs;
 mod keys;
 mod kill_nine;
 mod leaves_nothing;
+mod log_history;
 mod logs;
 mod names;
 mod network;

@@ -2,6 +2,7 @@
 //!
 //! Missing output is reported and affects the exit code. `dev` uses the same printer.
 
+mod period;
 mod previous;
 mod run_output;
 
@@ -12,13 +13,11 @@ use anstyle::Style;
 use proto::id::TaskId;
 use proto::log_lines::Line;
 use proto::{command, v1};
-use regex_automata::dfa::{Automaton, dense};
-use regex_automata::nfa::thompson;
-use regex_automata::util::syntax;
+use proto_pattern::Pattern;
 
 use crate::args::LogsArgs;
+use crate::client::CallError;
 use crate::client::logs::Logs;
-use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, Scope, object, runs};
@@ -30,7 +29,8 @@ use crate::time::rfc3339;
 /// Unfinished lines are shown in pieces beyond these sizes, each and all together, so that memory stays bounded.
 const LINE_MAX_BYTES: usize = 16 << 20;
 const PARTIAL_MAX_BYTES: usize = 128 << 20;
-const PATTERN_MAX_BYTES: Option<usize> = Some(8 << 20);
+/// From this many containers on, lines have a prefix.
+const SEVERAL: usize = 2;
 /// Lines may still be on their way when a run is over.
 const LAST_LINES_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
@@ -45,9 +45,15 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
         )
         .hint("specify a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
     }
-    let printer = Printer::of(args)?;
+    let mut printer = Printer::of(args)?;
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
+    if !args.previous
+        && args.since.or(args.until).is_some()
+        && let Some(ended) = Box::pin(period::run(session, &client, args, &scope, &snapshot, &mut printer)).await
+    {
+        return ended;
+    }
     let as_typed = || previous::as_typed(&args.names, &scope).filter(|_| args.previous);
     let mut targets = targets(&args.names, &scope, &snapshot).or_else(|unknown| as_typed().ok_or(unknown))?;
     run_output::name_runs(&mut targets, &snapshot, args.follow)?;
@@ -70,9 +76,8 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
     if targets.is_empty() {
         return Ok(Exit::Done);
     }
-    stream(session, &client, targets, query(args, args.follow), &mut printer, std::future::pending())
-        .await
-        .conclude(session)
+    let mut logs = Logs::new(client, targets, query(args, args.follow));
+    stream(session, &mut logs, &mut printer, std::future::pending()).await.conclude(session)
 }
 
 fn query(args: &LogsArgs, follow: bool) -> v1::LogQuery {
@@ -101,13 +106,11 @@ impl Reading {
 /// Prints lines until they end, or until `over` has succeeded and they have paused.
 async fn stream(
     session: &mut Session,
-    client: &Client,
-    targets: Vec<v1::LogTarget>,
-    query: v1::LogQuery,
+    logs: &mut Logs,
     printer: &mut Printer,
     over: impl Future<Output = Result<(), Failure>>,
 ) -> Reading {
-    let (mut logs, mut read) = (Logs::new(client.clone(), targets, query), Reading::default());
+    let (mut read, follows, existing) = (Reading::default(), logs.follows(), printer.containers);
     let (mut interrupt, mut over) = (Box::pin(tokio::signal::ctrl_c()), Box::pin(over));
     let mut is_over = None;
     while read.failure.is_none() {
@@ -119,16 +122,21 @@ async fn stream(
             }
             () = tokio::time::sleep(LAST_LINES_WITHIN), if is_over == Some(true) => break,
             _ = &mut interrupt => {
-                read.interrupted = Some(if query.follow { Exit::Done } else { Exit::Interrupted });
+                read.interrupted = Some(if follows { Exit::Done } else { Exit::Interrupted });
                 break;
             }
         };
         let Some(lines) = lines.transpose() else { break };
+        printer.containers = existing + logs.summary.map_or(0, |summary| summary.removed_containers as usize);
         read.has_lines |= lines.iter().flatten().any(|lines| !lines.lengths.is_empty());
         match lines.map_err(cut_short).and_then(|lines| printer.print(&mut session.terminal, &lines)) {
             // Report problems after the output, where they are noticed, or immediately when following.
-            Ok(problems) if query.follow => problems.iter().for_each(|problem| problem.say(&mut session.terminal)),
-            Ok(problems) => read.missing.extend(problems),
+            Ok(problems) if follows => problems.iter().for_each(|problem| problem.say(&mut session.terminal)),
+            Ok(mut problems) => {
+                // A stream that is resumed repeats them.
+                problems.retain(|problem| !read.missing.contains(problem));
+                read.missing.extend(problems);
+            }
             Err(failure) => read.failure = Some(failure),
         }
     }
@@ -220,7 +228,9 @@ pub struct Printer {
     format: LogFormat,
     json: bool,
     until_unix_ms: Option<u64>,
-    pattern: Option<Box<dense::DFA<Vec<u32>>>>,
+    pattern: Option<Pattern>,
+    /// How many containers are shown, at least.
+    containers: usize,
     width: usize,
     /// Each container's prefix and colour, by source and task id. Older servers send no task id.
     names: BTreeMap<(String, u64), (String, Style)>,
@@ -236,6 +246,7 @@ impl Printer {
             json: false,
             until_unix_ms: None,
             pattern: None,
+            containers: SEVERAL,
             width: 0,
             names: BTreeMap::new(),
             partial: BTreeMap::new(),
@@ -245,18 +256,10 @@ impl Printer {
     fn of(args: &LogsArgs) -> Result<Printer, Failure> {
         let format = LogFormat { prefixed: !args.no_log_prefix, timestamps: args.timestamps, plain: args.no_color };
         let compile = |text: &String| {
-            dense::Builder::new()
-                .configure(
-                    dense::Config::new().dfa_size_limit(PATTERN_MAX_BYTES).determinize_size_limit(PATTERN_MAX_BYTES),
-                )
-                .thompson(thompson::Config::new().utf8(false).nfa_size_limit(PATTERN_MAX_BYTES))
-                .syntax(syntax::Config::new().unicode(false).utf8(false))
-                .build(text)
-                .map(Box::new)
-                .map_err(|_| {
-                    Failure::usage(format!("--grep: `{text}` is not a valid regular expression, or is too complex"))
-                        .hint("put a backslash before ( [ { * + ? to match them literally")
-                })
+            Pattern::new(text).ok_or_else(|| {
+                Failure::usage(format!("--grep: `{text}` is not a valid regular expression, or is too complex"))
+                    .hint("put a backslash before ( [ { * + ? to match them literally")
+            })
         };
         let pattern = args.grep.as_ref().map(compile).transpose()?;
         Ok(Printer { json: args.output.is_some(), until_unix_ms: args.until, pattern, ..Printer::new(format) })
@@ -264,7 +267,7 @@ impl Printer {
 
     /// The lines of a single container get no prefix.
     pub(super) fn for_several(mut self, several: bool) -> Printer {
-        self.format.prefixed &= several;
+        self.containers = if several { SEVERAL } else { 1 };
         self
     }
 
@@ -320,7 +323,7 @@ impl Printer {
         let words = String::from_utf8_lossy(bytes);
         let words = words.trim_end_matches('\r');
         let is_late = self.until_unix_ms.is_some_and(|until| at_unix_ns / 1_000_000 > until);
-        if is_late || self.pattern.as_ref().is_some_and(|pattern| pattern.try_search_fwd(&words.into()) == Ok(None)) {
+        if is_late || self.pattern.as_ref().is_some_and(|pattern| !pattern.matches(words.as_bytes())) {
             return;
         }
         if self.json {
@@ -343,14 +346,14 @@ impl Printer {
 
     /// A container's line prefix, such as `web.1 | `. Later containers of the same slot also get their task id.
     fn prefix(&mut self, lines: &v1::LogLines) -> String {
-        if !self.format.prefixed {
+        if !self.format.prefixed || self.containers < SEVERAL {
             return String::new();
         }
         let key = (lines.source.clone(), lines.task);
         if !self.names.contains_key(&key) {
             let short = lines.source.split_once('/').map_or(lines.source.as_str(), |(_, rest)| rest);
             let mut name = short.to_owned();
-            if self.names.keys().any(|(source, _)| *source == lines.source) {
+            if self.names.range((key.0.clone(), 0)..=(key.0.clone(), u64::MAX)).next().is_some() {
                 let _ = write!(name, " {}", TaskId(lines.task));
             }
             let style = if self.format.plain {

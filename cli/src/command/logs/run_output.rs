@@ -8,6 +8,7 @@ use tokio::time::{Instant, sleep};
 use super::{Printer, previous};
 use crate::args::LogsArgs;
 use crate::client::Client;
+use crate::client::logs::Logs;
 use crate::exit::{Exit, Failure};
 use crate::name::full;
 use crate::name::runs::{self, Run};
@@ -64,7 +65,8 @@ pub(super) async fn show(
             // A run is over when its container is removed, so following ends by itself.
             let query = super::query(args, args.follow && run.is_active());
             let gone = until(client, &key, |now| query.follow && task(now, &key).is_none());
-            let read = super::stream(session, client, vec![target.clone()], query, printer, gone).await;
+            let mut logs = Logs::new(client.clone(), vec![target.clone()], query);
+            let read = super::stream(session, &mut logs, printer, gone).await;
             let now = client.snapshot(&key.project, 0).await.unwrap_or_default();
             let is_removed = !task(&now, &key).is_some_and(v1::Task::is_wanted);
             if read.has_lines || read.interrupted.is_some() || !is_removed || Instant::now() >= deadline {

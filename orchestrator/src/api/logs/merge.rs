@@ -1,7 +1,7 @@
 //! Merges the logs of several containers by timestamp. Pure: the current time is an argument.
 //!
-//! Each feed holds one container's lines in order. The earliest line is emitted once every feed has a line to compare.
-//! In follow mode an idle feed would block the others, so it is waited for only briefly.
+//! Each feed holds the lines of one container, or of one node's search, in order. The earliest line is emitted once
+//! every feed has a line to compare. In follow mode an idle container is waited for only briefly.
 
 use proto::v1;
 use std::collections::{BTreeMap, VecDeque};
@@ -11,7 +11,7 @@ const SILENT_MS: u64 = 300;
 /// While some feed is idle, how long a line is held back in case an earlier one is still in transit.
 const UNDER_WAY_MS: u64 = 100;
 
-/// One feed per task. `H` is a guard, dropped once the lines pushed with it have been emitted.
+/// `H` is a guard, dropped once the lines pushed with it have been emitted.
 #[derive(Debug)]
 pub(super) struct Merge<H> {
     follows: bool,
@@ -23,6 +23,8 @@ struct MergeInput<H> {
     batches: VecDeque<LineBatch<H>>,
     silent_since_ms: u64,
     is_over: bool,
+    /// It may stay idle for ever.
+    is_followed: bool,
 }
 
 #[derive(Debug)]
@@ -52,14 +54,25 @@ impl<H> Merge<H> {
 
     /// Adds a feed for a task.
     pub(super) fn begin(&mut self, task: u64, now_ms: u64) {
-        self.feeds.insert(task, MergeInput { batches: VecDeque::new(), silent_since_ms: now_ms, is_over: false });
+        self.add(task, now_ms, self.follows);
     }
 
-    pub(super) fn push(&mut self, lines: v1::LogLines, guard: H, now_ms: u64) {
+    /// Adds a feed that will end, and is therefore always waited for. Returns its number, which no task has.
+    pub(super) fn begin_search(&mut self, index: usize) -> u64 {
+        let feed = u64::MAX - index as u64;
+        self.add(feed, 0, false);
+        feed
+    }
+
+    fn add(&mut self, feed: u64, silent_since_ms: u64, is_followed: bool) {
+        self.feeds.insert(feed, MergeInput { batches: VecDeque::new(), silent_since_ms, is_over: false, is_followed });
+    }
+
+    pub(super) fn push(&mut self, feed: u64, lines: v1::LogLines, guard: H, now_ms: u64) {
         if lines.lengths.is_empty() {
             return;
         }
-        if let Some(feed) = self.feeds.get_mut(&lines.task) {
+        if let Some(feed) = self.feeds.get_mut(&feed) {
             feed.batches.push_back(LineBatch { lines, arrived_ms: now_ms, sent: (0, 0), _guard: guard });
         }
     }
@@ -77,6 +90,9 @@ impl<H> Merge<H> {
         let mut silent_until = None;
         for (task, feed) in &self.feeds {
             let Some(at) = feed.batches.front().map(LineBatch::first_at) else {
+                if !feed.is_followed {
+                    return MergeStep::Wait(None);
+                }
                 silent_until = silent_until.max(Some(feed.silent_since_ms + SILENT_MS));
                 continue;
             };
@@ -94,9 +110,6 @@ impl<H> Merge<H> {
         let Some(feed) = self.feeds.get_mut(&task) else { return MergeStep::Wait(None) };
         let Some(batch) = feed.batches.front_mut() else { return MergeStep::Wait(None) };
         if let Some(silent_until) = silent_until {
-            if !self.follows {
-                return MergeStep::Wait(None);
-            }
             let until = silent_until.max(batch.arrived_ms + UNDER_WAY_MS);
             if until > now_ms {
                 return MergeStep::Wait(Some(until));
@@ -170,14 +183,14 @@ mod tests {
     #[test]
     fn lines_go_out_by_time_once_every_container_has_shown_its_next() {
         let mut merge = merge(false, &[1, 2, 3]);
-        merge.push(lines(1, &[10, 20, 50]), (), 0);
-        merge.push(lines(2, &[15, 16]), (), 0);
+        merge.push(1, lines(1, &[10, 20, 50]), (), 0);
+        merge.push(2, lines(2, &[15, 16]), (), 0);
         assert_eq!(out(&mut merge, 999_999), (String::new(), MergeStep::Wait(None)), "3 may have an earlier one");
-        merge.push(lines(3, &[20, 30]), (), 0);
+        merge.push(3, lines(3, &[20, 30]), (), 0);
         assert_eq!(out(&mut merge, 0), ("1@10 2@15 2@16 ".into(), MergeStep::Wait(None)), "2 may have more");
         merge.end(2);
         assert_eq!(out(&mut merge, 0), ("1@20 3@20 3@30 ".into(), MergeStep::Wait(None)));
-        merge.push(lines(3, &[60]), (), 0);
+        merge.push(3, lines(3, &[60]), (), 0);
         merge.end(3);
         assert_eq!(out(&mut merge, 0).0, "1@50 ");
         merge.end(1);
@@ -188,8 +201,8 @@ mod tests {
     fn one_container_alone_waits_for_nobody() {
         for follows in [false, true] {
             let mut merge = merge(follows, &[1]);
-            merge.push(lines(1, &[10, 9, 11]), (), 0);
-            merge.push(lines(1, &[12]), (), 0);
+            merge.push(1, lines(1, &[10, 9, 11]), (), 0);
+            merge.push(1, lines(1, &[12]), (), 0);
             assert_eq!(out(&mut merge, 0), ("1@10 1@9 1@11 1@12 ".into(), MergeStep::Wait(None)));
         }
     }
@@ -197,16 +210,28 @@ mod tests {
     #[test]
     fn a_silent_container_holds_up_those_that_are_followed_for_a_moment_only() {
         let mut merge = merge(true, &[1, 2]);
-        merge.push(lines(1, &[10]), (), 50);
+        merge.push(1, lines(1, &[10]), (), 50);
         assert_eq!(out(&mut merge, 60), (String::new(), MergeStep::Wait(Some(SILENT_MS))));
-        merge.push(lines(2, &[5]), (), 70);
+        merge.push(2, lines(2, &[5]), (), 70);
         assert_eq!(out(&mut merge, 70).0, "2@5 ", "it was earlier, and is told first");
         assert_eq!(out(&mut merge, 70 + SILENT_MS).0, "1@10 ");
-        merge.push(lines(1, &[20]), (), 1_000);
+        merge.push(1, lines(1, &[20]), (), 1_000);
         assert_eq!(out(&mut merge, 1_000), (String::new(), MergeStep::Wait(Some(1_000 + UNDER_WAY_MS))));
-        merge.push(lines(2, &[15]), (), 1_050);
+        merge.push(2, lines(2, &[15]), (), 1_050);
         assert_eq!(out(&mut merge, 1_050).0, "2@15 ");
         assert_eq!(out(&mut merge, 1_050 + SILENT_MS), ("1@20 ".into(), MergeStep::Wait(None)));
+    }
+
+    #[test]
+    fn followed_lines_wait_for_a_search_however_long_it_takes() {
+        let mut merge = merge(true, &[3]);
+        let node = merge.begin_search(0);
+        merge.push(3, lines(3, &[30]), (), 0);
+        assert_eq!(out(&mut merge, 999_999), (String::new(), MergeStep::Wait(None)));
+        merge.push(node, lines(2, &[10]), (), 0);
+        merge.push(node, lines(1, &[20]), (), 0);
+        merge.end(node);
+        assert_eq!(out(&mut merge, 999_999).0, "2@10 1@20 3@30 ");
     }
 
     /// However the input is batched, every line is emitted in order.
@@ -231,7 +256,7 @@ mod tests {
                     })
                     .collect();
                 wanted.extend(&times);
-                merge.push(lines(task + 1, &times), (), 0);
+                merge.push(task + 1, lines(task + 1, &times), (), 0);
                 while let MergeStep::Lines(lines) = merge.next(0) {
                     got.extend(lines.at_unix_ns);
                 }

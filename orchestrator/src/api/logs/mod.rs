@@ -2,6 +2,7 @@
 
 mod merge;
 mod reader;
+mod search;
 
 use proto::convert::required;
 use proto::id::{ServiceKey, Slot, TaskId};
@@ -18,6 +19,7 @@ use tonic::Status;
 
 use self::merge::{Merge, MergeStep};
 use self::reader::{Reader, ReaderEvent};
+use self::search::Coverage;
 use super::{Api, Flow};
 use crate::engine::model::Task;
 use crate::engine::{State, explain};
@@ -35,7 +37,7 @@ type Out = mpsc::Sender<Result<v1::LogChunk, Status>>;
 impl Api {
     pub(super) async fn open_logs(&self, request: v1::LogsRequest) -> Result<Flow<v1::LogChunk>, Status> {
         let (sender, receiver) = mpsc::channel(4);
-        if request.targets.is_empty() {
+        if request.targets.is_empty() && request.search.is_none() {
             self.open_as_it_comes(request, sender).await?;
         } else {
             self.open_merged(request, sender)?;
@@ -80,22 +82,20 @@ impl Api {
 
     fn open_merged(&self, request: v1::LogsRequest, sender: Out) -> Result<(), Status> {
         let query = request.query.unwrap_or_default();
+        let search = search::action(&self.present(), &request)?;
         let targets = request.targets.into_iter().map(Target::of).collect::<Result<Vec<_>, _>>()?;
         let positions = request.positions.iter().map(|p| (TaskId(p.task), LogPosition::of_wire(p))).collect();
-        let state = self.present();
-        let count = wanted(&state, &targets).count();
-        if count > TASKS_MAX {
-            let message = format!(
-                "{count} containers match, but the limit is {TASKS_MAX}; specify individual services or replicas"
-            );
-            return Err(Status::invalid_argument(message));
+        if search.is_none() || query.follow {
+            check_count(wanted(&self.present(), &targets).count())?;
         }
         let (events, arriving) = mpsc::unbounded_channel();
         let reading = Reading {
             resumes: !request.positions.is_empty(),
             targets,
             query,
-            positions,
+            positions: Arc::new(positions),
+            coverage: None,
+            searches: Vec::new(),
             board: self.switchboard.clone(),
             states: self.state.clone(),
             stop: self.stop.clone(),
@@ -107,7 +107,7 @@ impl Api {
             waiting: Vec::new(),
             waiting_bytes: 0,
         };
-        tokio::spawn(reading.run(arriving));
+        tokio::spawn(reading.run(search, arriving));
         Ok(())
     }
 }
@@ -171,13 +171,16 @@ struct Reading {
     targets: Vec<Target>,
     query: v1::LogQuery,
     /// The client's resume position per task. Tasks missing here were created after its previous request.
-    positions: BTreeMap<TaskId, LogPosition>,
+    positions: Arc<BTreeMap<TaskId, LogPosition>>,
+    /// Set if the nodes search.
+    coverage: Option<Coverage>,
+    searches: Vec<AbortOnDropHandle<()>>,
     resumes: bool,
     board: Switchboard,
     states: watch::Receiver<Arc<State>>,
     stop: CancellationToken,
     readers: BTreeMap<TaskId, AbortOnDropHandle<()>>,
-    merge: Merge<OwnedSemaphorePermit>,
+    merge: Merge<Arc<OwnedSemaphorePermit>>,
     events: mpsc::UnboundedSender<ReaderEvent>,
     begun: Instant,
     answer: Out,
@@ -189,8 +192,8 @@ struct Reading {
 // === impl Reading ===
 
 impl Reading {
-    async fn run(mut self, mut arriving: mpsc::UnboundedReceiver<ReaderEvent>) {
-        let ended = self.read(&mut arriving).await;
+    async fn run(mut self, search: Option<v1::SearchLogsAction>, mut arriving: mpsc::UnboundedReceiver<ReaderEvent>) {
+        let ended = self.read(search, &mut arriving).await;
         let last = match ended {
             Ok(()) => Ok(v1::LogChunk { complete: true, ..v1::LogChunk::default() }),
             Err(status) => Err(status),
@@ -199,15 +202,48 @@ impl Reading {
         let _ = self.answer.send(last).await;
     }
 
-    async fn read(&mut self, arriving: &mut mpsc::UnboundedReceiver<ReaderEvent>) -> Result<(), Status> {
+    /// Starts the nodes' searches, and tells the client what they cover.
+    async fn begin_search(&mut self, action: v1::SearchLogsAction) -> Result<(), Status> {
+        let (mut coverage, searches) = tokio::select! {
+            begun = search::begin(&self.board, &self.states, &action) => begun,
+            () = self.stop.cancelled() => return Err(going_down()),
+            () = self.answer.closed() => return Err(disconnected()),
+        };
+        let state = self.states.borrow().clone();
+        check_count(wanted(&state, &self.targets).filter(|task| !coverage.tasks.contains_key(&task.id)).count())?;
+        for (index, search) in searches.into_iter().enumerate() {
+            let run = search.run(self.merge.begin_search(index), self.positions.clone(), self.events.clone());
+            self.searches.push(AbortOnDropHandle::new(tokio::spawn(run)));
+        }
+        let lines = std::mem::take(&mut coverage.notes);
+        let first = v1::LogChunk { lines, search: Some(coverage.summary), ..v1::LogChunk::default() };
+        self.coverage = Some(coverage);
+        self.answer.send(Ok(first)).await.map_err(|_| disconnected())
+    }
+
+    /// Whether the nodes' logs answer the request, so that no service or container needs to exist.
+    fn has_history(&self) -> bool {
+        !self.query.follow && self.coverage.as_ref().is_some_and(|coverage| coverage.summary.known)
+    }
+
+    async fn read(
+        &mut self,
+        search: Option<v1::SearchLogsAction>,
+        arriving: &mut mpsc::UnboundedReceiver<ReaderEvent>,
+    ) -> Result<(), Status> {
+        if let Some(action) = search {
+            self.begin_search(action).await?;
+        }
         self.open_new(!self.resumes)?;
-        self.tell_services_without_tasks();
+        if !self.has_history() {
+            self.tell_services_without_tasks();
+        }
         loop {
             if self.stop.is_cancelled() {
                 return Err(going_down());
             }
             while let Ok(event) = arriving.try_recv() {
-                self.take_in(event);
+                self.take_in(event)?;
             }
             let until = match self.merge.next(self.now_ms()) {
                 MergeStep::Lines(lines) => {
@@ -223,14 +259,14 @@ impl Reading {
             };
             self.send().await?;
             tokio::select! {
-                Some(event) = arriving.recv() => self.take_in(event),
+                Some(event) = arriving.recv() => self.take_in(event)?,
                 changed = self.states.changed(), if self.query.follow => {
                     changed.map_err(|_| going_down())?;
                     self.open_new(false)?;
                 }
                 () = sleep_until(until.unwrap_or(self.begun)), if until.is_some() => {}
                 () = self.stop.cancelled() => return Err(going_down()),
-                () = self.answer.closed() => return Err(Status::cancelled("the client disconnected")),
+                () = self.answer.closed() => return Err(disconnected()),
             }
         }
     }
@@ -245,7 +281,7 @@ impl Reading {
         let state = self.states.borrow_and_update().clone();
         self.readers.retain(|id, reader| !reader.is_finished() || state.task(*id).is_some());
         let is_there = |t: &Target| state.services().any(|service| t.is_of(&service.key));
-        if !self.targets.iter().any(is_there) {
+        if !self.targets.iter().any(is_there) && !self.has_history() {
             let names: Vec<String> = self.targets.iter().map(ToString::to_string).collect();
             return Err(Status::not_found(format!("no deployed service matches {}", names.join(", "))));
         }
@@ -261,10 +297,17 @@ impl Reading {
                 v1::LogQuery { follow: self.query.follow, ..v1::LogQuery::default() }
             };
             let (sources, events) = ((self.board.clone(), self.states.clone()), self.events.clone());
-            let reader = Reader::new(task, query, position.unwrap_or_default(), sources, events);
+            let mut position = position.unwrap_or_default();
+            let searched_until = self.coverage.as_ref().and_then(|coverage| coverage.tasks.get(&task.id).copied());
+            if let Some(at_unix_ms) = searched_until {
+                position.skip_to(at_unix_ms);
+            }
+            let reader = Reader::new(task, query, position, sources, events);
             self.waiting.push(reader.named());
             self.merge.begin(task.id.0, now_ms);
-            self.readers.insert(task.id, AbortOnDropHandle::new(tokio::spawn(reader.run())));
+            let is_searched = searched_until.is_some() && !query.follow;
+            let running = if is_searched { tokio::spawn(reader.report()) } else { tokio::spawn(reader.run()) };
+            self.readers.insert(task.id, AbortOnDropHandle::new(running));
         }
         Ok(())
     }
@@ -289,13 +332,15 @@ impl Reading {
         }
     }
 
-    fn take_in(&mut self, event: ReaderEvent) {
+    fn take_in(&mut self, event: ReaderEvent) -> Result<(), Status> {
         let now_ms = self.now_ms();
         match event {
-            ReaderEvent::Lines(lines, permit) => self.merge.push(lines, permit, now_ms),
+            ReaderEvent::Lines(feed, lines, permit) => self.merge.push(feed, lines, permit, now_ms),
             ReaderEvent::Note(note) => self.waiting.push(note),
             ReaderEvent::Over(task) => self.merge.end(task),
+            ReaderEvent::Cut(why) => return Err(Status::unavailable(why)),
         }
+        Ok(())
     }
 
     fn put(&mut self, lines: v1::LogLines) {
@@ -310,7 +355,7 @@ impl Reading {
         }
         self.waiting_bytes = 0;
         let chunk = v1::LogChunk { lines: std::mem::take(&mut self.waiting), ..v1::LogChunk::default() };
-        self.answer.send(Ok(chunk)).await.map_err(|_| Status::cancelled("the client disconnected"))
+        self.answer.send(Ok(chunk)).await.map_err(|_| disconnected())
     }
 }
 
@@ -325,4 +370,18 @@ impl std::fmt::Display for Target {
 
 fn going_down() -> Status {
     Status::unavailable("this server is shutting down; try another server")
+}
+
+fn disconnected() -> Status {
+    Status::cancelled("the client disconnected")
+}
+
+/// Each container that is read through Docker takes a connection.
+fn check_count(count: usize) -> Result<(), Status> {
+    if count <= TASKS_MAX {
+        return Ok(());
+    }
+    let message =
+        format!("{count} containers match, but the limit is {TASKS_MAX}; specify individual services or replicas");
+    Err(Status::invalid_argument(message))
 }

@@ -30,11 +30,13 @@ const ASKED_MAX: u32 = 20;
 
 #[derive(Debug)]
 pub(super) enum ReaderEvent {
-    /// Lines, with the permit that bounds how many batches are buffered.
-    Lines(v1::LogLines, OwnedSemaphorePermit),
+    /// Lines for a feed of the merge, with the permit that bounds how many batches are buffered.
+    Lines(u64, v1::LogLines, Arc<OwnedSemaphorePermit>),
     /// A status or problem report, sent to the client without merging.
     Note(v1::LogLines),
     Over(u64),
+    /// A node's search broke off. The client asks again, from its positions.
+    Cut(String),
 }
 
 #[derive(Debug)]
@@ -108,6 +110,12 @@ impl Reader {
                 }
             }
         }
+        let _ = self.events.send(ReaderEvent::Over(self.id.0));
+    }
+
+    /// For a task whose node searches its log: only reports what is wrong with the task.
+    pub(super) async fn report(mut self) {
+        self.container().await;
         let _ = self.events.send(ReaderEvent::Over(self.id.0));
     }
 
@@ -221,18 +229,14 @@ impl Reader {
                 }
                 Some(Pushed::Chunk(chunk)) => {
                     for mut lines in chunk.into_lines() {
-                        if !resumption.is_over() {
-                            let mut new = self.named();
-                            lines.lines().filter(|line| resumption.is_new(*line)).for_each(|line| new.push(line));
-                            lines = new;
-                        }
+                        resumption.retain_new(&mut lines);
                         if lines.lengths.is_empty() {
                             continue;
                         }
                         lines.lines().for_each(|line| self.position.read(line));
                         let Ok(permit) = self.permits.clone().acquire_owned().await else { return Ended::Unread };
                         let lines = v1::LogLines { source: self.source.clone(), task: self.id.0, ..lines };
-                        if self.events.send(ReaderEvent::Lines(lines, permit)).is_err() {
+                        if self.events.send(ReaderEvent::Lines(self.id.0, lines, Arc::new(permit))).is_err() {
                             return Ended::Unread;
                         }
                     }
