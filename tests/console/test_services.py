@@ -111,6 +111,23 @@ def test_logs_are_merged_live_and_searched_also_those_of_removed_containers(ada,
     expect(log.get_by_role("mark")).to_have_count(4)
 
 
+def test_the_nodes_search_the_logs_of_a_period(ada, cluster):
+    cluster.ctl("exec shop/db -- sh -c 'echo \"Ärger (1+1)\" >/proc/1/fd/1'")
+    log = ada.go("/projects/shop/logs").role("log")
+    ada.role("searchbox", "Search logs").fill("AT RELEASE")
+    ada.role("button", "Search the last 14 days").click()
+    expect(log).to_contain_text(re.compile("(release 1.*){2}(release 2.*){2}"))
+    expect(ada.main).to_contain_text("Complete")
+    expect(log).not_to_contain_text("db is open")
+    ada.role("searchbox", "Search logs").fill("ärger (1+")
+    expect(log.get_by_role("mark")).to_have_text("Ärger (1+")
+
+    ada.go("/projects/shop/logs?since=1000&until=2000")
+    expect(log).to_contain_text("No output in this period")
+    ada.role("combobox", "Period").select_option("Last day")
+    expect(log).to_contain_text("db is open")
+
+
 def test_requests_and_errors_at_every_gateway_are_counted(ada):
     def counted():
         usage = ada.api().call("History/GetUsage", {"project": "shop", "service": "web", "traffic": True}).json()

@@ -1,9 +1,12 @@
 // Keeps the newest log lines, and how far each container was read, so that a stream can resume without a gap.
 
+import { redraw } from "../core/dom.js";
 import { plain } from "../core/format.js";
 
 export const LINES_MAX = 10_000;
 const LINE_BYTES_MAX = 2000;
+/** New lines are drawn together, at most this often. */
+const DRAW_EVERY_MS = 200;
 const NEWLINE = 10;
 
 /** @typedef {{id: number, at: number, source: string, text: string, isStderr: boolean, isRemoved: boolean}} Line */
@@ -19,16 +22,53 @@ export class LogBuffer {
   problems = new Map();
   /** The latest harmless reason for a lack of output, such as a container that has not started yet. */
   note = "";
+  /** @type {Set<string>} Which parts of a period are missing, and why. */
+  gaps = new Set();
+  /** After `keepFirst`: the time of the first line that had no room, or 0. */
+  nextAt = 0;
+  /** @type {((at: number, whole: string) => boolean) | undefined} */
+  #isWanted;
+  #isDue = false;
   /** @type {Line[]} */
   #arrived = [];
   /** @type {Map<string, Mark[]>} By task. */
   #marks = new Map();
 
+  /**
+   * Makes it keep the first lines that pass a test, instead of the newest.
+   * @param {(at: number, whole: string) => boolean} isWanted
+   */
+  keepFirst(isWanted) {
+    this.#isWanted = isWanted;
+  }
+
+  missing() {
+    return [...this.gaps, ...[...this.problems].map(([source, problem]) => `${source}: ${problem}`)];
+  }
+
+  drawSoon() {
+    if (this.#isDue) return;
+    this.#isDue = true;
+    setTimeout(() => {
+      this.#isDue = false;
+      this.flush();
+      redraw();
+    }, DRAW_EVERY_MS);
+  }
+
+  /** @param {number} at @param {Uint8Array} part */
+  #takes(at, part) {
+    if (!this.#isWanted) return true;
+    if (!this.#isWanted(at, decoder.decode(part))) return false;
+    if (this.lines.length + this.#arrived.length >= LINES_MAX) this.nextAt ||= at;
+    return !this.nextAt;
+  }
+
   /** @param {Api.LogLines} batch */
   addLive(batch) {
     if (batch.problem && !batch.failure) this.note = `${batch.source}: ${batch.problem}`;
     if (batch.failure) this.problems.set(batch.source, batch.problem);
-    else this.problems.delete(batch.source);
+    else if (!this.#isWanted) this.problems.delete(batch.source);
     const marks = this.#marks.get(batch.task) ?? [];
     this.#marks.set(batch.task, marks);
     this.#decode(batch, marks, false);
@@ -74,11 +114,12 @@ export class LogBuffer {
       offset += length;
       const [ns, isStderr] = [BigInt(batch.at_unix_ns[index]), Boolean(batch.stderr[index])];
       const mark = advance(marks, ns, isStderr);
+      const at = Number(ns / 1_000_000n);
       const isCut = length > LINE_BYTES_MAX;
       // A long line comes in parts, of which only the first is shown.
-      if (!mark.isInCutLine) {
+      if (!mark.isInCutLine && this.#takes(at, part)) {
         const text = plain(decoder.decode(part.subarray(0, LINE_BYTES_MAX))) + (isCut ? " … (line cut)" : "");
-        this.#arrived.push({ id: ++linesMade, at: Number(ns / 1_000_000n), source, text, isStderr, isRemoved });
+        this.#arrived.push({ id: ++linesMade, at, source, text, isStderr, isRemoved });
       }
       mark.isInCutLine = isCut && part.at(-1) !== NEWLINE;
     }

@@ -36,6 +36,14 @@ export class LogPane {
   #scrollTop = 0;
   /** The height of the lines at the last draw, if it was following then. */
   #followedHeight = 0;
+  /** In a period: how many lines come before the window. */
+  #earlier = 0;
+  #isPeriod;
+
+  /** @param {boolean} isPeriod The lines are a search's result, which is read from its start. */
+  constructor(isPeriod = false) {
+    this.#isPeriod = isPeriod;
+  }
 
   toggle() {
     this.held = this.held ? undefined : this.#lines;
@@ -49,10 +57,12 @@ export class LogPane {
     const selection = getSelection();
     if (selection?.type === "Range" && selection.anchorNode?.parentElement?.closest(".log")) this.held ??= this.#lines;
     const pattern = new RegExp(search.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&"), "gi");
-    this.#choose(this.held ?? newest, search, pattern);
+    if (this.#isPeriod) this.#hold(newest, search);
+    else this.#choose(this.held ?? newest, search, pattern);
     const end = this.matches.length - this.#later;
     const size = this.held ? WINDOW_LINES : Math.ceil(innerHeight / LINE_HEIGHT_MIN_PX);
-    const shown = this.matches.slice(Math.max(0, end - size), end);
+    const start = this.#isPeriod ? this.#earlier : Math.max(0, end - size);
+    const shown = this.matches.slice(start, end);
     const width = Math.min(Math.max(0, ...shown.map(({ source }) => source.length)), SOURCE_WIDTH_MAX);
     return h(
       "div.card.log",
@@ -65,8 +75,8 @@ export class LogPane {
         onscroll: (event) => this.#noticeScroll(event.currentTarget),
         drawn: (element) => this.#scroll(element),
       },
-      end > size && button("Show earlier lines", () => this.#turn(size)),
-      shown.length > 0 ? shown.map((line) => this.#row(line, pattern)) : none,
+      start > 0 && button("Show earlier lines", () => this.#turn(size)),
+      shown.length > 0 ? shown.flatMap((line, index) => [...this.#day(line, shown[index - 1]), this.#row(line, pattern)]) : none,
       this.#later > 0 && button("Show later lines", () => this.#turn(-WINDOW_LINES)),
     );
   }
@@ -79,10 +89,17 @@ export class LogPane {
     this.matches = search ? lines.filter(({ text }) => text.search(pattern) >= 0) : lines;
   }
 
+  /** @param {Line[]} lines @param {string} search */
+  #hold(lines, search) {
+    [this.held, this.matches, this.#search] = [lines, lines, search];
+    this.#later = Math.max(0, lines.length - this.#earlier - WINDOW_LINES);
+  }
+
   /** @param {number} back */
   #turn(back) {
     this.held ??= this.#lines;
     this.#later = Math.max(0, Math.min(this.#later + back, this.matches.length - 1));
+    this.#earlier = Math.max(0, this.#earlier - back);
     this.#jump = back > 0 ? "end" : "start";
   }
 
@@ -102,6 +119,17 @@ export class LogPane {
       element.scrollTop = this.#jump === "start" ? 0 : element.scrollHeight;
       [this.#scrollTop, this.#followed, this.#jump] = [element.scrollTop, this.matches, undefined];
     }
+  }
+
+  /**
+   * In a period, the date stands above the first line of each day.
+   * @param {Line} line
+   * @param {Line} [before]
+   */
+  #day({ id, at }, before) {
+    if (!this.#isPeriod) return [];
+    const day = new Date(at).toDateString();
+    return before && new Date(before.at).toDateString() === day ? [] : [h("div.log-day.muted", { key: -id }, day)];
   }
 
   /** @param {Line} line @param {RegExp} pattern */

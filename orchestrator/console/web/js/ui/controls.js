@@ -40,13 +40,14 @@ export function searched(items, textsOf) {
  * @param {string} label
  * @param {string} name The filter's name in the address.
  * @param {string[][]} options Each is a value and its text.
+ * @param {Record<string, string>} [others] Filters that a choice also sets.
  */
-export function selectField(label, name, options) {
+export function selectField(label, name, options, others) {
   const value = filter(name);
   const all = options.some(([known]) => known === value) ? options : [...options, [value, value]];
   const select = h(
     "select",
-    { "aria-label": label, value, onchange: (event) => setFilters({ [name]: event.currentTarget.value }) },
+    { "aria-label": label, value, onchange: (event) => setFilters({ ...others, [name]: event.currentTarget.value }) },
     all.map(([key, text]) => h("option", { key, value: key }, text)),
   );
   return h("div.select", select, icon("down"));

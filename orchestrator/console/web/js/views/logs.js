@@ -1,7 +1,7 @@
-// The logs of a project, a service or a task: merged, live and searchable, and on request with removed containers.
+// The logs of a project, a service or a task: merged and searchable, either live or for a period.
 
 import { filter } from "../core/address.js";
-import { h, redraw } from "../core/dom.js";
+import { h } from "../core/dom.js";
 import { count, figure, messageOf } from "../core/format.js";
 import { call } from "../data/api.js";
 import { watchTasks } from "../data/cluster.js";
@@ -9,21 +9,20 @@ import { follow } from "../data/follow.js";
 import { servicesOf } from "../data/states.js";
 import { LINES_MAX, LogBuffer } from "../logs/buffer.js";
 import { LogPane } from "../logs/pane.js";
+import { hasPeriod, historyButton, periodField, readPeriod } from "../logs/period.js";
 import { frame } from "../parts/frame.js";
 import { chosenSlot, slotField, TASKS_MAX } from "../parts/tasks.js";
 import { button, checkField, searchField, selectField } from "../ui/controls.js";
 import { empty, gaps } from "../ui/layout.js";
-import { prose, state } from "../ui/text.js";
+import { state } from "../ui/text.js";
 
-/** New lines are drawn together, at most this often. */
-const DRAW_EVERY_MS = 200;
 const TAIL_LINES_MAX = 2000;
 
 /** @param {Page} page @returns {View} */
 export function open(page) {
   const { project, service, signal } = page;
   if (service) watchTasks({ service: { project, service }, limit: TASKS_MAX }, signal);
-  /** @type {ReturnType<typeof read> | undefined} */
+  /** @type {{controls: () => Child, describe: () => Child, stop: () => void} | undefined} */
   let reading;
   let chosen = "";
   signal.addEventListener("abort", () => reading?.stop());
@@ -31,17 +30,21 @@ export function open(page) {
     frame(snapshot, page, () => {
       const services = servicesOf(snapshot, project);
       const target = { project, service: service || filter("service"), slot: service ? chosenSlot() : undefined };
-      const wanted = JSON.stringify([target, filter("removed")]);
+      const wanted = JSON.stringify([target, (hasPeriod() ? ["since", "until", "q"] : ["removed"]).map(filter)]);
       if (!reading || wanted !== chosen) {
         reading?.stop();
-        [reading, chosen] = [read(target, tailOf(target, services), filter("removed") !== ""), wanted];
+        reading = hasPeriod() ? readPeriod(target) : read(target, tailOf(target, services), filter("removed") !== "");
+        chosen = wanted;
       }
+      const lines = reading.describe();
       const names = services.map(({ key }) => [key.service, key.service]);
-      return describe(
-        reading,
-        service
-          ? slotField(snapshot, "All tasks")
-          : selectField("Service", "service", [["", "All services"], ...names]),
+      const sourceField = service
+        ? slotField(snapshot, "All tasks")
+        : selectField("Service", "service", [["", "All services"], ...names]);
+      return h(
+        "div.stack.filling",
+        h("div.actions.toolbar", searchField("Search logs"), sourceField, periodField(), reading.controls()),
+        lines,
       );
     });
 }
@@ -62,24 +65,19 @@ function read(target, tail, withRemoved) {
   const stopping = new AbortController();
   const { signal } = stopping;
   const buffer = new LogBuffer();
-  let isDue = false;
-  const drawSoon = () => {
-    if (isDue) return;
-    isDue = true;
-    setTimeout(() => {
-      isDue = false;
-      buffer.flush();
-      redraw();
-    }, DRAW_EVERY_MS);
-  };
   const query = { follow: true, batched: true, tail: String(tail) };
   const request = () => ({ targets: [target], query, positions: buffer.positions() });
   const status = follow("Control/Logs", request, signal, (chunk) => {
     for (const batch of chunk.lines) buffer.addLive(batch);
-    drawSoon();
+    buffer.drawSoon();
   });
-  if (withRemoved) readRemoved(target, buffer, signal).then(drawSoon);
-  return { buffer, status, pane: new LogPane(), stop: () => stopping.abort() };
+  if (withRemoved) readRemoved(target, buffer, signal).then(() => buffer.drawSoon());
+  const pane = new LogPane();
+  const controls = () => [
+    checkField("Removed containers", "removed"),
+    button(pane.held ? "Follow" : "Pause", () => pane.toggle(), pane.held ? "start" : "pause"),
+  ];
+  return { controls, describe: () => describe(buffer, status, pane), stop: () => stopping.abort() };
 }
 
 /** @param {Api.LogTarget} target @param {LogBuffer} buffer @param {AbortSignal} signal */
@@ -98,8 +96,8 @@ async function readRemoved(target, buffer, signal) {
   }
 }
 
-/** @param {ReturnType<typeof read>} reading @param {Child} sourceField */
-function describe({ buffer, status, pane }, sourceField) {
+/** @param {LogBuffer} buffer @param {ReturnType<typeof follow>} status @param {LogPane} pane */
+function describe(buffer, status, pane) {
   const search = filter("q");
   const none = search
     ? empty("No line matches this search")
@@ -107,22 +105,14 @@ function describe({ buffer, status, pane }, sourceField) {
   const lines = pane.describe(buffer.lines, search, status.isOpen && none);
   const total = count((pane.held ?? buffer.lines).length, "line");
   const connection = status.isOpen ? state("Following", "good") : state("Not connected", "idle");
-  return h(
-    "div.stack.filling",
-    h(
-      "div.actions.toolbar",
-      searchField("Search logs"),
-      sourceField,
-      checkField("Removed containers", "removed"),
-      button(pane.held ? "Follow" : "Pause", () => pane.toggle(), pane.held ? "start" : "pause"),
-    ),
-    gaps([status.error, ...[...buffer.problems].map(([source, problem]) => `${source}: ${problem}`)].filter(Boolean)),
+  return [
+    gaps([status.error, ...buffer.missing()].filter(Boolean)),
     lines,
     h(
       "div.footnote",
       pane.held ? state("Paused", "idle") : connection,
       h("span.grow", search ? `${figure(pane.matches.length)} of ${total}` : total),
-      h("span.desktop", prose("`ctl logs NAME --grep TEXT` also searches older lines.")),
+      search !== "" && historyButton(),
     ),
-  );
+  ];
 }
