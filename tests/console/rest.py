@@ -36,7 +36,8 @@ def request(url: str, body: object = None, headers: dict[str, str] | None = None
         if is_secure:
             connection.sock = TLS.wrap_socket(connection.sock, server_hostname=name)
         method, data = ("GET", None) if body is None else ("POST", json.dumps(body))
-        connection.request(method, parts.path, data, {"content-type": "application/json", **(headers or {})})
+        target = f"{parts.path}?{parts.query}" if parts.query else parts.path
+        connection.request(method, target, data, {"content-type": "application/json", **(headers or {})})
         response = connection.getresponse()
         return Answer(response.status, response.read().decode(errors="replace"))
     finally:

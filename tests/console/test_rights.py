@@ -71,7 +71,8 @@ def test_somebody_held_to_one_project_sees_no_other_on_a_page_or_in_an_answer(cl
         assert [answer for answer in sam.answers() if "payroll" in answer[1]] == []
 
         lists = ["Alerts/GetAlerts", "Console/GetReleases", "History/ListVolumes", "Services/GetGateway"]
-        wide = {"Control/GetSnapshot": {"events": 1000}, "History/GetUsage": {"traffic": True}}
+        usage = {"traffic": True, "paths": True, "span_ms": 600_000}
+        wide = {"Control/GetSnapshot": {"events": 1000}, "History/GetUsage": usage}
         for call, body in (dict.fromkeys(lists) | wide).items():
             assert "payroll" in admin.call(call, body).text, call
             assert "payroll" not in str(sam.api().call(call, body).json()), call

@@ -23,11 +23,29 @@ export function duration(ms) {
   return count(Math.floor(seconds / 86400), "day");
 }
 
+/**
+ * With two digits, since the histogram knows no more.
+ * @param {number | string} microseconds
+ */
+export function latency(microseconds = 0) {
+  const ms = Number((Number(microseconds) / 1000).toPrecision(2));
+  return ms < 1000 ? `${figure(ms)} ms` : `${figure(ms / 1000)} s`;
+}
+
+const DAY_AND_MINUTE = new Intl.DateTimeFormat("en-GB", {
+  day: "numeric",
+  month: "short",
+  hour: "2-digit",
+  minute: "2-digit",
+});
 const TIME = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const DATE_AND_TIME = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "long" });
 
 /** @param {number} unixMs */
 export const timeOfDay = (unixMs) => TIME.format(unixMs);
+
+/** @param {number} unixMs */
+export const dayAndMinute = (unixMs) => DAY_AND_MINUTE.format(unixMs);
 
 /** @param {number} unixMs */
 export const dateAndTime = (unixMs) => DATE_AND_TIME.format(unixMs);

@@ -1,78 +1,44 @@
-// Turns the samples of many tasks, each taken at its own times, into one evenly spaced series for a chart.
+// Divides the points of a chart into columns. A column shows its highest point, so a short spike is not averaged away.
 
-const STEPS_MIN = 4;
-const STEPS_MAX = 20;
-const SAMPLE_EVERY_MS = 60_000;
-/** Samples further apart than this have a gap between them, in which the node was away. */
-const GAP_STEPS_MAX = 3;
-/** Nodes take their last samples at slightly different times. Those this close to the end count up to it. */
-const END_SLACK_MS = 3000;
+const COLUMNS_MAX = 84;
+const STEPS_MIN = 15;
+const MINUTE_MS = 60_000;
 
-/** @typedef {{at_unix_ms: string}} Sample */
-/** @typedef {{start: number, end: number, steps: number, spanMs: number}} Period */
-/** @typedef {(number | undefined)[]} Values A value for each step; none where nothing was measured. */
+/** @typedef {{start: number, end: number, stepMs: number, columnMs: number, columns: number}} Axis */
+/** @typedef {{at: number, value?: number, last?: number}} Column Its highest point and its last value, if any. */
 
 /**
- * The part of the last `spanMs` that has samples.
- * @param {{samples: Sample[]}[]} series
- * @param {number} spanMs
- * @param {number} now
- * @returns {Period}
+ * The period of a chart, without a long stretch before its first point or mark.
+ * @param {Api.Chart} chart
+ * @returns {Axis}
  */
-export function periodOf(series, spanMs, now) {
-  const times = series.flatMap(({ samples }) => samples.map((sample) => Number(sample.at_unix_ms)));
-  const last = times.reduce((one, other) => Math.max(one, other), 0);
-  const end = now - last > SAMPLE_EVERY_MS ? now : last;
-  const first = times.reduce((one, other) => Math.min(one, other), end - 1);
-  const start = Math.max(first, end - spanMs);
-  return {
-    start,
-    end,
-    spanMs,
-    steps: Math.min(Math.max(Math.round((end - start) / SAMPLE_EVERY_MS), STEPS_MIN), STEPS_MAX),
-  };
+export function axisOf({ until_unix_ms, points, marks }) {
+  const stepMs = Number(points[0]?.span_ms ?? MINUTE_MS);
+  const end = Math.ceil(Number(until_unix_ms) / stepMs) * stepMs;
+  const first = Math.min(...[points[0], marks[0]].map((item) => Number(item?.at_unix_ms ?? end)));
+  const steps = Math.max(Math.ceil((end - first) / stepMs), STEPS_MIN);
+  const stepsInColumn = Math.ceil(steps / COLUMNS_MAX);
+  const [columns, columnMs] = [Math.ceil(steps / stepsInColumn), stepsInColumn * stepMs];
+  return { start: end - columns * columnMs, end, stepMs, columnMs, columns };
 }
 
+/** @param {Axis} axis @param {number} at */
+export const columnAt = ({ start, columnMs }, at) => Math.floor((at - start) / columnMs);
+
 /**
- * For each step, the sum over all series of their mean level in it.
- * @template {Sample} Kind
- * @param {{samples: Kind[]}[]} series
- * @param {Period} period
- * @param {(after: Kind, before: Kind, seconds: number) => number} level The level between two samples.
- * @returns {Values}
+ * @param {Api.ChartPoint[]} points
+ * @param {Axis} axis
+ * @param {(point: Api.ChartPoint) => string | number | undefined} measure
  */
-export function levels(series, { start, end, steps, spanMs }, level) {
-  const stepMs = (end - start) / steps;
-  /** @type {Values} */
-  const sums = Array(steps).fill(undefined);
-  for (const { samples } of series) {
-    for (let index = 1; index < samples.length; index++) {
-      const [before, after] = [samples[index - 1], samples[index]];
-      const [from, to] = [Number(before.at_unix_ms), Number(after.at_unix_ms)];
-      if (to <= from || to - from > GAP_STEPS_MAX * Math.max(spanMs / STEPS_MAX, SAMPLE_EVERY_MS)) continue;
-      const value = level(after, before, (to - from) / 1000);
-      // Otherwise a series that is sampled a little later than the others would look like a rise.
-      const since = index === 1 && from - start < Math.max(stepMs, SAMPLE_EVERY_MS) ? start : from;
-      const until = index === samples.length - 1 && end - to < END_SLACK_MS ? end : to;
-      for (let step = 0; step < steps; step++) {
-        const overlap = Math.min(until, start + (step + 1) * stepMs) - Math.max(since, start + step * stepMs);
-        if (overlap > 0) sums[step] = (sums[step] ?? 0) + (value * overlap) / stepMs;
-      }
-    }
+export function columnsOf(points, axis, measure) {
+  /** @type {Column[]} */
+  const columns = Array.from({ length: axis.columns }, (_, index) => ({ at: axis.start + index * axis.columnMs }));
+  for (const point of points) {
+    const [at, value] = [Number(point.at_unix_ms), Number(measure(point))];
+    const column = columns[columnAt(axis, at)];
+    if (!column || Number.isNaN(value)) continue;
+    column.last = value;
+    if (value > (column.value ?? -1)) Object.assign(column, { at, value });
   }
-  return sums;
-}
-
-/**
- * For each step, how much a counter grows in a second. One that has fallen has begun again at 0.
- * @template {Sample} Kind
- * @param {{samples: Kind[]}[]} series
- * @param {Period} period
- * @param {(sample: Kind) => string | number} counter
- */
-export function rates(series, period, counter) {
-  return levels(series, period, (after, before, seconds) => {
-    const [earlier, later] = [Number(counter(before)), Number(counter(after))];
-    return (later < earlier ? later : later - earlier) / seconds;
-  });
+  return columns;
 }
