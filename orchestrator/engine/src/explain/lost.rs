@@ -15,6 +15,12 @@ pub(super) fn is_lost(state: &State, task: &Task) -> bool {
     is_missed || task.fenced_off || is_engine_down && task.status.has_lost_process()
 }
 
+/// Whether a lost task's replica has a task on another node, so that nothing waits for this one.
+pub(super) fn is_replaced(state: &State, task: &Task) -> bool {
+    let mut others = state.tasks_in(&task.service, task.slot).filter(|other| other.node != task.node);
+    is_lost(state, task) && others.any(|other| other.is_wanted() && !is_lost(state, other))
+}
+
 /// Whether a task has completed its replica's work, so that the loss of its node does not affect the service.
 pub(super) fn stays_complete(state: &State, task: &Task) -> bool {
     task.is_wanted()

@@ -15,10 +15,12 @@ use crate::moves;
 use crate::placement::FreeCapacity;
 use crate::placement::filter::{self, Bytes, Cpus};
 use crate::state::State;
-use crate::words::{ago, span};
+use crate::words::{ago, first_few, span};
 
 /// Maximum detail lines per section.
 pub const LINES_MAX: usize = 20;
+/// Tasks that one line names.
+const NAMED: usize = 4;
 
 /// A node's status and reason.
 pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
@@ -70,7 +72,9 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let summary = summarize(state, node, wall);
     let mut tasks: Vec<&Task> = state.tasks_on(id).map(|t| &**t).collect();
     tasks.sort_by_key(|t| (&t.service, t.slot, t.id));
-    let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks));
+    let (replaced, tasks): (Vec<&Task>, Vec<&Task>) =
+        tasks.into_iter().partition(|t| super::lost::is_replaced(state, t));
+    let now = format!("{host} is {}{}; {}", summary.state, since(state, node, wall), held(&tasks, &replaced));
     let (cause, next) = match (node.reachability, node.conditions.engine_problem.as_str()) {
         (Reachability::Down { .. }, _) => {
             let hint = super::lost_data::node_hint(state, id);
@@ -108,6 +112,10 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         ),
     };
     let mut detail = running(state, &tasks);
+    if !replaced.is_empty() {
+        let names = replaced.iter().map(|task| format!("{}.{}", task.service, task.slot));
+        detail.push(format!("replaced on other nodes: {}", first_few(names, NAMED)));
+    }
     detail.extend(conditions(state, node));
     let warnings = [&node.conditions.certificate_problem, &node.conditions.disk_warning];
     detail.extend(warnings.into_iter().filter(|text| !text.is_empty()).cloned());
@@ -150,8 +158,9 @@ fn since(state: &State, node: &Node, wall: Wall) -> String {
 }
 
 /// The node's task count as a phrase.
-fn held(tasks: &[&Task]) -> String {
+fn held(tasks: &[&Task], replaced: &[&Task]) -> String {
     match tasks.len() {
+        0 if !replaced.is_empty() => "all its tasks were replaced".to_owned(),
         0 => "nothing runs on it".to_owned(),
         1 => "it has 1 task".to_owned(),
         count => format!("it has {count} tasks"),
@@ -219,7 +228,6 @@ fn running(state: &State, tasks: &[&Task]) -> Vec<String> {
 
 /// `5 of shop are ready: cart.1, front.1, product.1, and 2 more`.
 fn of_project(project: &ProjectName, state: &str, names: &[String]) -> String {
-    const NAMED: usize = 4;
     let are = if names.len() == 1 { "is" } else { "are" };
     let more = names.len().saturating_sub(NAMED);
     let named = names.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
