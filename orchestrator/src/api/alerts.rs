@@ -16,7 +16,7 @@ use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api, incidents};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
-use crate::engine::explain::alerts::{conditions, is_ending, state_of};
+use crate::engine::explain::alerts::{conditions, is_ending, is_listed, state_of};
 use crate::engine::model::{Alert, AlertChange, AlertChannel};
 use crate::engine::{Command, State};
 use crate::pki::salt::salted;
@@ -158,6 +158,7 @@ impl Api {
         let mut all = Vec::from_iter(
             present
                 .iter()
+                .filter(|(key, found)| is_listed(state, key, found))
                 .map(|(key, found)| (key, Arc::new(found.alert.clone()), state_of(state, key, found, &moment))),
         );
         all.sort_by_key(|(_, alert, _)| std::cmp::Reverse(alert.severity));

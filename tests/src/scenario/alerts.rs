@@ -1,7 +1,7 @@
 //! The commands of a script about alerts, and about the troubles that only they need.
 
 use orchestrator::engine::Command;
-use orchestrator::engine::explain::alerts::{Moment, conditions, state_of, steps};
+use orchestrator::engine::explain::alerts::{Moment, conditions, is_listed, state_of, steps};
 use orchestrator::engine::model::{AlertChange, AlertChannel, Content};
 use proto::compat::causes::{CHILD_KILLED, PROCESS_GONE};
 use proto::id::BlobDigest;
@@ -93,7 +93,8 @@ impl World {
 
     fn alerts(&mut self) -> Done {
         let (moment, mut lines) = (self.moment(), Vec::new());
-        for (key, found) in &conditions(&self.state, &moment) {
+        for (key, found) in conditions(&self.state, &moment).iter().filter(|(key, it)| is_listed(&self.state, key, it))
+        {
             let (alert, state) = (&found.alert, state_of(&self.state, key, found, &moment));
             lines.push(format!(
                 "{} {} {state}, after {} s: {}",

@@ -55,7 +55,9 @@ fn steps_of_alerts() {
     cluster.accept(Command::ChangeAlerts {
         change: AlertChange::PutChannel { name: "ops".to_owned(), channel, replace: false },
     });
-    let condition = |n| (format!("node/{n}"), Condition { alert: alert(&format!("host{n}"), None), delay_ms: 0 });
+    let condition = |n| {
+        (format!("node/{n}"), Condition { alert: alert(&format!("host{n}"), None), delay_ms: 0, is_expected: false })
+    };
     let conditions = Conditions::from_iter((0..alerts::STEPS_MAX + 7).map(condition));
     let moment = Moment { now: cluster.now, wall: cluster.wall(), silent_servers: BTreeSet::new() };
     for count in [alerts::STEPS_MAX, 7, 0] {

@@ -45,6 +45,7 @@ fn of_members(project: &ProjectName, kind: AlertKind, members: &[Condition]) -> 
     let delay_ms = members.iter().map(|member| member.delay_ms).min().unwrap_or_default();
     let mut group = Condition::new((kind, first.severity, delay_ms), project.to_string(), Some(project), words);
     members.iter().for_each(|member| group.absorb(project, member));
+    group.is_expected = members.iter().all(|member| member.is_expected);
     Some(group)
 }
 

@@ -19,7 +19,7 @@ use crate::model::Alert;
 use crate::state::State;
 
 pub use grouping::UNGROUPED_MAX;
-pub use timing::{RESOLVED_AFTER_MS, STEPS_MAX, is_ending, state_of, steps};
+pub use timing::{RESOLVED_AFTER_MS, STEPS_MAX, is_ending, is_listed, state_of, steps};
 
 const AT_ONCE: u64 = 0;
 /// For an outage. Longer than a failover or a stop-first update.
@@ -37,6 +37,8 @@ pub struct Condition {
     pub alert: Alert,
     /// How long it must last before anybody is told.
     pub delay_ms: u64,
+    /// It belongs to a start or an update in which nothing has gone wrong. Its delay runs, but it is not listed.
+    pub is_expected: bool,
 }
 
 /// By a key that stays the same while the trouble lasts, also if its kind changes.
@@ -94,6 +96,7 @@ impl Condition {
         Condition {
             alert: Alert { kind, severity, subject, project, summary, cause, next, command, affected },
             delay_ms,
+            is_expected: false,
         }
     }
 

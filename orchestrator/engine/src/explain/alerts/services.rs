@@ -46,6 +46,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     for (cause, service, effect, keeps_delay) in effects {
         if let Some(cause) = found.get_mut(&cause) {
             cause.absorb(&service.key.project, effect);
+            cause.is_expected &= effect.delay_ms >= PATIENT_MS;
             cause.delay_ms = if keeps_delay { cause.delay_ms } else { cause.delay_ms.min(effect.delay_ms) };
         }
     }
@@ -67,7 +68,26 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
         if told.next == explain::NOTHING_TO_DO { format!("see `{}`", command!("ctl logs {}", key)) } else { told.next };
     let source = explain::project::deployed_from(state, key).map(|words| format!(" ({words})")).unwrap_or_default();
     let words = Words { summary: format!("{key} {what}"), cause: told.cause + source.as_str(), next, command };
-    Some(Condition::new(grade, key.to_string(), Some(&key.project), words))
+    let is_expected = matches!(grade.0, NoReadyTask | ReplicasMissing) && is_starting_normally(state, service, moment);
+    Some(Condition { is_expected, ..Condition::new(grade, key.to_string(), Some(&key.project), words) })
+}
+
+/// Whether the service is being started or updated, and no task has failed or is overdue. The ages come from the tasks,
+/// because conditions are not timed without a channel.
+fn is_starting_normally(state: &State, service: &Service, moment: &Moment) -> bool {
+    let is_on_course = |task: &Task| {
+        let is_new = task.setback.is_none() && !task.was_ready && moment.now.since_ms(task.created) < PATIENT_MS;
+        !lost::is_lost(state, task) && (task.is_satisfied() || is_new)
+    };
+    let is_changing = match explain::service(state, service).state {
+        ServiceState::Starting | ServiceState::Updating => true,
+        // If it waits for a service that is not ready, that one's condition stands for both.
+        ServiceState::Waiting => moment.wall.0.saturating_sub(service.created_at.0) < PATIENT_MS,
+        _ => false,
+    };
+    is_changing
+        && explain::worst(state, service, &SlotSet::of(state, service)).is_none_or(|(has_failed, _)| !has_failed)
+        && state.tasks_of(&service.key).filter(|task| task.is_wanted()).all(|task| is_on_course(task))
 }
 
 /// It has no delay, because an incident has lasted for a while when it is recorded.

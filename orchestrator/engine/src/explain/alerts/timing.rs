@@ -66,6 +66,11 @@ pub fn is_ending(state: &State, key: &str, conditions: &Conditions) -> bool {
     tracked.fired.as_ref().is_some_and(|alert| is_gone(&alert.subject))
 }
 
+/// Whether ctl, the console and the metrics show a present condition.
+pub fn is_listed(state: &State, key: &str, condition: &Condition) -> bool {
+    !condition.is_expected || state.alerts().tracked.get(key).is_some_and(|tracked| tracked.fired.is_some())
+}
+
 /// The state of a present condition.
 pub fn state_of(state: &State, key: &str, condition: &Condition, moment: &Moment) -> AlertState {
     match state.alerts().tracked.get(key) {
