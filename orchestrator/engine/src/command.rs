@@ -27,7 +27,8 @@ use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
     INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES,
-    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, VARIABLES, WIREGUARD,
+    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, UNREADABLE_METRICS,
+    VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -316,6 +317,9 @@ impl Command {
                 INCIDENTS
             }
             Command::StepLoad { steps } if steps.iter().any(|(_, step)| step.has_client_errors()) => CLIENT_ERRORS,
+            Command::StepLoad { steps } if steps.iter().any(|(_, step)| step.has_unreadable_metric()) => {
+                UNREADABLE_METRICS
+            }
             Command::StepLoad { .. } | Command::SteerRollout { how: Steer::Promote { .. } | Steer::Abort, .. } => {
                 SCALING
             }

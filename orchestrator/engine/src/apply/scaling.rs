@@ -67,7 +67,8 @@ fn set_count(state: &mut State, service: &Service, to: u32, cause: &str) {
 pub(super) fn note_limit(state: &mut State, service: &Service, limit: Option<&ScaleLimit>) {
     let Some(scaling) = service.scaling.as_deref().filter(|_| service.spec.scale.is_some()) else { return };
     if let Some(limit) = limit {
-        state.record(&service.key, "scale-limited", crate::load::describe_limit(service, limit));
+        let kind = if matches!(limit, ScaleLimit::Metric(_)) { "scale-metric-unreadable" } else { "scale-limited" };
+        state.record(&service.key, kind, crate::load::describe_limit(service, limit));
     }
     put(state, service, Scaling { limit: limit.cloned(), ..scaling.clone() });
 }

@@ -22,7 +22,11 @@ pub fn last_change(service: &Service) -> Option<&(Wall, String)> {
     scaling(service).filter(|scaling| scaling.replicas == service.replicas())?.last_change.as_ref()
 }
 
-/// Why the service has fewer replicas than its load needs.
+pub(super) fn has_unreadable_metric(service: &Service) -> bool {
+    scaling(service).is_some_and(|scaling| matches!(scaling.limit, Some(ScaleLimit::Metric(_))))
+}
+
+/// Why the replica count does not follow the service's load.
 pub fn limit(service: &Service) -> Option<String> {
     Some(describe_limit(service, scaling(service)?.limit.as_ref()?))
 }
@@ -67,6 +71,9 @@ pub(super) fn add_to(told: &mut Explanation, service: &Service, wall: Wall) {
         Some(ScaleLimit::Max) => "raise `x-wherry.scale.max` and apply",
         Some(ScaleLimit::Capacity(_)) => {
             "the service scales up as soon as a node can run another replica: add a node, or reduce the reservations"
+        }
+        Some(ScaleLimit::Metric(_)) => {
+            "the service does not scale down, or up by its metric; correct the app or `x-wherry.scale.metric`, and apply"
         }
         Some(ScaleLimit::Canary) | None => return,
     };

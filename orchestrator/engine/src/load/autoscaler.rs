@@ -4,6 +4,7 @@
 //! It shrinks when the fast window's mean has stayed under its capacity for `shrink_after`, to what the highest such
 //! mean needs. Noise therefore has to be absent for minutes before a replica goes, which is what prevents flapping.
 
+use proto_model::compat::versions::UNREADABLE_METRICS;
 use proto_model::duration::age;
 use proto_model::id::NodeId;
 use proto_model::load::{REPORT_EVERY_MS, ServiceLoad};
@@ -28,6 +29,8 @@ const SHRINK_BELOW: u64 = 900;
 const GROWTH_MIN: u32 = 4;
 /// The start of a low period is left out of its peak, because the load is still falling then.
 const FALLING_MS: u64 = 7_000;
+/// A shorter gap in the metric is not worth an entry in the log.
+const UNREADABLE_AFTER_MS: u64 = 60_000;
 
 #[derive(Debug)]
 pub(super) struct Autoscaler {
@@ -40,12 +43,14 @@ pub(super) struct Autoscaler {
     /// Since when fewer replicas would do, and the highest load since.
     low: Option<(Time, Load)>,
     last_used: Time,
+    /// When the metric was last read, or could not be expected.
+    metric_read: Time,
 }
 
 impl Autoscaler {
     pub(super) fn new(now: Time) -> Autoscaler {
         let (readings, samples) = Default::default();
-        Autoscaler { readings, replicas: 0, samples, next_sample: now, low: None, last_used: now }
+        Autoscaler { readings, replicas: 0, samples, next_sample: now, low: None, last_used: now, metric_read: now }
     }
 
     pub(super) fn report(&mut self, node: NodeId, load: ServiceLoad, now: Time) {
@@ -76,9 +81,26 @@ impl Autoscaler {
         if scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms() {
             return Some(self.scale_to(0, format!("the service was idle for {}", age(scale.idle_ms()))));
         }
+        if let Some(step) = self.watch_metric(state, service, scale, now) {
+            return Some(step);
+        }
         match self.overload(scale) {
             Some(window) => self.grow(state, service, scale, window),
             None => self.shrink(state, service, scale, now).or_else(|| self.end_limit(service, scale)),
+        }
+    }
+
+    /// Records that the metric cannot be read, or can again. Only a value ends that, so a new leader does not.
+    fn watch_metric(&mut self, state: &State, service: &Service, scale: &ScaleSpec, now: Time) -> Option<LoadStep> {
+        let problem = scale.metric.as_ref().and_then(|_| self.readings.metric_problem(state, service, now));
+        if problem.is_none() || service.is_updating() || ready(state, service).next().is_none() {
+            self.metric_read = now;
+        }
+        let is_due = now.since_ms(self.metric_read) >= UNREADABLE_AFTER_MS && state.version() >= UNREADABLE_METRICS;
+        match (known_limit(service), problem) {
+            (Some(ScaleLimit::Metric(_)), None) => Some(LoadStep::Limit(None)),
+            (None, Some(why)) if is_due => Some(LoadStep::Limit(Some(ScaleLimit::Metric(why)))),
+            _ => None,
         }
     }
 
@@ -157,8 +179,11 @@ impl Autoscaler {
     fn end_limit(&self, service: &Service, scale: &ScaleSpec) -> Option<LoadStep> {
         let fits = |load: &Load| load.need(scale) <= u64::from(self.replicas) * GROW_ABOVE;
         let is_over = self.samples.len() >= SLOW && fits(&self.mean(SLOW)) && self.samples.iter().take(FAST).all(fits);
-        let has_passed =
-            |limit: &&ScaleLimit| is_over || **limit == ScaleLimit::Canary && service.open_canary().is_none();
+        let has_passed = |limit: &&ScaleLimit| match limit {
+            ScaleLimit::Metric(_) => false,
+            ScaleLimit::Canary => is_over || service.open_canary().is_none(),
+            ScaleLimit::Max | ScaleLimit::Capacity(_) => is_over,
+        };
         known_limit(service).filter(has_passed).map(|_| LoadStep::Limit(None))
     }
 

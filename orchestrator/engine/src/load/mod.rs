@@ -141,6 +141,7 @@ pub fn describe_limit(service: &Service, limit: &ScaleLimit) -> String {
         ScaleLimit::Canary => {
             "the service needs more replicas for its load, and gets them after the canary steps".to_owned()
         }
+        ScaleLimit::Metric(why) => format!("the service's scaling metric cannot be read: {why}"),
         ScaleLimit::Capacity(why) => format!("the service needs another replica for its load, but {why}"),
     }
 }

@@ -86,14 +86,16 @@ impl Readings {
         if let Some(task) = scale.cpu_millis.and_then(|_| ready(state, service).find(lacks_cpu)) {
             return Some(format!("the CPU use of {}.{} is unknown", service.key.service, task.slot));
         }
+        let problem = scale.metric.as_ref().and_then(|_| self.metric_problem(state, service, now))?;
+        Some(format!("the service's scaling metric cannot be read: {problem}"))
+    }
+
+    /// Why no task has given a value, if none has.
+    pub(super) fn metric_problem(&self, state: &State, service: &Service, now: Time) -> Option<String> {
         let loads = || ready(state, service).filter_map(|task| self.of_task(task, now));
         let problem = loads().map(|load| load.metric_problem.as_str()).find(|problem| !problem.is_empty());
-        (scale.metric.is_some() && loads().all(|load| load.metric_millis.is_none())).then(|| {
-            format!(
-                "the service's scaling metric cannot be read: {:.200}",
-                problem.unwrap_or("no task has responded yet")
-            )
-        })
+        let problem = problem.unwrap_or("no task has responded yet");
+        loads().all(|load| load.metric_millis.is_none()).then(|| format!("{problem:.200}"))
     }
 
     /// Why some node could not wake the service.

@@ -27,6 +27,8 @@ pub enum ScaleLimit {
     Capacity(String),
     /// New tasks would have the version that is being tried, and so get only its share.
     Canary,
+    /// Its need is unknown. The text says why its metric cannot be read. Since State version 12.
+    Metric(String),
 }
 
 /// The progress of a canary update: everything that a new leader needs to continue it.
@@ -94,6 +96,10 @@ pub enum CanaryStep {
 }
 
 impl LoadStep {
+    pub(crate) fn has_unreadable_metric(&self) -> bool {
+        matches!(self, LoadStep::Limit(Some(ScaleLimit::Metric(_))))
+    }
+
     pub(crate) fn has_client_errors(&self) -> bool {
         let LoadStep::Canary { step, .. } = self else { return false };
         matches!(step, CanaryStep::Begin { baseline } | CanaryStep::Pass { baseline, .. } if baseline.client_errors > 0)

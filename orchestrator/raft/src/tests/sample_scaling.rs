@@ -68,8 +68,8 @@ fn commands() -> Vec<(&'static str, Command)> {
     ]
 }
 
-/// With 4xx responses and a monitor, which version 12 brought.
-pub(super) fn commands_of_12() -> [(&'static str, Command); 2] {
+/// With 4xx responses, a monitor and an unreadable metric, which version 12 brought.
+pub(super) fn commands_of_12() -> [(&'static str, Command); 3] {
     let mut put = release("app:3");
     let Command::PutProject { spec, .. } = &mut put else { unreachable!() };
     let service = spec.services.get_mut(&web().service).unwrap();
@@ -77,8 +77,10 @@ pub(super) fn commands_of_12() -> [(&'static str, Command); 2] {
     service.routes.push(Route { monitor: Some("Path(`/up`)".to_owned()), ..Route::default() });
     let step = CanaryStep::Begin { baseline: Answers { total: 2, failed: 0, client_errors: 1, by_latency: vec![2] } };
     let step = Command::StepLoad { steps: vec![(web(), LoadStep::Canary { round: Revision(1), step })] };
-    assert_eq!([put.version(), step.version()], [12; 2]);
-    [("put-monitored-project-12", put), ("step-load-12", step)]
+    let limit = LoadStep::Limit(Some(ScaleLimit::Metric("refused".to_owned())));
+    let unreadable = Command::StepLoad { steps: vec![(web(), limit)] };
+    assert_eq!([put.version(), step.version(), unreadable.version()], [12; 3]);
+    [("put-monitored-project-12", put), ("step-load-12", step), ("unreadable-metric-12", unreadable)]
 }
 
 /// The commands about failing requests, which version 12 brought, and a State with an incident.

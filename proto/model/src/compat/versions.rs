@@ -93,6 +93,8 @@ pub const INCIDENTS: u32 = 12;
 pub const COMPLETIONS: u32 = 12;
 /// A person or program can have roles in several projects, and the scopes of an OpenID Connect sign-in can be chosen.
 pub const SEVERAL_ROLES: u32 = 12;
+/// The autoscaler records that its metric cannot be read.
+pub const UNREADABLE_METRICS: u32 = 12;
 /// A schedule can have `L`, the last day of the month.
 pub const LAST_DAY: u32 = 12;
 /// A job's run with another command does not count as a run of the job.

@@ -9,7 +9,7 @@ use proto_model::states::ServiceState;
 use proto_model::states::Severity::{self, Critical, Warning};
 use std::collections::BTreeMap;
 
-use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, Words, hosts};
+use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, SHORT_MS, Words, hosts};
 use crate::explain::{self, crashes, incidents, lost, ports};
 use crate::model::alert::service_alert_key as key;
 use crate::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
@@ -131,6 +131,12 @@ fn shortage(state: &State, service: &Service) -> Option<Trouble> {
 
 fn scale_limit(service: &Service) -> Option<Trouble> {
     explain::scaling::limit(service)?;
+    if explain::scaling::has_unreadable_metric(service) {
+        return Some((
+            (AlertKind::ScaleMetric, Warning, SHORT_MS),
+            "has a scaling metric that cannot be read".to_owned(),
+        ));
+    }
     Some(((AlertKind::ScaleLimit, Warning, AT_LIMIT_MS), "cannot scale up to meet its load".to_owned()))
 }
 

@@ -40,7 +40,14 @@ pub(super) fn load(draw: &Draw<'_>) -> Command {
     }
     let key = draw.service_that(|service| service.spec.scale.is_some());
     let from = draw.state.service(&key).map_or(0, |service| service.replicas());
-    let limits = [None, Some(ScaleLimit::Max), Some(ScaleLimit::Canary), Some(ScaleLimit::Capacity(draw.text()))];
+    let why = draw.text();
+    let limits = [
+        None,
+        Some(ScaleLimit::Max),
+        Some(ScaleLimit::Canary),
+        Some(ScaleLimit::Capacity(why.clone())),
+        Some(ScaleLimit::Metric(why)),
+    ];
     let step = match draw.flip() {
         true => LoadStep::Scale { from, to: draw.count(5), cause: draw.text() },
         false => LoadStep::Limit(draw.one(&limits)),
