@@ -48,6 +48,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         request.reaches = request.service.replace(caller.key);
     }
     let why = client.why(request).await?;
+    let of_failure = log_of_failed_release(&object, &snapshot, &why.cause);
     print(session, args, &title, why)?;
     if args.output.format.is_some() {
         return Ok(Exit::Done);
@@ -59,7 +60,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
             command!("{} why {}", ctl, other.arguments())
         ));
     }
-    let more = more(&object, &snapshot);
+    let more = of_failure.unwrap_or_else(|| more(&object, &snapshot));
     session.terminal.say(&format!("\n{} {}", paint(DIM, "more:"), command!("{} {}", ctl, more)));
     Ok(Exit::Done)
 }
@@ -127,6 +128,31 @@ fn detail(line: &str, width: Option<usize>) -> Vec<String> {
     let indent = " ".repeat(line.len() - text.len());
     let lines = wrap(text, width.map(|width| width.saturating_sub(indent.len())));
     lines.iter().enumerate().map(|(n, l)| format!("{indent}{}{l}", if n == 0 { "" } else { "  " })).collect()
+}
+
+/// The follow-up command if the `cause` is a rollback. The containers that are left are not the ones that failed.
+fn log_of_failed_release(object: &Object, snapshot: &v1::Snapshot, cause: &str) -> Option<CommandLine> {
+    let Object::Service(found) = object else { return None };
+    let rollout = snapshot.services.iter().find(|s| s.key.as_ref() == Some(&found.key))?.rollout.as_ref()?;
+    if rollout.failed_release == 0 || !cause.contains(&rollout.cause) {
+        return None;
+    }
+    Some(match removed_last(rollout, &found.key.project, snapshot) {
+        Some(replica) => command!("logs --previous --tail 50 {}", replica),
+        None => command!("rollout status {}", full(&found.key)),
+    })
+}
+
+/// The replica that caused a rollback, if its failed container wrote something and is the last one that was removed.
+/// It may belong to another service of the release.
+fn removed_last(rollback: &v1::Rollout, project: &str, snapshot: &v1::Snapshot) -> Option<String> {
+    let (service, slot) = rollback.cause.split_once(':')?.0.rsplit_once('.')?;
+    let (key, slot) =
+        (v1::ServiceKey { project: project.to_owned(), service: service.to_owned() }, slot.parse::<u32>().ok()?);
+    let own = snapshot.services.iter().find(|s| s.key.as_ref() == Some(&key))?.rollout.as_ref()?;
+    let ended = own.ended_at_unix_ms.filter(|_| own.release == rollback.release && !own.log.is_empty())?;
+    let mut tasks = snapshot.tasks.iter().filter(|task| task.service.as_ref() == Some(&key) && task.slot == slot);
+    tasks.all(|task| task.is_wanted() && task.created_at_unix_ms <= ended).then(|| format!("{}.{slot}", full(&key)))
 }
 
 /// The most useful follow-up command to suggest.

@@ -2,8 +2,11 @@
 //! the release before it answers every request meanwhile.
 
 use tests::docker::IMAGE;
-use tests::docker::dev::{Dev, Said};
+use tests::docker::dev::{Dev, Said, project, service};
+use tests::docker::engine_kind::Engines;
+use tests::docker::host::Host;
 use tests::docker::load::{Clients, Way};
+use tests::docker::quorum::eventually;
 use tests::docker::wire::free_port;
 
 const CHECK: &str =
@@ -88,4 +91,22 @@ fn a_check_alone_that_fails_is_rolled_back() {
     let said =
         refused("probe", &format!("    command: [hello]\n    environment: {{GREETING: good}}\n{check}{DEADLINE}"));
     assert!(said.err.contains("no such page"), "the check's words are told: {}", said.err);
+}
+
+#[test]
+fn why_leads_to_the_log_of_the_migration_that_failed() {
+    let host = Host::alone(Engines::Mixed.kind(0));
+    let release = |code: u8| {
+        let after = "    depends_on: {migrate: {condition: service_completed_successfully}}\n";
+        let migrate = service("migrate", &format!("echo exits with {code}; exit {code}"), "");
+        project("p", &[migrate, service("web", "exec /shop hello", after)])
+    };
+    host.apply(&release(0));
+    host.submit("apply", &release(1)).expect(5);
+    eventually("the hint prints the output of the failed run", || {
+        let hint = host.ok("ctl why p/migrate 2>&1 | sed -n 's/^more: //p'");
+        let shown = host.sh(&hint).out;
+        assert!(!shown.contains("exits with 0"), "{hint}: {shown}");
+        shown.trim() == "exits with 1"
+    });
 }

@@ -24,12 +24,16 @@ pub(super) fn key(target: &v1::LogTarget) -> v1::ServiceKey {
 }
 
 /// Replaces each job by its newest run that had a container. With `follows`, one that is yet to get one counts too.
+/// A run with another command counts only if the job has no other.
 pub(super) fn name_runs(targets: &mut [v1::LogTarget], snapshot: &v1::Snapshot, follows: bool) -> Result<(), Failure> {
     for target in targets {
         let Some(job) = runs::job(snapshot, &key(target)) else { continue };
-        let (name, awaited) = (full(&key(target)), || runs::of(job).filter(|run| follows && run.is_active()));
+        let has_regular =
+            runs::of(job).any(|run| !run.record.other_command && (run.had_container() || follows && run.is_active()));
+        let counted = || runs::of(job).filter(|run| !(has_regular && run.record.other_command));
+        let (name, awaited) = (full(&key(target)), || counted().filter(|run| follows && run.is_active()));
         let newest = awaited().rfind(Run::had_container).or_else(|| awaited().next());
-        let newest = newest.or_else(|| runs::of(job).rfind(Run::had_container));
+        let newest = newest.or_else(|| counted().rfind(Run::had_container));
         let none = || Failure::refused(format!("job {name} has no run with output")).hint(command!("ctl why {}", name));
         target.service = newest.ok_or_else(none)?.record.name.clone();
     }

@@ -80,6 +80,19 @@ async fn logs_are_of_the_newest_run_with_a_container() {
 }
 
 #[tokio::test]
+async fn logs_of_a_job_skip_a_run_with_another_command() {
+    let mut world = world();
+    let mark = |world: &World, at: usize| {
+        world.fake.snapshots.send_modify(|all| all.services[0].job.as_mut().unwrap().runs[at].other_command = true);
+    };
+    mark(&world, 1);
+    assert_eq!((world.ctl("logs report").await, world.out.text().as_str()), (0, "output 1\n"));
+    mark(&world, 0);
+    assert_eq!(world.ctl("logs report").await, 0);
+    assert!(world.out.text().ends_with("output 2\n"), "{}", world.out.text());
+}
+
+#[tokio::test]
 async fn logs_of_a_container_that_is_being_removed_come_from_what_is_kept() {
     let mut world = world();
     let leaving = v1::Task { desired: "stop".into(), ..task(2, "shop/report-run-2.1", "stopping") };
