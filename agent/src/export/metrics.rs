@@ -27,7 +27,10 @@ pub async fn send(mut destination: Destination, sampler: Sampler) {
                 && let Outcome::Retry { after, .. } = destination.send(Signal::Metrics, &body).await
             {
                 retry = Some(backoff.after_failure(after));
-                break;
+                // Unless the receiver asks for a pause, a request that fails does not hold up the other containers'.
+                if after.is_some() {
+                    break;
+                }
             }
         }
         if retry.is_none() {

@@ -8,7 +8,9 @@ mod client;
 pub mod logs;
 pub mod metrics;
 mod outcome;
+mod probe;
 mod sigv4;
+mod split;
 mod target;
 pub mod traces;
 

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper::{Request, Response};
+use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use proto_model::export::{Receiver, Signal};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -18,6 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::outcome::Outcome;
 use crate::target::{Failure, Target};
 
+mod salvage;
 #[cfg(test)]
 mod tests;
 
@@ -32,6 +33,8 @@ const ANSWER_MAX_BYTES: usize = 64 << 10;
 pub struct Client {
     target: Arc<Target>,
     connection: Option<Connection>,
+    /// How many requests in a row got the status 500.
+    internal_errors: u32,
 }
 
 struct Connection {
@@ -43,17 +46,30 @@ struct Connection {
 impl Client {
     /// Validates the settings without connecting. For HTTPS without a CA, it reads the host's root certificates.
     pub fn new(receiver: &Receiver) -> Result<Client, String> {
-        Ok(Client { target: Arc::new(Target::new(receiver)?), connection: None })
+        Ok(Client { target: Arc::new(Target::new(receiver)?), connection: None, internal_errors: 0 })
     }
 
     /// `body` is an encoded request, not compressed. Events go to the path of logs. Cancelling closes the connection.
     pub async fn send(&mut self, signal: Signal, body: &[u8]) -> Outcome {
+        let (outcome, is_internal_error) = self.send_once(signal, body).await;
+        if !is_internal_error {
+            self.internal_errors = 0;
+            return outcome;
+        }
+        Box::pin(self.salvage(signal, body)).await.unwrap_or(outcome)
+    }
+
+    /// Also returns whether the status was 500.
+    async fn send_once(&mut self, signal: Signal, body: &[u8]) -> (Outcome, bool) {
         let problem = match timeout(REQUEST_TIMEOUT, Box::pin(self.post(signal, body))).await {
-            Ok(Ok(answer)) => return Outcome::of(&answer, &self.target.secrets, SystemTime::now()),
+            Ok(Ok(answer)) => {
+                let outcome = Outcome::of(&answer, &self.target.secrets, SystemTime::now());
+                return (outcome, answer.status() == StatusCode::INTERNAL_SERVER_ERROR);
+            }
             Ok(Err(error)) => error.to_string(),
             Err(_) => format!("the receiver did not answer within {} s", REQUEST_TIMEOUT.as_secs()),
         };
-        Outcome::Retry { problem, after: None }
+        (Outcome::Retry { problem, after: None }, false)
     }
 
     async fn post(&mut self, signal: Signal, body: &[u8]) -> Result<Response<Vec<u8>>, Failure> {
@@ -115,7 +131,7 @@ async fn handshake(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static)
 
 impl Clone for Client {
     fn clone(&self) -> Client {
-        Client { target: self.target.clone(), connection: None }
+        Client { target: self.target.clone(), connection: None, internal_errors: 0 }
     }
 }
 
