@@ -2,7 +2,7 @@
 //!
 //! Its directory holds `positions.json`, and a directory of spooled files for each removed container with unsent lines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
@@ -21,6 +21,7 @@ use crate::segment::Position;
 use crate::source::{LogFiles, Origin, Source, Sources};
 use crate::spool;
 
+mod recovery;
 #[cfg(test)]
 mod tests;
 
@@ -72,6 +73,8 @@ pub struct Backlog {
     export: Export,
     health: Health,
     stored: Stored,
+    /// The containers whose directories in the spool are accounted for. No other directory is deleted.
+    spools: BTreeSet<String>,
     /// The checksum of what is on disk.
     saved: Option<u32>,
     /// The container after which the next batch begins.
@@ -83,25 +86,35 @@ impl Backlog {
     /// Resumes from `dir`, unless that belongs to an earlier export of the same name.
     pub fn open(dir: PathBuf, export: Export, health: Health) -> Backlog {
         let read = fs::read(dir.join(POSITIONS)).and_then(|bytes| Ok(serde_json::from_slice::<Stored>(&bytes)?));
-        let mut stored = Stored::default();
+        let (mut stored, mut spools) = (Stored::default(), BTreeSet::new());
         match read {
-            Ok(found) if found.losses.since == export.since => {
-                health.restore(found.losses.clone());
-                stored = found;
+            Ok(found) => {
+                spools
+                    .extend(found.logs.iter().filter(|(_, log)| log.spooled_bytes.is_some()).map(|(id, _)| id.clone()));
+                if found.losses.since == export.since {
+                    health.restore(found.losses.clone());
+                    stored = found;
+                }
             }
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                health.count_loss(
-                    None,
-                    format!(
-                        "buffered logs were dropped, because the export's progress file could not be read: {error}"
-                    ),
-                );
+            // Containers are read again from `widened`, and `tidy_spool` finds the removed ones.
+            Err(error) if error.kind() != ErrorKind::NotFound && export.widened > export.since => {
+                let what = "unsent lines from before the export's last change may be missing";
+                health.count_loss(None, format!("{what}, because its progress file could not be read: {error}"));
             }
-            _ => {}
+            Err(_) => {}
         }
         stored.logs.retain(|_, log| log.origin.is_covered(&export, Signal::Logs));
         stored.logs.values_mut().for_each(|log| log.cursor = Cursor::at(log.sent));
-        Backlog { dir, export, health, stored, saved: None, last_turn: String::new(), spool_max_bytes: SPOOL_MAX_BYTES }
+        Backlog {
+            dir,
+            export,
+            health,
+            stored,
+            spools,
+            saved: None,
+            last_turn: String::new(),
+            spool_max_bytes: SPOOL_MAX_BYTES,
+        }
     }
 
     /// Takes up new containers and forgets removed ones. It must also run during an outage, because only a log that has a
@@ -191,6 +204,7 @@ impl Backlog {
         };
         let (dir, opened) = (self.dir.join(&origin.container), log.open(&health));
         let _ = fs::remove_dir_all(&dir);
+        self.spools.insert(origin.container.clone());
         let saved = match log.sent {
             Some(sent) => spool::save(&log.files, sent, &dir, room, deadline),
             None => spool::Saved { shortfall: opened.err(), ..Default::default() },
@@ -220,12 +234,7 @@ impl Backlog {
         self.stored.losses = self.health.losses();
         let problem = self.write().err().map(|error| format!("cannot write to {}: {error}", self.dir.display()));
         self.health.report("saving", &problem.unwrap_or_default());
-        for file in fs::read_dir(&self.dir).into_iter().flatten().flatten() {
-            let log = self.stored.logs.get(&*file.file_name().to_string_lossy());
-            if log.is_none_or(|log| log.spooled_bytes.unwrap_or(0) == 0) && file.path().is_dir() {
-                let _ = fs::remove_dir_all(file.path());
-            }
-        }
+        self.tidy_spool();
     }
 
     fn write(&mut self) -> io::Result<()> {

@@ -377,3 +377,42 @@ fn an_unreadable_log_is_a_problem_and_then_a_loss() {
     node.remove(&web);
     node.assert_gaps(1, "journald");
 }
+
+#[test]
+fn the_spool_outlives_positions_that_cannot_be_read() {
+    let (mut node, web) = Node::with("json-file");
+    web.print("sent\n");
+    node.send_all();
+    web.print("unsent\n");
+    node.remove(&web);
+    node.backlog.save();
+    let (label, aside) = (node.backlog.dir.join("0").join(recovery::LABEL), node.root.path().join("aside"));
+    fs::write(node.backlog.dir.join(POSITIONS), "{").unwrap();
+    node.restart();
+    // Even while its label cannot be read either.
+    fs::rename(&label, &aside).unwrap();
+    node.restart();
+    node.backlog.save();
+    assert!(node.backlog.health.status(Instant::now() + REMOVED_GRACE).problem.contains("whose unsent logs"));
+    fs::rename(aside, &label).unwrap();
+    node.backlog.save();
+    assert_eq!(node.send_all(), ["unsent"]);
+    assert_eq!(node.send_all(), NOTHING);
+    node.backlog.save();
+    assert!(!label.exists());
+    node.assert_gaps(0, "");
+}
+
+#[test]
+fn the_spool_of_an_earlier_export_is_never_sent() {
+    let (mut node, web) = Node::with("json-file");
+    web.print("unsent\n");
+    node.remove(&web);
+    node.backlog.save();
+    fs::write(node.backlog.dir.join(POSITIONS), "{").unwrap();
+    node.backlog.export.since = Wall(2);
+    node.restart();
+    node.backlog.save();
+    assert_eq!(node.send_all(), NOTHING);
+    assert!(!node.backlog.dir.join("0").exists());
+}
