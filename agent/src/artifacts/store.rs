@@ -141,7 +141,11 @@ impl Store {
                 layer::short(digest)
             ))),
         });
-        checked.or_else(|error| fs::remove_file(self.path(digest, LAYER)?).and(Err(error)))
+        checked.or_else(|error| match error.raw_os_error() {
+            // A file that could not be opened may be whole.
+            Some(_) => Err(error),
+            None => fs::remove_file(self.path(digest, LAYER)?).and(Err(error)),
+        })
     }
 
     pub fn manifest(&self, id: &str) -> Option<Manifest> {
@@ -177,7 +181,13 @@ impl Store {
     /// Removes the layers that no manifest lists, and unfinished files, once they are older than `age`.
     pub fn remove_unlisted(&self, age: Duration) -> io::Result<()> {
         let mut listed = BTreeSet::new();
-        for id in self.ids(Duration::ZERO) {
+        // Not by `ids`, which takes a directory that cannot be listed for an empty one.
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            let Some(hex) = path.file_stem().filter(|_| path.extension().is_some_and(|kind| kind == MANIFEST)) else {
+                continue;
+            };
+            let id = format!("sha256:{}", hex.display());
             // A manifest that cannot be read may list any layer.
             let manifest = self.manifest(&id).ok_or_else(|| io::Error::other(format!("cannot read manifest {id}")))?;
             listed.extend(manifest.layers().into_iter().map(str::to_owned));

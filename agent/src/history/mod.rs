@@ -51,10 +51,7 @@ impl NodeHistory {
         let done = tokio::task::spawn_blocking(move || {
             let store = store.ok_or("keeps no history of resource usage and logs, as its containers are simulated")?;
             let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
-            work(&mut store).map_err(|error| {
-                store.discard(&error);
-                format!("has lost its usage and log history: {error}")
-            })
+            work(&mut store).map_err(|error| store.after_failure(&error))
         });
         async {
             done.await.unwrap_or_else(|error| {

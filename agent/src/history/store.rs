@@ -133,7 +133,17 @@ impl HistoryStore {
         })
     }
 
-    pub fn discard(&mut self, cause: &io::Error) {
+    /// Closes the store, and discards it if it is damaged. The text reads on from "node NAME".
+    pub fn after_failure(&mut self, error: &io::Error) -> String {
+        if !is_damage(error) {
+            self.open = None;
+            return format!("cannot use its usage and log history at the moment: {error}");
+        }
+        self.discard(error);
+        format!("has lost its usage and log history: {error}")
+    }
+
+    fn discard(&mut self, cause: &io::Error) {
         tracing::warn!(%cause, "discarding this node's resource usage history and old logs; nothing else is affected");
         (self.open, self.lost_at_ms) = (None, Some(proto::peer::now_ms()));
         let _ = fs::remove_dir_all(&self.dir);
@@ -141,6 +151,10 @@ impl HistoryStore {
 
     fn opened(&mut self) -> io::Result<&mut OpenStore> {
         let open = self.open.take().map_or_else(|| self.load(), Ok).or_else(|error| {
+            if !is_damage(&error) {
+                let _ = fs::remove_file(self.dir.join(OPENING));
+                return Err(error);
+            }
             self.discard(&error);
             self.load()
         })?;
@@ -164,6 +178,14 @@ impl HistoryStore {
         fs::remove_file(self.dir.join(OPENING))?;
         Ok(OpenStore { database, trees })
     }
+}
+
+/// Whether the files are at fault, and not a full disk, a failed read or a lack of file descriptors.
+fn is_damage(error: &io::Error) -> bool {
+    use io::ErrorKind::{AlreadyExists, InvalidData, InvalidInput, NotFound, Other, UnexpectedEof};
+    // sled's threads hold its lock for a moment after it is closed.
+    matches!(error.kind(), AlreadyExists | InvalidData | InvalidInput | NotFound | Other | UnexpectedEof)
+        && !error.to_string().contains("WouldBlock")
 }
 
 fn next_to_remove(tree: &sled::Tree, oldest_ms: u64, too_large: Option<Vec<u8>>) -> io::Result<Option<sled::IVec>> {
@@ -232,5 +254,18 @@ mod tests {
             assert_eq!(times(&mut store, RecordKind::Logs), [1]);
             assert!(store.loss_since(0).is_some(), "{file}");
         }
+    }
+
+    #[test]
+    fn an_error_of_the_system_discards_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut store = HistoryStore::new(dir.path().to_owned());
+        store.put(RecordKind::Logs, 1, 0, vec![1]).unwrap();
+        assert!(HistoryStore::new(dir.path().to_owned()).opened().is_err(), "the files are locked");
+        store.after_failure(&io::ErrorKind::StorageFull.into());
+        while store.opened().is_err() {
+            std::thread::yield_now();
+        }
+        assert_eq!((times(&mut store, RecordKind::Logs), store.loss_since(0)), (vec![1], None));
     }
 }

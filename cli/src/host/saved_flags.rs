@@ -1,7 +1,9 @@
 //! Remembers the agent's flags between runs of `cluster init` and `cluster join`, so that an upgrade by the bare command
 //! does not rename a node or end its encryption. Under systemd they are read from the units' configuration.
 
+use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 use std::net::IpAddr;
+use std::path::Path;
 
 use super::layout::{AgentOptions, Layout, Role};
 use super::processes::Launch;
@@ -13,8 +15,14 @@ const FILE: &str = "flags.json";
 const LISTEN_FILE: &str = "listen";
 
 /// `None` on a new host, and on one of the first release.
-fn read(layout: &Layout) -> Option<AgentOptions> {
-    serde_json::from_slice(&std::fs::read(layout.agent.join(FILE)).ok()?).ok()
+fn read(path: &Path) -> Result<Option<AgentOptions>, Failure> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(serde_json::from_slice(&bytes).ok()),
+        // Without root nothing can be overwritten either.
+        Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => Ok(None),
+        Err(error) => Err(Failure::refused(format!("cannot read the agent's flags from {}: {error}", path.display()))
+            .hint("try again, or delete the file and pass all flags anew")),
+    }
 }
 
 pub fn write(layout: &Layout, flags: &AgentOptions) -> Result<(), Failure> {
@@ -36,7 +44,11 @@ pub fn write_listen(layout: &Layout, listen: IpAddr) -> Result<(), Failure> {
 
 /// The flags that the agent last had.
 pub fn earlier(host: &Supervisor) -> Result<Option<AgentOptions>, Failure> {
-    Ok(if host.has_units { Some(systemd::read_config()?.agent_options()) } else { read(&host.layout) })
+    Ok(if host.has_units {
+        Some(systemd::read_config()?.agent_options())
+    } else {
+        read(&host.layout.agent.join(FILE))?
+    })
 }
 
 /// Fills in what was left out. Without systemd, permissions and labels are kept only while the agent runs:
@@ -54,5 +66,17 @@ pub fn merged(given: AgentOptions, earlier: AgentOptions, is_running: bool) -> A
         advertise_ip: given.advertise_ip.or(earlier.advertise_ip),
         encrypt: given.encrypt || earlier.encrypt,
         wireguard_port: given.wireguard_port.or(earlier.wireguard_port),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_that_cannot_be_read_do_not_count_as_none() {
+        let dir = tempfile::tempdir().unwrap();
+        assert!(matches!(read(&dir.path().join(FILE)), Ok(None)));
+        assert!(read(dir.path()).is_err());
     }
 }
