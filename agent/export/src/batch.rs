@@ -14,6 +14,8 @@ const SPREAD_MAX_NS: u64 = 11 * 3600 * 1_000_000_000;
 pub struct Batch {
     pub body: Vec<u8>,
     pub records: u64,
+    /// Later lines of the log that is being read must wait.
+    pub until_ns: u64,
     first_at_ns: u64,
     /// For stdout and stderr, reused for each line.
     templates: [LogRecord; 2],
@@ -29,7 +31,13 @@ pub struct Mark {
 impl Batch {
     pub fn new() -> Batch {
         let template = |stream| LogRecord::new(0, "", vec![KeyValue::text("log.iostream", stream)]);
-        Batch { body: Vec::new(), records: 0, first_at_ns: 0, templates: ["stdout", "stderr"].map(template) }
+        Batch {
+            body: Vec::new(),
+            records: 0,
+            until_ns: u64::MAX,
+            first_at_ns: 0,
+            templates: ["stdout", "stderr"].map(template),
+        }
     }
 
     pub fn clear(&mut self) {
@@ -46,7 +54,8 @@ impl Batch {
     }
 
     pub fn takes(&self, at_unix_ns: u64) -> bool {
-        self.records == 0 || !self.is_full() && self.first_at_ns.abs_diff(at_unix_ns) <= SPREAD_MAX_NS
+        let fits = self.records == 0 || !self.is_full() && self.first_at_ns.abs_diff(at_unix_ns) <= SPREAD_MAX_NS;
+        fits && at_unix_ns <= self.until_ns
     }
 
     /// Drops the carriage return that a terminal adds. Receivers refuse a whole request for invalid UTF-8.

@@ -148,6 +148,26 @@ impl Cursor {
         self.entries = None;
     }
 
+    /// Like `open`, and also if its file was truncated.
+    fn reopen(&mut self, files: &LogFiles, since_ns: u64) -> io::Result<()> {
+        if let Some((segment, position)) = self.segment.as_ref().zip(self.position)
+            && !segment.still_holds(position.offset)?
+        {
+            self.segment = None;
+        }
+        self.open(files, since_ns)
+    }
+
+    /// The earliest time that its next line can have; `None` at the end of the log.
+    pub fn next_at_ns(&mut self, files: &LogFiles, since_ns: u64) -> io::Result<Option<u64>> {
+        self.reopen(files, since_ns)?;
+        let next = self.peek(files);
+        if !matches!(next, Ok(Some(_))) || self.segment.as_ref().is_some_and(|segment| !segment.is_compressed) {
+            self.entries = None;
+        }
+        Ok(next?.map(|parsed| parsed.entry.map_or(0, |entry| entry.at_unix_ns).max(since_ns)))
+    }
+
     /// Adds lines from `since_ns` on to the batch, and returns whether more are waiting. If the log `may_grow`, an
     /// unfinished line is left for a later turn.
     pub fn read(
@@ -157,12 +177,7 @@ impl Cursor {
         may_grow: bool,
         batch: &mut impl LineSink,
     ) -> io::Result<bool> {
-        if let Some((segment, position)) = self.segment.as_ref().zip(self.position)
-            && !segment.still_holds(position.offset)?
-        {
-            self.segment = None;
-        }
-        self.open(files, since_ns)?;
+        self.reopen(files, since_ns)?;
         let (mut unfinished, mut before_unfinished, mut bytes_read) = (Unfinished::default(), None, 0);
         let more = loop {
             let Parsed { bytes, entry } = match self.peek(files) {

@@ -20,7 +20,9 @@ use crate::health::Health;
 use crate::segment::Position;
 use crate::source::{LogFiles, Origin, Source, Sources};
 use crate::spool;
+use order::Turn;
 
+mod order;
 mod recovery;
 #[cfg(test)]
 mod tests;
@@ -151,12 +153,17 @@ impl Backlog {
 
     /// Fills the batch from the containers in turn, and returns whether more lines are waiting.
     pub fn fill(&mut self, batch: &mut Batch, host: &str) -> bool {
-        let (mut problem, mut unfinished) = (String::new(), None);
+        let (mut problem, mut unfinished, turns) = (String::new(), None, self.turns());
         let mut logs = Vec::from_iter(self.stored.logs.iter_mut().filter(|(_, log)| log.spooled_bytes != Some(0)));
         let first = logs.partition_point(|(id, _)| **id <= self.last_turn);
         logs.rotate_left(first);
         let mut previous = &self.last_turn;
         for (id, log) in logs {
+            batch.until_ns = match turns.get(id) {
+                Some(Turn::Waits) => continue,
+                Some(Turn::Until(at_ns)) => *at_ns,
+                None => u64::MAX,
+            };
             let (mark, before) = (batch.mark(), log.cursor.position);
             let spooled = log.spooled_bytes.map(|_| log.files.moved_to(&self.dir.join(id)));
             let read = log.read(spooled.as_ref(), &self.health, batch);
@@ -175,7 +182,9 @@ impl Backlog {
             previous = id;
         }
         self.health.report("reading", &problem);
-        let Some(last_turn) = unfinished.cloned() else { return false };
+        let Some(last_turn) = unfinished.cloned() else {
+            return turns.values().any(|turn| matches!(turn, Turn::Waits));
+        };
         self.last_turn = last_turn;
         true
     }

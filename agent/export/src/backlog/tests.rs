@@ -416,3 +416,25 @@ fn the_spool_of_an_earlier_export_is_never_sent() {
     assert_eq!(node.send_all(), NOTHING);
     assert!(!node.backlog.dir.join("0").exists());
 }
+
+#[test]
+fn no_line_of_a_replica_is_sent_an_hour_behind_another() {
+    const MINUTE_NS: u64 = 60_000_000_000;
+    let (mut node, began) = (Node::new(), now_ns() - 600 * MINUTE_NS);
+    // The present container, two earlier ones, and a one-off task that ran beside them.
+    for (name, minutes) in [("web", 400..600), ("web", 0..200), ("web", 200..400), ("fix", 100..500)] {
+        let mut container = node.run(&format!("shop/{name}"), "json-file", 3);
+        container.source.origin.run_of = "web".parse().ok().filter(|_| name == "fix");
+        minutes.clone().for_each(|minute| container.print_at(began + minute * MINUTE_NS, format!("{minute}\n")));
+        if minutes.end < 600 {
+            node.remove(&container);
+        }
+    }
+    let (sent, mut newest) = (node.send_all(), 0);
+    assert_eq!(sent.len(), 1_000);
+    for minute in sent.iter().map(|line| line.parse::<u64>().unwrap()) {
+        newest = minute.max(newest);
+        assert!(newest - minute < 60, "minute {minute} came after minute {newest}");
+    }
+    node.assert_gaps(0, "");
+}
