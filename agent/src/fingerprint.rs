@@ -63,6 +63,7 @@ fn features(engine: Option<&EngineInfo>, advertised: &Advertised) -> BTreeSet<St
     let mut features = engine.map(|e| e.features.clone()).unwrap_or_default();
     features.insert(proto::node::FEATURE_LOAD.to_owned());
     features.insert(proto::node::FEATURE_CLIENT_ERRORS.to_owned());
+    features.insert(proto::node::FEATURE_MULTILINE.to_owned());
     features.insert(proto::node::FEATURE_MONITORS.to_owned());
     features.extend([proto::node::FEATURE_EXPORT, proto::node::FEATURE_DISCOVERY].map(str::to_owned));
     features.insert(proto::node::FEATURE_FENCE.to_owned());

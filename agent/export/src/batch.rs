@@ -16,6 +16,8 @@ pub struct Batch {
     pub records: u64,
     /// Later lines of the log that is being read must wait.
     pub until_ns: u64,
+    /// The lines of a stack trace become one record.
+    pub is_multiline: bool,
     first_at_ns: u64,
     /// For stdout and stderr, reused for each line.
     templates: [LogRecord; 2],
@@ -35,6 +37,7 @@ impl Batch {
             body: Vec::new(),
             records: 0,
             until_ns: u64::MAX,
+            is_multiline: false,
             first_at_ns: 0,
             templates: ["stdout", "stderr"].map(template),
         }

@@ -6,9 +6,11 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use crate::batch::{Batch, LINE_MAX_BYTES, Mark};
+use crate::batch::LINE_MAX_BYTES;
 use crate::entry::{Entry, Parsed};
+use crate::multiline::OpenRecords;
 use crate::segment::{self, Entries, Position, SEGMENTS_MAX, Segment};
+use crate::sink::LineSink;
 use crate::source::LogFiles;
 
 /// How much is read in one turn, even if all of it is skipped.
@@ -24,44 +26,6 @@ const TICK_MAX_BYTES: u64 = 900_000;
 pub enum Gap {
     Rotated,
     Damaged,
-}
-
-/// Where a cursor puts its lines.
-pub trait LineSink {
-    type Mark;
-
-    /// Whether it has room for a line of this time.
-    fn takes(&self, at_unix_ns: u64) -> bool;
-    /// Whether it cannot even wait for the end of a line.
-    fn is_overfull(&self) -> bool;
-    fn add(&mut self, line: Entry);
-    fn mark(&self) -> Self::Mark;
-    /// Drops the lines that were added after `mark`.
-    fn rewind(&mut self, mark: Self::Mark);
-}
-
-impl LineSink for Batch {
-    type Mark = Mark;
-
-    fn takes(&self, at_unix_ns: u64) -> bool {
-        Batch::takes(self, at_unix_ns)
-    }
-
-    fn is_overfull(&self) -> bool {
-        Batch::is_overfull(self)
-    }
-
-    fn add(&mut self, line: Entry) {
-        self.push(line.at_unix_ns, line.stderr, line.text);
-    }
-
-    fn mark(&self) -> Mark {
-        Batch::mark(self)
-    }
-
-    fn rewind(&mut self, mark: Mark) {
-        Batch::rewind(self, mark);
-    }
 }
 
 #[derive(Default)]
@@ -179,22 +143,29 @@ impl Cursor {
     ) -> io::Result<bool> {
         self.reopen(files, since_ns)?;
         let (mut unfinished, mut before_unfinished, mut bytes_read) = (Unfinished::default(), None, 0);
+        let mut records = OpenRecords::default();
         let more = loop {
             let Parsed { bytes, entry } = match self.peek(files) {
                 Ok(Some(parsed)) => parsed,
                 end => break end.map(|_| false),
             };
+            let is_joined = entry.as_ref().is_some_and(|entry| records.close_before(entry, batch));
             let is_done = bytes_read >= TURN_MAX_BYTES || entry.as_ref().is_some_and(|it| !batch.takes(it.at_unix_ns));
-            if is_done && (unfinished.began_ns().is_none() || batch.is_overfull()) {
+            if is_done && (unfinished.began_ns().is_none() && !is_joined || batch.is_overfull()) {
                 break Ok(true);
             }
             match entry {
                 Some(entry) if entry.at_unix_ns < since_ns => {}
                 Some(entry) => {
+                    if entry.continues {
+                        records.close(batch);
+                    }
                     if entry.continues && unfinished.began_ns().is_none() {
                         before_unfinished = Some((self.position, self.segment.clone(), self.gaps.len(), batch.mark()));
                     }
-                    unfinished.add(entry, batch);
+                    if let Some(line) = unfinished.add(entry) {
+                        records.add(line, batch);
+                    }
                 }
                 None if self.gaps.last() == Some(&Gap::Damaged) => {}
                 None => self.gaps.push(Gap::Damaged),
@@ -202,6 +173,7 @@ impl Cursor {
             self.consume(bytes);
             bytes_read += bytes;
         };
+        records.close(batch);
         let is_recent = |at: u64| at.abs_diff(unix_ns(SystemTime::now())) < JOIN_WITHIN_NS;
         let waits = may_grow && matches!(more, Ok(false)) && unfinished.began_ns().is_some_and(is_recent);
         if let Some((position, segment, gaps, mark)) = before_unfinished.filter(|_| waits) {
@@ -276,7 +248,8 @@ impl Unfinished {
         self.0.iter().flatten().map(|line| line.at_unix_ns).min()
     }
 
-    fn add(&mut self, mut entry: Entry, batch: &mut impl LineSink) {
+    /// Returns the line that the entry ends.
+    fn add(&mut self, mut entry: Entry) -> Option<Entry> {
         let slot = &mut self.0[usize::from(entry.stderr)];
         if let Some(mut line) = slot.take() {
             line.text.append(&mut entry.text);
@@ -284,9 +257,9 @@ impl Unfinished {
         }
         if entry.continues && entry.text.len() < LINE_MAX_BYTES {
             *slot = Some(entry);
-        } else {
-            batch.add(entry);
+            return None;
         }
+        Some(entry)
     }
 
     fn flush(self, batch: &mut impl LineSink) {

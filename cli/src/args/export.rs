@@ -47,6 +47,9 @@ pub struct ExportAddArgs {
     /// The percentage of gateway requests to trace [default: 1]
     #[arg(long = "sample", value_name = "PERCENT", value_parser = parts_per_million)]
     pub sample_ppm: Option<u32>,
+    /// Send the lines of a stack trace as one log record
+    #[arg(long)]
+    pub multiline: bool,
     /// Exclude this service's data; can be repeated. With --replace, an empty value removes all exclusions
     #[arg(long, value_name = "PROJECT/SERVICE")]
     pub exclude: Vec<String>,

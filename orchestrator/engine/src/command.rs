@@ -26,9 +26,9 @@ use super::model::{
 use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
-    INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES,
-    SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED, UNREADABLE_METRICS,
-    VARIABLES, WIREGUARD,
+    INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
+    RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED,
+    UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -324,6 +324,7 @@ impl Command {
                 SCALING
             }
             Command::ChangeAlerts { .. } => ALERTS,
+            Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,
             Command::ReportConditions { conditions, .. }
                 if !conditions.exports.is_empty() || !conditions.registrations.is_empty() =>

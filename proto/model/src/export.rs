@@ -53,6 +53,9 @@ pub struct Export {
     pub excluded: BTreeSet<ServiceKey>,
     /// How many of a million gateway requests get a span.
     pub sample_ppm: u32,
+    /// The lines of a stack trace become one record. Since State version 12.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub multiline: bool,
     /// When it was added; earlier log lines are not sent. A replacement keeps this time, and so the nodes' positions.
     pub since: Wall,
     /// When it last began to cover more logs. Containers that it did not cover before are read from then on.

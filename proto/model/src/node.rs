@@ -37,6 +37,8 @@ pub const FEATURE_GATEWAY_BUDGET: &str = "gateway-budget";
 pub const FEATURE_LOAD: &str = "load";
 /// Its gateway counts the 4xx responses of a canary update.
 pub const FEATURE_CLIENT_ERRORS: &str = "client-errors";
+/// It honours `Export::multiline`.
+pub const FEATURE_MULTILINE: &str = "multiline";
 /// Its gateway honours the `monitor` of a route.
 pub const FEATURE_MONITORS: &str = "monitors";
 /// The node sends logs, metrics and traces to exports.

@@ -15,6 +15,7 @@ mirror!(Export {
     project: text_if,
     excluded: via(services_to, services_from),
     sample_ppm: same,
+    multiline: same,
     widened: via(wall_to, wall_from),
     since: via(wall_to, wall_from),
 });

@@ -157,6 +157,7 @@ impl Backlog {
         let mut logs = Vec::from_iter(self.stored.logs.iter_mut().filter(|(_, log)| log.spooled_bytes != Some(0)));
         let first = logs.partition_point(|(id, _)| **id <= self.last_turn);
         logs.rotate_left(first);
+        batch.is_multiline = self.export.multiline;
         let mut previous = &self.last_turn;
         for (id, log) in logs {
             batch.until_ns = match turns.get(id) {

@@ -34,6 +34,7 @@ impl Node {
             project: "shop".parse().ok(),
             excluded: ["shop/secret".parse().unwrap()].into(),
             sample_ppm: 0,
+            multiline: false,
             since: Wall(1),
             widened: Wall(1),
         };
@@ -437,4 +438,29 @@ fn no_line_of_a_replica_is_sent_an_hour_behind_another() {
         assert!(newest - minute < 60, "minute {minute} came after minute {newest}");
     }
     node.assert_gaps(0, "");
+}
+
+#[test]
+fn a_stack_trace_is_one_record_on_request() {
+    let python = "Traceback (most recent call last):\n  File app.py, line 3\nValueError: no";
+    let java = "java.lang.Error: no\n\tat A.a(A.java:1)\nCaused by: java.io.IOException\n\t... 1 more";
+    let ((mut node, web), at) = (Node::with("local"), now_ns());
+    web.print_at(at, format!("{python}\n"));
+    assert_eq!(node.send_all().len(), 3);
+    node.backlog.export.multiline = true;
+    // They fill several requests.
+    web.print_at(at, format!("{python}\nplain\n{java}\n").repeat(3_000));
+    assert!(node.send_all() == [python, "plain", java].repeat(3_000));
+
+    web.print_at(at, "Error\n");
+    web.append(&web.entry("stderr", at, b" other stream\n"));
+    web.print_at(at, " at a.js\n");
+    web.print_at(at + 2_000_000_000, " later\n");
+    assert_eq!(node.send_all(), ["Error\n at a.js", " other stream", " later"]);
+
+    let endless = " frame\n".repeat(20_000);
+    web.print_at(at, &endless);
+    let records = node.send_all();
+    assert!(records.iter().all(|record| record.len() <= crate::multiline::JOINED_MAX_BYTES));
+    assert!(records.join("\n") + "\n" == endless);
 }

@@ -56,6 +56,9 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
          that create their own traces. To change it, repeat this command with --replace --sample PERCENT";
         session.terminal.notes([note.to_owned()]);
     }
+    if args.multiline && !export.multiline {
+        session.terminal.notes(["the server ignores --multiline; upgrade it, and add the export again".to_owned()]);
+    }
     if expires {
         session.terminal.notes([
             "AWS_SESSION_TOKEN is set, so the keys are temporary; the export will fail when they expire".to_owned(),
@@ -99,7 +102,7 @@ async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Fail
 
 fn item(export: &v1::ExportSummary) -> serde_json::Value {
     json!({
-        "name": export.name, "receiver": export.receiver, "project": export.project,
+        "name": export.name, "receiver": export.receiver, "project": export.project, "multiline": export.multiline,
         "signals": Vec::from_iter(signals(export).map(Signal::name)), "sample_percent": sample_percent(export),
         "excluded": Vec::from_iter(export.excluded.iter().map(full_name)), "created_at": rfc3339(export.created_at_unix_ms),
         "problems": export.problems, "lost_records": export.lost_records, "gaps": export.gaps,
@@ -144,6 +147,7 @@ fn signals(export: &v1::ExportSummary) -> impl Iterator<Item = Signal> {
 
 fn signals_with_share(export: &v1::ExportSummary) -> String {
     let word = |signal: Signal| match signal {
+        Signal::Logs if export.multiline => "logs (multiline)".to_owned(),
         Signal::Traces => format!("traces ({}%)", sample_percent(export)),
         other => other.name().to_owned(),
     };

@@ -37,6 +37,7 @@ pub(super) fn of(args: &ExportAddArgs) -> Result<v1::PutExportRequest, Failure> 
         signals: args.signals.iter().map(|signal| signal.number()).collect(),
         excluded: excluded.collect::<Result<_, _>>()?,
         sample_ppm: args.sample_ppm,
+        multiline: args.multiline,
         replace: args.replace,
         skip_check: args.no_check,
     })

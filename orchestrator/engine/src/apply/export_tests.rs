@@ -21,6 +21,7 @@ fn settings() -> Export {
         project,
         excluded,
         sample_ppm,
+        multiline: false,
         since,
         widened: since,
     }

@@ -1,7 +1,7 @@
 //! How an export fares, summed over its senders. `ctl export list`, the metrics and the alerts all ask here.
 
 use proto_model::export::Signal;
-use proto_model::node::FEATURE_EXPORT;
+use proto_model::node::{FEATURE_EXPORT, FEATURE_MULTILINE};
 use proto_model::revision::Wall;
 use std::collections::BTreeMap;
 
@@ -25,6 +25,11 @@ pub fn health(state: &State, name: &str, export: &StoredExport) -> ExportHealth 
     let nodes = || state.nodes().filter(|_| export.settings.signals.iter().any(|signal| *signal != Signal::Events));
     for node in nodes().filter(|node| node.is_up() && !node.info.features.contains(FEATURE_EXPORT)) {
         causes.entry("the agent is too old to export data; upgrade the agent").or_default().push(&node.info.hostname);
+    }
+    for node in
+        nodes().filter(|n| export.settings.multiline && n.is_up() && !n.info.features.contains(FEATURE_MULTILINE))
+    {
+        causes.entry("the agent ignores --multiline; upgrade the agent").or_default().push(&node.info.hostname);
     }
     let reports =
         state.nodes().filter_map(|n| Some((n.info.hostname.as_str(), n.is_up(), n.conditions.exports.get(name)?)));

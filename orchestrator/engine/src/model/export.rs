@@ -34,3 +34,9 @@ pub enum ExportChange {
     /// From the leader.
     Progress(EventProgress),
 }
+
+impl ExportChange {
+    pub(crate) fn is_multiline(&self) -> bool {
+        matches!(self, ExportChange::Put { settings, .. } if settings.multiline)
+    }
+}

@@ -14,7 +14,8 @@ use super::sample::{digest, every_command, sealed};
 /// The commands, and a State with an export.
 pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     let change = |change| Command::ChangeExport { name: "loki".to_owned(), change: Box::new(change) };
-    let (settings, origin) = (Export { receiver: digest(9), ..export() }, "https://loki.example.com".to_owned());
+    let (settings, origin) =
+        (Export { receiver: digest(9), multiline: false, ..export() }, "https://loki.example.com".to_owned());
     let conditions = NodeConditions {
         exports: [("loki".to_owned(), export_status())].into(),
         registrations: [(TaskId(1), vec![registration()])].into(),
@@ -33,4 +34,11 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     }
     assert_eq!(state.export("loki").map(|export| &export.events.status), Some(&export_status()));
     (commands, state)
+}
+
+pub(super) fn multiline_export() -> Command {
+    let change = ExportChange::Put { settings: export(), origin: "http://loki".to_owned(), replace: false };
+    let command = Command::ChangeExport { name: "loki".to_owned(), change: Box::new(change) };
+    assert_eq!(command.version(), 12);
+    command
 }

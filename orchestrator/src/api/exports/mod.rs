@@ -128,6 +128,7 @@ fn summary(state: &State, name: &str, export: &StoredExport) -> v1::ExportSummar
         signals: numbers(&settings.signals),
         excluded: settings.excluded.iter().map(Into::into).collect(),
         sample_ppm: settings.sample_ppm,
+        multiline: settings.multiline,
         created_at_unix_ms: settings.since.0,
         problems: health.problems,
         lost_records: health.lost_records,

@@ -72,6 +72,7 @@ fn settings(request: &v1::PutExportRequest, signals: BTreeSet<Signal>) -> Result
         project: project.transpose().map_err(invalid)?,
         excluded: excluded.collect::<Result<_, _>>().map_err(invalid)?,
         sample_ppm,
+        multiline: request.multiline,
         since: Wall(0),
         widened: Wall(0),
     })

@@ -85,6 +85,8 @@ pub const FILE_TIMES: u32 = 12;
 pub const VARIABLES: u32 = 12;
 /// A release records its commit, and an apply can be limited to some services.
 pub const RELEASE_SOURCES: u32 = 12;
+/// An export can join the lines of a stack trace.
+pub const MULTILINE: u32 = 12;
 /// A canary update counts 4xx responses.
 pub const CLIENT_ERRORS: u32 = 12;
 /// Failing requests are recorded as incidents, and can roll an update back.

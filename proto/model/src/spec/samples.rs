@@ -381,6 +381,7 @@ pub fn export() -> Export {
         project: "shop".parse().ok(),
         excluded: "shop/collector".parse().into_iter().collect(),
         sample_ppm: 500,
+        multiline: true,
         widened: Wall(2_500),
         since: Wall(2_000),
     }

@@ -62,7 +62,16 @@ fn silences() {
 /// Of all events.
 pub(super) fn export(receiver: BlobDigest) -> Export {
     let (signals, excluded) = ([Signal::Events].into(), BTreeSet::new());
-    Export { receiver, signals, project: None, excluded, sample_ppm: 0, since: Wall(0), widened: Wall(0) }
+    Export {
+        receiver,
+        signals,
+        project: None,
+        excluded,
+        sample_ppm: 0,
+        multiline: false,
+        since: Wall(0),
+        widened: Wall(0),
+    }
 }
 
 #[test]

@@ -181,6 +181,7 @@ pub(super) fn export(draw: &Draw<'_>) -> Command {
                 project: draw.maybe(300, || draw.project()),
                 excluded: draw.maybe(300, || draw.service()).into_iter().collect(),
                 sample_ppm: draw.range(0, 1_000_000) as u32,
+                multiline: draw.flip(),
                 since: Wall(0),
                 widened: Wall(0),
             };
