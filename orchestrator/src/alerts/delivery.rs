@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::states::{AlertKind, ChannelType, Severity};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use zeroize::Zeroizing;
 
 use super::Alerting;
-use super::formats::batch_max;
-use super::receiver::{Receiver, Undelivered};
+use super::attempts::Attempts;
+use super::receiver::Receiver;
+use super::undelivered::{Fault, Undelivered};
 use crate::engine::State;
 use crate::engine::model::{Alert, AlertChange, AlertChannel, Notification};
 use crate::pki::salt::unsalted;
@@ -24,11 +25,12 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
 impl Alerting {
     pub(super) async fn deliver(self, name: String) {
         let (mut states, mut repeat_at, mut pause) = (self.raft.state(), Instant::now(), PAUSE_MIN);
+        let mut attempts = Attempts::default();
         loop {
             let state = states.borrow_and_update().clone();
             let Some(channel) = state.alerts().channels.get(&name).cloned() else { return };
             let repeats = matches!(channel.channel_type, ChannelType::Heartbeat | ChannelType::Alertmanager);
-            let mut batch = Vec::from_iter(channel.queue.iter().take(batch_max(channel.channel_type)).cloned());
+            let mut batch = attempts.next_batch(channel.channel_type, &channel.queue);
             let is_repeat = batch.is_empty() && repeats && Instant::now() >= repeat_at;
             if is_repeat {
                 repeat_at = Instant::now() + REPEAT_EVERY;
@@ -46,7 +48,7 @@ impl Alerting {
                 }
                 continue;
             }
-            let sent = self.send(&state, &channel, &batch).await;
+            let sent = self.send(&state, &channel, &batch, &mut attempts).await;
             let last = batch.last().map_or(0, |notification| notification.number);
             let (through, error) = match &sent {
                 Ok(()) => (last, String::new()),
@@ -59,8 +61,14 @@ impl Alerting {
                 Ok(()) => pause = PAUSE_MIN,
                 Err(failure) => {
                     tracing::warn!(channel = name, error = failure.message, "cannot deliver an alert");
-                    sleep(failure.retry_after.map_or(pause, |asked| asked.min(RETRY_AFTER_MAX))).await;
-                    pause = (pause * 2).min(PAUSE_MAX);
+                    // The other recipients do not wait for one that is refused.
+                    let has_news = |state: &Arc<State>| {
+                        let newest = state.alerts().channels.get(&name).and_then(|it| it.queue.iter().next_back());
+                        failure.fault == Fault::Recipient && newest.is_some_and(|newest| newest.number > last)
+                    };
+                    let wait = failure.retry_after.map_or(pause, |asked| asked.min(RETRY_AFTER_MAX));
+                    drop(timeout(wait, states.wait_for(has_news)).await);
+                    pause = if failure.is_final && through > 0 { PAUSE_MIN } else { (pause * 2).min(PAUSE_MAX) };
                     repeat_at = Instant::now();
                 }
             }
@@ -68,13 +76,19 @@ impl Alerting {
         }
     }
 
-    async fn send(&self, state: &State, channel: &AlertChannel, batch: &[Notification]) -> Result<(), Undelivered> {
+    async fn send(
+        &self,
+        state: &State,
+        channel: &AlertChannel,
+        batch: &[Notification],
+        attempts: &mut Attempts,
+    ) -> Result<(), Undelivered> {
         let blob = state.blob(&channel.url).ok_or_else(|| {
             Undelivered::from("the stored URL of the alert channel is missing; add the channel again")
         })?;
         let url = Zeroizing::new(unsalted(&self.sealer.unseal(blob).map_err(Undelivered::from)?));
         let receiver = Receiver::parse(&url, Some(channel.channel_type)).map_err(Undelivered::from)?;
-        Box::pin(receiver.send(&state.cluster().map(|id| id.short()).unwrap_or_default(), batch)).await
+        Box::pin(attempts.send(&receiver, &state.cluster().map(|id| id.short()).unwrap_or_default(), batch)).await
     }
 
     /// Sends a test message past the queue. A receiver that keeps incidents is also told that it is over.
@@ -92,9 +106,10 @@ impl Alerting {
         };
         let (key, began) = (format!("test/{name}"), self.clock.wall());
         let test = Notification { number: 0, key, alert: Arc::new(alert), began, ended: None };
-        let mut sent = self.send(state, channel, std::slice::from_ref(&test)).await;
+        let mut sent = self.send(state, channel, std::slice::from_ref(&test), &mut Attempts::default()).await;
         if sent.is_ok() && channel.channel_type == ChannelType::PagerDuty {
-            sent = self.send(state, channel, &[Notification { ended: Some(self.clock.wall()), ..test }]).await;
+            let end = Notification { ended: Some(self.clock.wall()), ..test };
+            sent = self.send(state, channel, &[end], &mut Attempts::default()).await;
         }
         let error = sent.as_ref().err().map(|failure| failure.message.clone()).unwrap_or_default();
         self.record(AlertChange::Delivered { name: name.to_owned(), through: 0, error }).await;

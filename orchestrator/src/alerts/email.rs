@@ -1,4 +1,6 @@
 //! Sends notifications over SMTP: `smtps://` speaks TLS at once, and `smtp://` insists on STARTTLS.
+//!
+//! A server refuses a whole message for one recipient. Each recipient then gets a message of their own.
 
 use std::time::Duration;
 
@@ -10,12 +12,30 @@ use percent_encoding::percent_decode_str;
 use url::Url;
 
 use super::text;
+use super::undelivered::{Fault, Undelivered};
 use crate::engine::model::Notification;
 use crate::http_client::Failure;
 
 const SENT_WITHIN: Duration = Duration::from_secs(20);
 const BODY_MAX_BYTES: usize = 1 << 20;
 const RECIPIENTS_MAX: usize = 20;
+/// How often a recipient that is refused for now, as by greylisting, is tried. That takes up to 50 minutes.
+pub const DEFERRALS_MAX: u32 = 30;
+
+/// How far each recipient has got in a channel's queue. A new leader does not know, and repeats what is queued.
+#[derive(Debug, Default)]
+pub struct Mailed {
+    /// The number of the last notification, by the recipient's place in the URL.
+    through: [Option<u64>; RECIPIENTS_MAX],
+    deferrals: u32,
+}
+
+/// A refusal that may concern only one recipient.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Refusal {
+    Permanent,
+    Temporary,
+}
 
 /// What a URL says besides its host and login.
 struct Envelope {
@@ -59,14 +79,69 @@ fn envelope(url: &Url) -> Result<Envelope, String> {
     Ok(Envelope { from: from.ok_or(format!("needs a sender; {FORM}"))?, to, is_plain })
 }
 
-pub async fn send(url: &Url, cluster: &str, batch: &[Notification]) -> Result<(), Failure> {
+pub async fn send(url: &Url, cluster: &str, batch: &[Notification], mailed: &mut Mailed) -> Result<(), Undelivered> {
+    let all = envelope(url).map_err(Undelivered::from)?.to;
+    let (first, last) = (batch.first().map(|it| it.number), batch.last().map(|it| it.number));
+    if all.len() > 1 && mailed.through.iter().all(|through| *through < first) {
+        match send_to(&all, url, cluster, batch).await {
+            Err(failure) if refusal(&failure).is_some() => {}
+            sent => return sent.map_err(Undelivered::from),
+        }
+    }
+    let mut failures = Vec::new();
+    for (at, recipient) in all.iter().enumerate() {
+        let unsent = &batch[batch.partition_point(|it| Some(it.number) <= mailed.through[at])..];
+        if unsent.is_empty() {
+            continue;
+        }
+        match send_to(std::slice::from_ref(recipient), url, cluster, unsent).await {
+            Ok(()) => mailed.through[at] = last,
+            Err(failure) => {
+                failures.push((refusal(&failure), format!("recipient {} of {}: {failure}", at + 1, all.len())))
+            }
+        }
+    }
+    mailed.conclude(&failures, all.len())
+}
+
+impl Mailed {
+    /// A message that nobody has got stays queued.
+    fn conclude(&mut self, failures: &[(Option<Refusal>, String)], recipients: usize) -> Result<(), Undelivered> {
+        let permanent = failures.iter().filter(|(refusal, _)| *refusal == Some(Refusal::Permanent)).count();
+        let failure = Undelivered::from(Vec::from_iter(failures.iter().map(|(_, text)| text.as_str())).join("; "));
+        if failures.len() == recipients {
+            return Err(Undelivered { fault: if permanent > 0 { Fault::Content } else { Fault::Receiver }, ..failure });
+        }
+        let is_final = permanent == failures.len() || self.deferrals >= DEFERRALS_MAX;
+        self.deferrals = if is_final { 0 } else { self.deferrals + 1 };
+        if failures.is_empty() {
+            return Ok(());
+        }
+        let message = format!("sent to all but {}", failure.message);
+        Err(Undelivered { message, is_final, fault: Fault::Recipient, ..failure })
+    }
+}
+
+/// `None` for a failure of the connection or the login.
+fn refusal(failure: &Failure) -> Option<Refusal> {
+    let error = failure.downcast_ref::<lettre::transport::smtp::Error>()?;
+    match error.status().map(u16::from) {
+        Some(421 | 530..=539) => None,
+        Some(500..) => Some(Refusal::Permanent),
+        Some(_) => Some(Refusal::Temporary),
+        // Such as an address that is not ASCII, which not every server takes.
+        None => error.is_client().then_some(Refusal::Permanent),
+    }
+}
+
+async fn send_to(to: &[Mailbox], url: &Url, cluster: &str, batch: &[Notification]) -> Result<(), Failure> {
     type Transport = AsyncSmtpTransport<Tokio1Executor>;
-    let (Envelope { from, to, is_plain }, host) =
+    let (Envelope { from, is_plain, .. }, host) =
         (envelope(url)?, url.host_str().unwrap_or_default().trim_matches(['[', ']']));
     let id =
         format!("<{}.{:x}@{}>", cluster, getrandom::u64().map_err(|error| error.to_string())?, from.email.domain());
     let head = Message::builder().from(from).message_id(Some(id)).subject(format!("[Wherry] {}", text::title(batch)));
-    let head = to.into_iter().fold(head, |head, recipient| head.to(recipient)).header(ContentType::TEXT_PLAIN);
+    let head = to.iter().cloned().fold(head, |head, recipient| head.to(recipient)).header(ContentType::TEXT_PLAIN);
     let message = head.body(text::message(cluster, batch, BODY_MAX_BYTES, text::verbatim))?;
     let mut transport = match url.scheme() {
         "smtps" => Transport::relay(host)?,

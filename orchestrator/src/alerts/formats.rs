@@ -33,7 +33,9 @@ pub fn batch_max(channel_type: ChannelType) -> usize {
     match channel_type {
         ChannelType::PagerDuty => 1,
         ChannelType::Discord | ChannelType::Slack | ChannelType::Ntfy | ChannelType::Telegram => 4,
-        ChannelType::Webhook | ChannelType::Alertmanager | ChannelType::Email | ChannelType::Heartbeat => 50,
+        ChannelType::Webhook | ChannelType::Alertmanager | ChannelType::Heartbeat => 50,
+        // What waits for one recipient must not hide the rest from the others.
+        ChannelType::Email => crate::engine::apply::QUEUE_MAX,
     }
 }
 

@@ -8,13 +8,17 @@
 //! Delivery is at least once, and in order. A channel that is slow or down delays no other, and nothing else.
 //! Without a channel, nothing is evaluated or written.
 
+mod attempts;
 mod delivery;
 mod email;
 mod formats;
 mod receiver;
 #[cfg(test)]
+mod refusal_tests;
+#[cfg(test)]
 mod tests;
 mod text;
+mod undelivered;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

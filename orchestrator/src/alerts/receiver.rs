@@ -2,7 +2,6 @@
 //!
 //! The URL is a secret. No error made here quotes it, or a part of it other than its host.
 
-use std::fmt::Display;
 use std::time::Duration;
 
 use base64::Engine;
@@ -15,8 +14,9 @@ use proto::limits::CHANNEL_URL_MAX_BYTES;
 use proto::states::ChannelType;
 use url::{Position, Url};
 
-use super::email;
+use super::email::{self, Mailed};
 use super::formats::{self, parameter};
+use super::undelivered::{Fault, Undelivered};
 use crate::engine::model::Notification;
 use crate::http_client::{self, Failure};
 
@@ -34,20 +34,6 @@ pub struct Receiver {
 impl std::fmt::Debug for Receiver {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{} at {}", self.channel_type, self.host())
-    }
-}
-
-#[derive(Debug)]
-pub struct Undelivered {
-    pub message: String,
-    pub retry_after: Option<Duration>,
-    /// The receiver refuses this very message, so repeating it would only block the next ones.
-    pub is_final: bool,
-}
-
-impl Undelivered {
-    pub(super) fn from(why: impl Display) -> Undelivered {
-        Undelivered { message: why.to_string(), retry_after: None, is_final: false }
     }
 }
 
@@ -81,9 +67,14 @@ impl Receiver {
         self.url[Position::BeforeHost..Position::AfterPort].to_owned()
     }
 
-    pub(super) async fn send(&self, cluster: &str, batch: &[Notification]) -> Result<(), Undelivered> {
+    pub(super) async fn send(
+        &self,
+        cluster: &str,
+        batch: &[Notification],
+        mailed: &mut Mailed,
+    ) -> Result<(), Undelivered> {
         let sent = match self.channel_type {
-            ChannelType::Email => email::send(&self.url, cluster, batch).await.map_err(Undelivered::from),
+            ChannelType::Email => Box::pin(email::send(&self.url, cluster, batch, mailed)).await,
             _ => self.post(cluster, batch).await.map_err(Undelivered::from).and_then(|answer| judge(&answer)),
         };
         sent.map_err(|failure| Undelivered { message: self.without_secrets(&failure.message), ..failure })
@@ -156,5 +147,11 @@ fn judge(answer: &Response<Bytes>) -> Result<(), Undelivered> {
             .to_owned(),
         retry_after: in_body.or(in_header).and_then(|seconds| Duration::try_from_secs_f64(seconds).ok()),
         is_final: matches!(status, StatusCode::PAYLOAD_TOO_LARGE | StatusCode::UNPROCESSABLE_ENTITY),
+        // A web application firewall answers 403 or 406.
+        fault: if matches!(status.as_u16(), 400 | 403 | 406 | 413 | 422 | 500) {
+            Fault::Content
+        } else {
+            Fault::Receiver
+        },
     })
 }

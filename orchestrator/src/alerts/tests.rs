@@ -10,13 +10,14 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpListener;
 
 use super::formats::batch_max;
-use super::receiver::{Receiver, Undelivered};
+use super::receiver::Receiver;
+use super::undelivered::Undelivered;
 use crate::engine::model::{Alert, Notification};
 
 /// What a container may print: mentions, links, markup, and the end of a code block.
 const HOSTILE: &str = "<!channel> <https://evil.example|click> @everyone ``` **bold** & \"quoted\" \u{e9}\u{1f600}";
 
-fn notification(repeats: usize, ended: Option<u64>) -> Notification {
+pub(super) fn notification(repeats: usize, ended: Option<u64>) -> Notification {
     let alert = Alert {
         kind: AlertKind::CrashLoop,
         severity: Severity::Critical,
@@ -70,7 +71,7 @@ async fn exchange(
         Received { head, body: String::from_utf8(body).expect("no character is cut") }
     };
     let receiver = Receiver::parse(&url, Some(channel_type)).expect("a valid URL");
-    tokio::join!(mock, Box::pin(receiver.send("c1", batch)))
+    tokio::join!(mock, Box::pin(async { receiver.send("c1", batch, &mut Default::default()).await }))
 }
 
 async fn received(channel_type: ChannelType, url: &str, batch: &[Notification]) -> Received {
@@ -199,7 +200,8 @@ async fn a_mail_server_without_starttls_gets_neither_password_nor_message() {
         heard
     };
     let (receiver, batch) = (Receiver::parse(&url, None).expect("a valid URL"), [notification(1, None)]);
-    let (heard, sent) = tokio::join!(mock, Box::pin(receiver.send("c1", &batch)));
+    let (heard, sent) =
+        tokio::join!(mock, Box::pin(async { receiver.send("c1", &batch, &mut Default::default()).await }));
     assert!(sent.expect_err("it must insist").message.contains("STARTTLS"));
     assert!(!heard.contains("AUTH") && !heard.contains("MAIL"), "{heard}");
 }
