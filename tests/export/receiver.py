@@ -148,6 +148,8 @@ class Request(BaseHTTPRequestHandler):
             body = spans_from_json(body)
         elif self.headers.get_content_type() != "application/x-protobuf":
             return 415
+        if options.fail_on and options.fail_on.encode() in body:
+            return 500
         if len(body) > BODY_MAX_BYTES:
             return 413
         with lock, Path(f"{decode.__name__}.jsonl").open("a") as file:
@@ -179,6 +181,7 @@ def main() -> None:
     parser.add_argument("port", type=int)
     parser.add_argument("--token", help="require this bearer token")
     parser.add_argument("--aws", nargs="+", help="require a signature: REGION SERVICE KEY_ID SECRET [TOKEN]")
+    parser.add_argument("--fail-on", metavar="WORD", help="answer 500 to requests that contain this word")
     parser.add_argument("--tls", nargs=2, metavar=("CERTIFICATE", "KEY"))
     parser.parse_args(namespace=options)
     ThreadingTCPServer.allow_reuse_address = True

@@ -2,6 +2,7 @@
 //!
 //! The long form is `WHERRY_LINES=1000000 WHERRY_OUTAGE_SECONDS=600`.
 
+mod collector;
 pub mod receiver;
 mod signature;
 mod site;
