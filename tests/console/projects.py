@@ -18,6 +18,7 @@ PAGES = {
     "/projects/shop/services": "shop",
     "/projects/shop/releases": "shop",
     "/projects/shop/logs": "shop",
+    "/projects/shop/variables": "shop",
     "/projects/shop/services/web": "web",
     "/projects/shop/services/web/releases": "web",
     "/projects/shop/services/web/logs": "web",

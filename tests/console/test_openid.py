@@ -1,5 +1,6 @@
 """Sign-in at an OpenID Connect provider that others have written, over HTTPS with a private CA."""
 
+import re
 import subprocess
 import threading
 from urllib.parse import parse_qs, urlsplit
@@ -37,6 +38,10 @@ def options(cluster, published):
         )
         for name, groups in GROUPS.items()
     ]
+    users += [
+        oidc_provider_mock.User(sub="absent", claims={"email": "ed@example.com"}),
+        oidc_provider_mock.User(sub="false", claims={"email": "ed@example.com", "email_verified": False}),
+    ]
     app = oidc_provider_mock.app(require_client_registration=True, require_nonce=True, user_claims=users)
     server = make_server(SWITCH, 0, app, threaded=True, ssl_context=make_certificates(cluster.home))
     threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -48,6 +53,14 @@ def options(cluster, published):
     yield options
     published.publish()
     server.shutdown()
+
+
+@pytest.fixture
+def publish_with(published, options):
+    """Publishes the console with other groups, until the end of the test."""
+    trusted = f"{options} --issuer-ca-file ca.pem"
+    yield lambda words: published.publish(trusted.replace(ROLES, words))
+    published.publish(trusted)
 
 
 def sign_in(tab, name):
@@ -88,3 +101,23 @@ def test_a_code_from_somebody_elses_attempt_signs_nobody_in(open_tab):
 def test_a_provider_whose_certificate_is_not_trusted_is_refused(cluster, options):
     refused = cluster.attempt(f"console publish {CONSOLE_HOST} {options}")
     assert refused.returncode != 0 and "certificate" in refused.stderr
+
+
+def test_a_group_has_several_roles_and_the_scopes_are_those_chosen(publish_with, open_tab):
+    publish_with("--group ops=deployer:shop --group staff=admin --group ops=viewer:payroll --scopes email")
+    url = Api(ADDRESS).call("Console/BeginSignIn").json()["provider_url"]
+    assert parse_qs(urlsplit(url).query)["scope"] == ["openid email"]
+    tab = open_tab(ADDRESS)
+    sign_in(tab, "olga")
+    expect(tab.page.get_by_text("deployer of shop, viewer of payroll", exact=True)).to_be_visible()
+
+
+def test_an_unverified_address_is_explained_with_options_that_work(publish_with, open_tab):
+    publish_with("--groups-claim email --group ed@example.com=viewer")
+    tab = open_tab(ADDRESS)
+    for name in "false", "absent":
+        sign_in(tab, name)
+        tab.expect_signed_out(f"email_verified is {name}")
+    publish_with(re.search("(--groups-claim .*=)ROLE", tab.main.inner_text())[1] + "viewer")
+    sign_in(tab, "absent")
+    tab.signed_in()

@@ -7,7 +7,7 @@ from playwright.sync_api import expect
 from projects import MOTTO, PAGES, service
 from rest import Api, request, request_id
 
-ACTIONS = re.compile("^(Scale|Restart|Stop|Start|Undo|Drain|Activate|Connect)")
+ACTIONS = re.compile("^(Scale|Restart|Stop|Start|Undo|Drain|Activate|Connect|Run|Back up|Restore|Promote)")
 
 
 def changes_to(project):
@@ -16,18 +16,25 @@ def changes_to(project):
     changes = {
         "Control/ScaleService": {"service": key, "replicas": 1},
         "Control/SteerRollout": {"service": key, "action": "ROLLOUT_ACTION_UNDO"},
+        "Services/Run": {"service": key, "name": "once"},
+        "Projects/PutSecret": {"project": project, "name": "pin", "content": "MTIz"},
+        "Projects/ChangeVariables": {"project": project, "unset": ["TAG"]},
         "Control/UndoProject": {"project": project},
         "Services/ChangeLifecycle": {"project": project, "services": ["web"], "action": "LIFECYCLE_ACTION_STOP"},
     }
     terminal = {"service": key, "command": ["true"], "size": {"columns": 80, "rows": 24}}
     return {call: body | {"request": request_id()} for call, body in changes.items()} | {
-        "Console/OpenTerminal": terminal
+        "Console/OpenTerminal": terminal,
+        "Copies/RunBackup": {"project": project, "detach": True},
     }
 
 
 def for_admins():
     return {
         "Control/DrainNode": {"request": request_id(), "node": "pi-3"},
+        "Copies/PromoteVolume": {"project": "shop", "volume": "data"},
+        "Copies/RestoreBackup": {"project": "payroll", "as_project": "shop"},
+        "Console/RestoreBackups": {"steps": [{"project": "payroll", "as_project": "shop"}]},
         "Control/GetAudit": {},
         "Console/CreateLink": {"name": "eve", "role": "admin"},
         "Console/Publish": {"request": request_id()},
@@ -42,7 +49,7 @@ def assert_refused(api, calls):
 def test_a_viewer_gets_no_buttons_and_no_values_of_variables(published, open_tab):
     vera = open_tab(published.link("vera"))
     for path, heading in PAGES.items():
-        vera.load(path, "Not allowed" if path.endswith(("/terminal", "/audit")) else heading)
+        vera.load(path, "Not allowed" if path.endswith(("/terminal", "/audit", "/variables")) else heading)
         assert vera.page.get_by_role("button", name=ACTIONS).count() == 0, path
         assert vera.role("link", "Terminal").or_(vera.role("link", "Audit")).count() == 0, path
     expect(vera.go("/projects/shop/releases").main).to_contain_text(re.compile(r"MOTTO\s*value hidden"))
@@ -89,3 +96,31 @@ def test_the_api_refuses_them_another_project_by_name(published):
     )
     sam = Api.by_link(published.link("sam --role deployer --project shop"))
     assert_refused(sam, reads | changes_to("payroll") | for_admins())
+
+
+def test_somebody_with_two_roles_changes_one_project_and_views_the_other(cluster, published, open_tab):
+    bob = open_tab(published.link("bob --role viewer:payroll --role deployer:shop")).signed_in()
+    expect(bob.page.get_by_text("viewer of payroll, deployer of shop")).to_be_visible()
+    assert "viewer:payroll, deployer:shop" in cluster.ctl("token list")
+    expect(bob.go("/projects/shop/services/web").role("button", "Scale")).to_be_visible()
+    for path, heading in ("", "payroll"), ("/services/web", "web"), ("/variables", "Not allowed"):
+        bob.load(f"/projects/payroll{path}", heading)
+        assert bob.page.get_by_role("button", name=ACTIONS).or_(bob.role("link", "Terminal")).count() == 0, path
+    expect(bob.go("/jobs").role("button", "Run")).to_have_count(1)
+    assert_refused(bob.api(), changes_to("payroll") | for_admins())
+
+
+def test_the_lists_of_somebody_with_two_roles_have_no_third_project(cluster, published):
+    def expect_split(call, body, seen, unseen):
+        until(f"{call} has both", lambda: all(name in admin.call(call, body).text for name in (seen, unseen)))
+        text = str(bob.call(call, body).json())
+        assert seen in text and unseen not in text, call
+
+    admin = Api.by_link(published.link("root --role admin"))
+    bob = Api.by_link(published.link("bob --role deployer:staging --role viewer:shop"))
+    request("http://payroll.test/healthz")
+    for call, body in ("History/ListVolumes", {}), ("Services/GetGateway", {}), ("History/GetUsage", {"traffic": True}):
+        expect_split(call, body, "shop", "payroll")
+    staging, bank = ({"name": name, "services": {"app": service("exit 1")}} for name in ("staging", "bank"))
+    with cluster.running(staging, "--no-wait"), cluster.running(bank, "--no-wait"):
+        expect_split("Alerts/GetAlerts", {}, "staging", "bank")

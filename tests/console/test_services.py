@@ -145,3 +145,10 @@ def test_requests_and_errors_at_every_gateway_are_counted(ada):
     ada.go("/projects/shop/services/web")
     for title in "CPU", "Memory", "Requests", "Errors":
         expect(ada.page.get_by_role("img", name=f"{title} in the last")).to_be_visible()
+
+
+def test_a_job_is_run_on_request(ada, cluster):
+    ada.go("/projects/payroll/services/report").role("button", "Run").click()
+    ada.confirm("Run", "ctl run --detach payroll/report")
+    expect(ada.role("table", "Runs")).to_contain_text("succeeded")
+    assert cluster.items("get audit", who="operator/ada", call="Run")

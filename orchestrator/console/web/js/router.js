@@ -17,6 +17,7 @@ const ROUTES = [
   [`${PROJECT}/services`, "Control/GetSnapshot", () => import("./views/services.js")],
   [`${PROJECT}/releases`, "Console/GetReleases", () => import("./views/releases.js")],
   [`${PROJECT}/logs`, "Control/Logs", () => import("./views/logs.js")],
+  [`${PROJECT}/variables`, "Projects/GetSettings", () => import("./views/variables.js")],
   [SERVICE, "Control/GetSnapshot", () => import("./views/service.js")],
   [`${SERVICE}/releases`, "Console/GetReleases", () => import("./views/releases.js")],
   [`${SERVICE}/logs`, "Control/Logs", () => import("./views/logs.js")],
@@ -88,6 +89,8 @@ async function load(path) {
     const [project, service, host] = [names.project, names.service, names.host].map((name) =>
       decodeURIComponent(name ?? ""),
     );
+    // A project that the caller does not see at all is "not found".
+    if (project && may("Control/GetSnapshot", project) && !may(needs, project)) return () => notAllowed;
     const { open } = await loadModule();
     return (signal) => open({ project, service, host, signal });
   } catch (error) {

@@ -5,7 +5,7 @@ import { h } from "./core/dom.js";
 import { count, timeOfDay } from "./core/format.js";
 import { cluster, isOutage } from "./data/cluster.js";
 import { problemsOf, withHiddenFailures } from "./data/problems.js";
-import { signOut } from "./data/session.js";
+import { rolesOf, signOut } from "./data/session.js";
 import { toneOf } from "./data/states.js";
 import { current, mayOpen } from "./router.js";
 import { icon } from "./ui/icons.js";
@@ -96,7 +96,7 @@ function sidebar(caller, problems) {
     navigation(problems),
     h(
       "div.caller",
-      h("div", h("strong", caller.who), h("small", caller.role, caller.project && ` of ${caller.project}`)),
+      h("div", h("strong", caller.who), h("small", rolesInWords(caller))),
       h("button.button.quiet", { onclick: signOut, "aria-label": "Sign out", title: "Sign out" }, icon("leave")),
     ),
   );
@@ -136,3 +136,9 @@ function outageBanner() {
     h("div.outage", { role: "alert", class: tone }, icon(tone), h("p", h("strong", warning), age, " Trying again…"))
   );
 }
+
+/** @param {Api.GetCallerResponse} caller */
+const rolesInWords = (caller) =>
+  rolesOf(caller)
+    .map(({ role, project }) => (project ? `${role} of ${project}` : role))
+    .join(", ");

@@ -16,6 +16,10 @@ const RESEND_AFTER_MS = 1000;
 const client = String(crypto.getRandomValues(new BigUint64Array(1))[0]);
 let sequence = 0;
 
+/** @param {string} line */
+export const sameInTerminal = (line) =>
+  line && h("div", h("small", "The same from a terminal, in this cluster's context"), command(line));
+
 /**
  * @typedef {object} Change
  * @property {string} title
@@ -83,7 +87,7 @@ export function confirmChange(change) {
       "form",
       { onsubmit: submit },
       h("fieldset", { disabled: request !== undefined }, change.body()),
-      line && h("div", h("small", "The same from a terminal, in this cluster's context"), command(line)),
+      sameInTerminal(line),
       problem && notice(problem, isInDoubt ? "warn" : "bad", "alert"),
       problem && isInDoubt && h("small", "It is safe to send it again from here: it happens at most once."),
       h(

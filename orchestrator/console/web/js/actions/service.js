@@ -7,6 +7,7 @@ import { may } from "../data/session.js";
 import { button } from "../ui/controls.js";
 import { prose } from "../ui/text.js";
 import { confirmChange } from "./confirm.js";
+import { jobAction } from "./job.js";
 import { undoService } from "./undo.js";
 
 const REPLICAS_MAX = 10_000;
@@ -45,12 +46,16 @@ export function serviceActions(service) {
   const isStopped = state === "stopped" || state === "stopping";
   const toggle = isStopped ? "Start" : "Stop";
   return [
-    may("Control/ScaleService") && !job && !service.global && button("Scale", () => scale(service), "scale"),
-    may("Services/ChangeLifecycle") && [
+    jobAction(service),
+    may("Control/ScaleService", key.project) &&
+      !job &&
+      !service.global &&
+      button("Scale", () => scale(service), "scale"),
+    may("Services/ChangeLifecycle", key.project) && [
       !job && !isStopped && button("Restart", () => changeLifecycle(key, "Restart"), "restart"),
       button(toggle, () => changeLifecycle(key, toggle), isStopped ? "start" : "stop"),
     ],
-    may("Control/SteerRollout") && button("Undo", () => undoService(key), "undo"),
+    may("Control/SteerRollout", key.project) && button("Undo", () => undoService(key), "undo"),
   ];
 }
 

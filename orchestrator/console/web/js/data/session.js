@@ -8,6 +8,8 @@ import { forgetToken, keepToken, token } from "./token.js";
 
 const ATTEMPT_KEY = "wherry-sign-in";
 const RETRY_MS = 2000;
+const SCOPES_ADVICE =
+  ". An admin can publish the console again with other scopes, such as `--scopes openid,profile,email`.";
 
 export const session = {
   /** @type {Api.GetCallerResponse | undefined} */
@@ -20,8 +22,22 @@ export const session = {
   obstacle: "",
 };
 
-/** @param {Call} name */
-export const may = (name) => session.caller?.calls.includes(name) ?? false;
+/**
+ * An older server lists no roles, because a caller has only one.
+ * @param {Api.GetCallerResponse} caller
+ * @returns {Api.CallerRole[]}
+ */
+export const rolesOf = (caller) => (caller.roles?.length ? caller.roles : [caller]);
+
+/**
+ * Whether the caller may make a call: in a project, in all of them if that is empty, or in any if it is left out.
+ * @param {Call} name
+ * @param {string} [project]
+ */
+export function may(name, project) {
+  const roles = session.caller ? rolesOf(session.caller) : [];
+  return roles.some((role) => role.calls.includes(name) && ["", project ?? role.project].includes(role.project));
+}
 
 /**
  * Finds out who is signed in, or else how to sign in. It keeps trying.
@@ -94,7 +110,8 @@ export async function returnFromProvider() {
   sessionStorage.removeItem(ATTEMPT_KEY);
   history.replaceState(null, "", location.pathname + (attempt?.view || "#/"));
   if (attempt && answer.has("error")) {
-    fail(`the provider answered "${answer.get("error_description") ?? answer.get("error")}"`);
+    const advice = answer.get("error") === "invalid_scope" ? SCOPES_ADVICE : "";
+    fail(`the provider answered "${answer.get("error_description") ?? answer.get("error")}"${advice}`);
   } else if (attempt?.state === answer.get("state")) {
     await signIn(answer.get("code") ?? "", attempt.verifier);
   } else {

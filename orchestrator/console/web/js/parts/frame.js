@@ -1,5 +1,6 @@
 // The heading and the tabs that all pages of a project, or of a service, have in common.
 
+import { projectDataActions } from "../actions/data.js";
 import { serviceActions } from "../actions/service.js";
 import { undoProject } from "../actions/undo.js";
 import { currentPath, projectAddress, serviceAddress } from "../core/address.js";
@@ -37,12 +38,16 @@ export function projectFrame(snapshot, page, content) {
         age(project.applied_at_unix_ms),
         project.source && ` · ${project.mixed_sources ? "in part " : ""}${project.source.summary}`,
       ],
-      actions: may("Control/UndoProject") && button("Undo", () => undoProject(name), "undo"),
+      actions: [
+        projectDataActions(snapshot, name),
+        may("Control/UndoProject", name) && button("Undo", () => undoProject(name), "undo"),
+      ],
     }),
     tabs("Project", projectAddress(name), {
       Services: true,
       Releases: may("Console/GetReleases"),
       Logs: may("Control/Logs"),
+      Variables: may("Projects/GetSettings", name),
     }),
     content(),
   ];
@@ -66,7 +71,7 @@ export function serviceFrame(snapshot, page, content) {
     tabs("Service", serviceAddress(key), {
       Releases: may("Console/GetReleases") && !service.one_off,
       Logs: may("Control/Logs") && !job,
-      Terminal: may("Console/OpenTerminal") && !job,
+      Terminal: may("Console/OpenTerminal", key.project) && !job,
     }),
     content(service),
   ];

@@ -35,7 +35,7 @@ export function rolloutCard({ key, rollout }) {
     ? ` back to release ${rollout.restored_release}`
     : ` to release ${rollout.release}`;
   const verb = rollout.state === "paused" ? "Resume" : "Pause";
-  const canSteer = may("Control/SteerRollout") && ["running", "paused"].includes(rollout.state);
+  const canSteer = may("Control/SteerRollout", key.project) && ["running", "paused"].includes(rollout.state);
   const causes = slots
     .filter(({ cause }) => cause && !rollout.cause.includes(cause))
     .map(({ slot, cause }) => `Slot ${slot}: ${cause}`);

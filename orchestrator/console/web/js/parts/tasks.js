@@ -65,7 +65,7 @@ function shortcuts(task) {
   return h(
     "div.shortcuts",
     may("Control/Logs") && shortcut("Logs", "event"),
-    may("Console/OpenTerminal") && isRunning && shortcut("Terminal", "terminal"),
+    may("Console/OpenTerminal", task.service.project) && isRunning && shortcut("Terminal", "terminal"),
   );
 }
 

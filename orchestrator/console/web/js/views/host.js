@@ -6,7 +6,7 @@ import { bytes, count, ctl } from "../core/format.js";
 import { watchTasks } from "../data/cluster.js";
 import { problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
-import { session } from "../data/session.js";
+import { may } from "../data/session.js";
 import { findNode, uniqueName } from "../data/states.js";
 import { problemList, whyCard } from "../parts/problems.js";
 import { TASKS_MAX, taskSection } from "../parts/tasks.js";
@@ -44,8 +44,8 @@ export function open({ host, signal }) {
 function watch(info, signal) {
   const { id } = info;
   watchTasks({ node: id, limit: TASKS_MAX }, signal);
-  // A host runs tasks of all projects, so a caller who is held to one may not ask about it.
-  if (session.caller?.project) return { id };
+  // A host runs tasks of all projects, so a caller who is held to some may not ask about it.
+  if (!may("Control/Why", "")) return { id };
   return { id, why: query("Control/Why", { node: id }, signal), usage: hostUsage(info, signal) };
 }
 

@@ -1,5 +1,6 @@
 // The jobs of all projects, and their recent runs.
 
+import { jobAction } from "../actions/job.js";
 import { fullName } from "../core/format.js";
 import { lastRun, runState, runTable, scheduleOf } from "../parts/runs.js";
 import { searched, searchField } from "../ui/controls.js";
@@ -27,6 +28,7 @@ export function open() {
           "Next run": (service) =>
             service.state === "running" ? age(service.job?.next_unix_ms) : state(service.state),
           Schedule: ({ job }) => scheduleOf(job),
+          ...(jobs.some(jobAction) && { Action: jobAction }),
         },
         wide: ["Schedule"],
         none: empty("No jobs yet", "Define one under `jobs:` in a Compose file, with its schedule under `triggers:`."),

@@ -1,14 +1,15 @@
 // The volumes on all hosts, with their sizes and the age of their last standby copy and backup.
 
+import { volumeActions } from "../actions/data.js";
 import { h } from "../core/dom.js";
 import { bytes } from "../core/format.js";
 import { query } from "../data/query.js";
 import { findNode, worstFirst } from "../data/states.js";
 import { searched, searchField } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
-import { empty, gaps, heading, lines } from "../ui/layout.js";
+import { empty, gaps, heading, lines, notice } from "../ui/layout.js";
 import { table } from "../ui/table.js";
-import { age, aside, hostLink, prose, serviceLink, state } from "../ui/text.js";
+import { age, aside, hostLink, serviceLink, state } from "../ui/text.js";
 
 /** Measuring walks through all files, so it is done rarely. */
 const MEASURE_EVERY_MS = 5 * 60_000;
@@ -31,8 +32,10 @@ export function open({ signal }) {
     const volumes = [...snapshot.volumes, ...listed.filter((volume) => volume.state === "unmanaged")].map((volume) => ({
       ...volume,
       size: sizes.get(keyOf(volume)),
-      state: findNode(snapshot, volume.node)?.state === "down" ? "host-down" : volume.state,
+      state:
+        volume.state !== "abandoned" && findNode(snapshot, volume.node)?.state === "down" ? "host-down" : volume.state,
     }));
+    const shown = worstFirst(searched(volumes, (volume) => [nameOf(volume), volume.state, ...volume.services]));
     return [
       heading("Volumes", {
         summary: "Where your data is, and how old its copies are.",
@@ -40,7 +43,7 @@ export function open({ signal }) {
       }),
       table({
         name: "Volumes",
-        rows: worstFirst(searched(volumes, (volume) => [nameOf(volume), volume.state, ...volume.services])),
+        rows: shown,
         key: keyOf,
         columns: {
           Volume: (volume) => [nameOf(volume), aside(volume.path)],
@@ -51,12 +54,11 @@ export function open({ signal }) {
           "Standby copy": ({ standby }) => lastCopy(standby),
           Backup: ({ backup }) => lastCopy(backup),
           "Restore last worked": ({ restore_test: test }) => lastCopy(test && { ...test, place: "" }),
-          Problem: ({ standby, backup, restore_test: test }) =>
-            lines([standby, backup, test].flatMap((copy) => (copy?.problem ? [prose(copy.problem)] : []))),
+          ...(volumes.some(volumeActions) && { Actions: volumeActions }),
         },
-        wide: ["Problem"],
         none: empty("No volumes yet", "A volume appears here when a service first mounts it."),
       }),
+      shown.map(problemsOfCopies),
       gaps(measured.error ? [`Sizes could not be measured: ${measured.error}`] : measured.value?.problems),
     ];
   };
@@ -80,3 +82,12 @@ function lastCopy(copy) {
     copy.place && aside(`on ${copy.place}${copy.outdated ? ", outdated" : ""}`),
   ];
 }
+
+/**
+ * They stand below the table, because another column would push the buttons out of sight.
+ * @param {Api.Volume} volume
+ */
+const problemsOfCopies = (volume) =>
+  [volume.standby, volume.backup, volume.restore_test].map(
+    (copy) => copy?.problem && notice(`${nameOf(volume)}: ${copy.problem}`),
+  );

@@ -1,0 +1,83 @@
+// A project's stored variables and secrets. The server never sends a sealed value.
+
+import { removeSecret, removeVariable, setSecret, setVariable } from "../actions/variables.js";
+import { h } from "../core/dom.js";
+import { shorten } from "../core/format.js";
+import { query } from "../data/query.js";
+import { projectFrame } from "../parts/frame.js";
+import { button } from "../ui/controls.js";
+import { empty, loaded, section } from "../ui/layout.js";
+import { table } from "../ui/table.js";
+import { age, aside } from "../ui/text.js";
+
+const VALUE_LENGTH_MAX = 200;
+
+/** @param {Page} page @returns {View} */
+export function open(page) {
+  const { project, signal } = page;
+  const answer = query("Projects/GetSettings", { project }, signal);
+  return (snapshot) =>
+    projectFrame(snapshot, page, () =>
+      loaded(answer, ({ settings }) => {
+        const own = settings.find((one) => one.project === project);
+        return [variables(project, own?.variables ?? {}), secrets(project, own?.secrets ?? {})];
+      }),
+    );
+}
+
+/** @param {string} project @param {Record<string, Api.StoredVariable>} stored */
+function variables(project, stored) {
+  const list = table({
+    name: "Variables",
+    rows: Object.entries(stored),
+    key: ([name]) => name,
+    columns: {
+      Name: ([name, { env_files: files }]) => [name, files.length > 0 && aside(`for ${files.join(", ")}`)],
+      Changed: ([, variable]) => age(variable.changed_at_unix_ms),
+      Value: ([, { sealed, digest, value }]) =>
+        sealed ? h("span.muted", digest ? "sealed" : "lost") : shorten(value, VALUE_LENGTH_MAX),
+      Actions: ([name]) =>
+        h(
+          "div.actions",
+          button("Change", () => setVariable(project, stored, name)),
+          button("Remove", () => removeVariable(project, name, Object.keys(stored).length === 1)),
+        ),
+    },
+    wide: ["Value"],
+    none: empty(
+      "No stored variables",
+      "They take the place of a `.env` file. `ctl env import FILE` stores a whole file.",
+    ),
+  });
+  return section(
+    "Variables",
+    list,
+    button("Set variable", () => setVariable(project, stored)),
+  );
+}
+
+/** @param {string} project @param {Record<string, Api.StoredSecret>} stored */
+function secrets(project, stored) {
+  const list = table({
+    name: "Secrets",
+    rows: Object.entries(stored),
+    key: ([name]) => name,
+    columns: {
+      Name: ([name]) => name,
+      Created: ([, secret]) => age(secret.created_at_unix_ms),
+      Actions: ([name]) =>
+        h(
+          "div.actions",
+          button("Replace", () => setSecret(project, name)),
+          button("Remove", () => removeSecret(project, name)),
+        ),
+    },
+    none: empty("No stored secrets", "A Compose file uses one as a secret with `external: true`."),
+    pageFilter: "secrets",
+  });
+  return section(
+    "Secrets",
+    list,
+    button("Create secret", () => setSecret(project)),
+  );
+}
