@@ -76,7 +76,9 @@ export class LogPane {
         drawn: (element) => this.#scroll(element),
       },
       start > 0 && button("Show earlier lines", () => this.#turn(size)),
-      shown.length > 0 ? shown.flatMap((line, index) => [...this.#day(line, shown[index - 1]), this.#row(line, pattern)]) : none,
+      shown.length > 0
+        ? shown.flatMap((line, index) => [...this.#day(line, shown[index - 1]), this.#row(line, pattern)])
+        : none,
       this.#later > 0 && button("Show later lines", () => this.#turn(-WINDOW_LINES)),
     );
   }
