@@ -144,6 +144,10 @@ pub struct WhyArgs {
     /// first, as in `node alpha`. Pass two services to check whether the first can reach the second
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
+    /// Also show what went wrong in a service or project since a time (2026-01-31T12:00:00Z) or in a recent period
+    /// (12h): its alerts, and the paths and log lines of failing requests
+    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
+    pub since: Option<u64>,
     #[command(flatten)]
     pub scope: InProject,
     #[command(flatten)]
@@ -332,6 +336,7 @@ const WHY_HELP: &str = "\
 EXAMPLES
   ctl why web                  explain the state of the web service
   ctl why shop/web.2           explain the state of web's second replica
+  ctl why web --since 12h      show what went wrong last night
   ctl why web db               explain whether web can reach db
   ctl why shop                 show the problems of each service in a project
   ctl why node alpha           show a node's state, capacity and tasks";

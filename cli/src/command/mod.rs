@@ -24,6 +24,7 @@ pub mod exec;
 pub mod export;
 pub mod gateway;
 pub mod get;
+mod incidents;
 pub mod lifecycle;
 pub mod logs;
 mod neighbours;

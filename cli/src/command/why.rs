@@ -6,6 +6,7 @@ use proto::hint::CommandLine;
 use proto::{command, v1};
 
 use super::get::routes;
+use super::incidents::Past;
 use crate::args::{WhyArgs, WhyKind};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -33,8 +34,11 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
                 || name.contains("://")
                 || (kind.is_none() && found.is_err() && routes::is_route(name)) =>
         {
+            if args.since.is_some() {
+                return Err(has_no_past());
+            }
             let why = Box::pin(routes::why(&client, scope.asked.as_deref(), name)).await?;
-            return print(session, args, name, why).map(|()| Exit::Done);
+            return print(session, args, name, why, None).map(|()| Exit::Done);
         }
         found => found?,
     };
@@ -47,10 +51,14 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         title = format!("{caller} -> {title}");
         request.reaches = request.service.replace(caller.key);
     }
+    let past = match args.since {
+        Some(since) => Some(Box::pin(Past::read(session, &client, &with_past(&request)?, since)).await?),
+        None => None,
+    };
     let why = client.why(request).await?;
     let of_failure = log_of_failed_release(&object, &snapshot, &why.cause);
-    print(session, args, &title, why)?;
-    if args.output.format.is_some() {
+    print(session, args, &title, why, past)?;
+    if args.output.format.is_some() || args.since.is_some() {
         return Ok(Exit::Done);
     }
     let ctl = session.ctl();
@@ -65,11 +73,36 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     Ok(Exit::Done)
 }
 
-fn print(session: &mut Session, args: &WhyArgs, title: &str, why: v1::WhyResponse) -> Result<(), Failure> {
-    let Some(format) = args.output.format else { return show(session, title, &why) };
+/// The service, or the project with an empty service, whose past `--since` shows.
+fn with_past(request: &v1::WhyRequest) -> Result<v1::ServiceKey, Failure> {
+    if request.reaches.is_some() || !request.node.is_empty() {
+        return Err(has_no_past());
+    }
+    Ok(request.service.clone().unwrap_or(v1::ServiceKey { project: request.project.clone(), service: String::new() }))
+}
+
+fn has_no_past() -> Failure {
+    Failure::usage("--since works only for a service or a project")
+        .hint("for anything else, see `ctl events --since 12h`")
+}
+
+fn print(
+    session: &mut Session,
+    args: &WhyArgs,
+    title: &str,
+    why: v1::WhyResponse,
+    past: Option<Past>,
+) -> Result<(), Failure> {
+    let Some(format) = args.output.format else {
+        show(session, title, &why)?;
+        return past.map_or(Ok(()), |past| past.show(session));
+    };
     let v1::WhyResponse { now, cause, next, detail } = why;
-    let why =
+    let mut why =
         serde_json::json!({"kind": "Why", "name": title, "now": now, "cause": cause, "next": next, "detail": detail});
+    if let Some(past) = past {
+        why["past"] = serde_json::json!(past);
+    }
     Ok(session.terminal.print(&format.render(&why))?)
 }
 

@@ -1,0 +1,228 @@
+//! The part of `ctl why --since` about the past: the alerts that were sent, and each incident with the failing paths
+//! and the log lines of its first minute. Called by `why`.
+
+use proto::{command, v1};
+use proto_pattern::Pattern;
+use serde::Serialize;
+
+use crate::client::logs::Logs;
+use crate::client::{CallError, Client};
+use crate::exit::Failure;
+use crate::name::full;
+use crate::output::paths::{self, PathRow};
+use crate::output::style::{BOLD, DIM, paint};
+use crate::output::table::{cut, one_line};
+use crate::session::Session;
+use crate::time::{age, rfc3339};
+
+/// Each costs a search on the nodes. Later ones are listed with the command that shows them.
+const INCIDENTS_IN_FULL: usize = 3;
+const ALERTS_SHOWN: usize = 20;
+const PATHS_SHOWN: usize = 10;
+const LINES_SHOWN: usize = 15;
+const LINE_COLUMNS: usize = 400;
+/// The first minute begins this long before the first failures were reported, since their cause precedes them.
+const LEAD_MS: u64 = 15_000;
+const MINUTE_MS: u64 = 60_000;
+/// The console has the same.
+const ERROR_WORDS: &str = "(?i)error|exception|fatal|panic|fail|critical";
+
+#[derive(Debug, Default, Serialize)]
+pub struct Past {
+    alerts: Vec<Entry>,
+    incidents: Vec<Incident>,
+    /// Those of the whole period, if it had no incident.
+    paths: Vec<PathRow>,
+    /// What could not be read, and why.
+    missing: Vec<String>,
+}
+
+/// An alert or a log line.
+#[derive(Debug, Serialize)]
+struct Entry {
+    at: String,
+    name: String,
+    message: String,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct Incident {
+    name: String,
+    began: String,
+    ended: Option<String>,
+    release: Option<u64>,
+    cause: String,
+    paths: Vec<PathRow>,
+    log: Vec<Entry>,
+    /// It shows more.
+    command: String,
+    #[serde(skip)]
+    lasted_ms: Option<u64>,
+    #[serde(skip)]
+    log_title: &'static str,
+}
+
+fn time(unix_ms: u64) -> String {
+    rfc3339(unix_ms).unwrap_or_default()
+}
+
+impl Past {
+    /// An empty `of.service` means the whole project.
+    pub async fn read(
+        session: &mut Session,
+        client: &Client,
+        of: &v1::ServiceKey,
+        since: u64,
+    ) -> Result<Past, Failure> {
+        let request =
+            v1::GetAlertsRequest { project: of.project.clone(), incidents_since_unix_ms: Some(since), release: None };
+        let too_old =
+            || Failure::refused("this cluster is too old for --since").hint("upgrade it with `ctl cluster upgrade`");
+        let all = client.alerts(request).await?.incidents.ok_or_else(too_old)?.items;
+        let mut past = Past { alerts: sent_alerts(client, of, since).await?, ..Past::default() };
+        for found in all.into_iter().filter(|one| of.service.is_empty() || one.service.as_ref() == Some(of)) {
+            let (key, began, ctl) = (found.service.clone().unwrap_or_default(), found.began_unix_ms, session.ctl());
+            let mut incident = Incident::new(found);
+            if past.incidents.len() < INCIDENTS_IN_FULL {
+                let minute = [began.saturating_sub(LEAD_MS), began + MINUTE_MS - LEAD_MS];
+                incident.paths = past.failing_paths(client, &key, minute).await;
+                (incident.log_title, incident.log) = past.excerpt(client, &key, minute).await;
+                let [from, to] = minute.map(time);
+                incident.command = command!("{} logs {} --since {} --until {}", ctl, incident.name, from, to).into();
+            }
+            past.incidents.push(incident);
+        }
+        if past.incidents.is_empty() {
+            past.paths = past.failing_paths(client, of, [since, 0]).await;
+        }
+        past.missing.sort();
+        past.missing.dedup();
+        Ok(past)
+    }
+
+    async fn failing_paths(&mut self, client: &Client, of: &v1::ServiceKey, period: [u64; 2]) -> Vec<PathRow> {
+        let (v1::ServiceKey { project, service }, [since_unix_ms, until_unix_ms]) = (of.clone(), period);
+        let request =
+            v1::GetUsageRequest { project, service, paths: true, since_unix_ms, until_unix_ms, ..Default::default() };
+        let usage =
+            client.usage(request).await.inspect_err(|why| self.missing.push(why.to_string())).unwrap_or_default();
+        self.missing.extend(usage.problems);
+        let has_errors = |row: &v1::PathTraffic| row.counts.as_ref().is_some_and(|counts| counts.errors > 0);
+        usage
+            .paths
+            .unwrap_or_default()
+            .rows
+            .into_iter()
+            .filter(has_errors)
+            .take(PATHS_SHOWN)
+            .map(PathRow::new)
+            .collect()
+    }
+
+    /// The first lines that look like errors, or else the first of all, with a title that says which.
+    async fn excerpt(&mut self, client: &Client, of: &v1::ServiceKey, period: [u64; 2]) -> (&'static str, Vec<Entry>) {
+        let searches = [
+            ("the first log lines of that minute that look like errors:", ERROR_WORDS),
+            ("the first log lines of that minute:", ""),
+        ];
+        for (title, pattern) in searches {
+            match Box::pin(self.first_lines(client, of, period, pattern)).await {
+                Ok(lines) if lines.is_empty() => {}
+                Ok(lines) => return (title, lines),
+                Err(why) => {
+                    self.missing.push(why.to_string());
+                    return ("the log could not be read", Vec::new());
+                }
+            }
+        }
+        ("no log lines of that minute were found", Vec::new())
+    }
+
+    async fn first_lines(
+        &mut self,
+        client: &Client,
+        of: &v1::ServiceKey,
+        [since, until]: [u64; 2],
+        pattern: &str,
+    ) -> Result<Vec<Entry>, CallError> {
+        let target = v1::LogTarget { project: of.project.clone(), service: of.service.clone(), slot: None };
+        let query = v1::LogQuery { since_unix_ms: Some(since), batched: true, ..Default::default() };
+        let search = v1::LogSearch { until_unix_ms: Some(until), pattern: pattern.to_owned() };
+        let (mut logs, mut found) = (Logs::new(client.clone(), vec![target], query).searching(search), Vec::new());
+        // An older node sends all its lines.
+        let pattern = Pattern::new(pattern);
+        while found.len() < LINES_SHOWN
+            && let Some(batches) = logs.next().await?
+        {
+            for batch in &batches {
+                self.missing.extend(Some(batch.problem.clone()).filter(|problem| !problem.is_empty()));
+                let in_time = batch.lines().filter(|line| line.at_unix_ns / 1_000_000 <= until);
+                let wanted = in_time.filter(|line| pattern.as_ref().is_none_or(|pattern| pattern.matches(line.bytes)));
+                found.extend(wanted.take(LINES_SHOWN - found.len()).map(|line| Entry {
+                    at: time(line.at_unix_ns / 1_000_000),
+                    name: batch.source.clone(),
+                    message: cut(&one_line(&String::from_utf8_lossy(line.bytes)), LINE_COLUMNS),
+                }));
+            }
+        }
+        Ok(found)
+    }
+
+    pub fn show(&self, session: &mut Session) -> Result<(), Failure> {
+        let mut lines = Vec::new();
+        if !self.alerts.is_empty() {
+            lines.extend([String::new(), paint(BOLD, "alerts that were sent")]);
+            let earlier = self.alerts.len().saturating_sub(ALERTS_SHOWN);
+            lines.extend((earlier > 0).then(|| format!("  {earlier} earlier ones; see `ctl events`")));
+            lines.extend(
+                self.alerts[earlier..].iter().map(|alert| format!("  {}  {}", alert.at, one_line(&alert.message))),
+            );
+        }
+        lines.extend(self.incidents.iter().flat_map(Incident::lines));
+        if self.incidents.is_empty() {
+            let but = if self.paths.is_empty() { "" } else { ", but some requests failed:" };
+            lines.extend([String::new(), format!("no incident was recorded in this period{but}")]);
+            lines.extend(path_lines(&self.paths));
+        }
+        session.terminal.line(&lines.join("\n"))?;
+        session.terminal.notes(self.missing.iter().map(|why| one_line(why)));
+        Ok(())
+    }
+}
+
+impl Incident {
+    fn new(found: v1::Incident) -> Incident {
+        Incident {
+            name: found.service.as_ref().map(full).unwrap_or_default(),
+            began: time(found.began_unix_ms),
+            ended: rfc3339(found.ended_unix_ms),
+            lasted_ms: found.ended_unix_ms.checked_sub(found.began_unix_ms),
+            release: Some(found.release).filter(|release| *release > 0),
+            cause: found.cause,
+            command: found.command,
+            ..Incident::default()
+        }
+    }
+
+    fn lines(&self) -> Vec<String> {
+        let when = self.lasted_ms.map_or("are failing".to_owned(), |ms| format!("failed for {}", age(ms)));
+        let title = paint(BOLD, &format!("requests to {} {when}", self.name));
+        let mut lines = vec![String::new(), title, format!("  {}", one_line(&self.cause))];
+        lines.extend(path_lines(&self.paths));
+        lines.extend((!self.log_title.is_empty()).then(|| format!("\n  {}", paint(DIM, self.log_title))));
+        lines.extend(self.log.iter().map(|line| format!("  {} {} | {}", line.at, line.name, line.message)));
+        lines.push(format!("  {} {}", paint(DIM, "more:"), self.command));
+        lines
+    }
+}
+
+fn path_lines(rows: &[PathRow]) -> Option<String> {
+    (!rows.is_empty()).then(|| format!("\n  {}", paths::table(rows).render(None).trim_end().replace('\n', "\n  ")))
+}
+
+async fn sent_alerts(client: &Client, of: &v1::ServiceKey, since: u64) -> Result<Vec<Entry>, CallError> {
+    let events = client.snapshot(&of.project, proto::limits::EVENTS_KEPT as u32).await?.events;
+    let is_own = |subject: &str| of.service.is_empty() || subject == of.project || subject == full(of);
+    let sent = events.into_iter().filter(|e| e.kind == "alert-fired" && e.at_unix_ms >= since && is_own(&e.subject));
+    Ok(sent.map(|event| Entry { at: time(event.at_unix_ms), name: event.subject, message: event.message }).collect())
+}
