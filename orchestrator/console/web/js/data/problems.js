@@ -22,6 +22,9 @@ import { findNode, isSettled, servicesOf, uniqueName, worstFirst } from "./state
 /** The alerts that a service can have while its state is `running`. */
 export const HIDDEN_FAILURES = ["crash-loop", "out-of-memory", "port-closed"];
 
+/** How long the overview lists an incident that has ended. */
+export const RECENT_MS = 86_400_000;
+
 /** @type {Query<Api.GetAlertsResponse>} */
 export let alerts;
 /** @type {Query<Api.GetGatewayResponse>} */
@@ -29,7 +32,7 @@ export let gateway;
 
 /** @param {AbortSignal} signal */
 export function watchProblems(signal) {
-  alerts = query("Alerts/GetAlerts", {}, signal);
+  alerts = query("Alerts/GetAlerts", { incidents_since_unix_ms: String(Date.now() - RECENT_MS) }, signal);
   gateway = query("Services/GetGateway", {}, signal);
 }
 

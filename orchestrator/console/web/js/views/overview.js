@@ -1,9 +1,10 @@
 // The first page: whether all is well, and if not, why. Below that are projects, hosts and recent releases.
 
+import { serviceAddress, withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
-import { count } from "../core/format.js";
-import { cluster, isOutage } from "../data/cluster.js";
-import { alerts, gateway, problemsOf } from "../data/problems.js";
+import { count, fullName } from "../core/format.js";
+import { cluster, isOutage, now } from "../data/cluster.js";
+import { alerts, gateway, problemsOf, RECENT_MS } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { isSettled, nodesByName, servicesOf, toneOf, worstFirst } from "../data/states.js";
 import { hostMeters } from "../parts/meters.js";
@@ -12,11 +13,12 @@ import { noProjects, projectCard, readiness } from "../parts/projects.js";
 import { recentReleases } from "../parts/releases.js";
 import { icon } from "../ui/icons.js";
 import { empty, loaded, notice, section } from "../ui/layout.js";
-import { hostLink, link, state } from "../ui/text.js";
+import { age, aside, hostLink, link, state } from "../ui/text.js";
 
 const PROJECTS_MAX = 9;
 const HOSTS_MAX = 6;
 const RELEASES_MAX = 5;
+const INCIDENTS_MAX = 5;
 
 /** @param {Page} page @returns {View} */
 export function open({ signal }) {
@@ -45,6 +47,7 @@ export function open({ signal }) {
       ),
       error && notice(`Problems may be missing from this page: ${error}`),
       problemList(problems),
+      recentIncidents(),
       section(
         "Projects",
         cards.length > 0 ? h("ul.projects", cards) : noProjects(),
@@ -61,6 +64,17 @@ export function open({ signal }) {
       ),
     ];
   };
+}
+
+/** The open ones are among the problems. */
+function recentIncidents() {
+  const ended = alerts.value?.incidents?.items.filter((one) => Number(one.ended_unix_ms) > now() - RECENT_MS) ?? [];
+  const rows = ended.slice(-INCIDENTS_MAX).map(({ service, began_unix_ms: incident, cause }) => {
+    const address = withFilters(serviceAddress(service), { incident });
+    const what = h("div.grow", link(address, fullName(service)), aside(cause));
+    return h("li", { key: address }, what, h("div.end", age(incident)));
+  });
+  return rows.length > 0 && section("Recent incidents", h("ul.card.rows", rows.toReversed()));
 }
 
 /**

@@ -8,6 +8,7 @@ import { gateway, HIDDEN_FAILURES, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { isSameService, isSettled } from "../data/states.js";
 import { serviceFrame } from "../parts/frame.js";
+import { serviceIncidents } from "../parts/incidents.js";
 import { problemList, whyCard } from "../parts/problems.js";
 import { hasUpdate, rolloutCard } from "../parts/rollout.js";
 import { runTable, scheduleOf } from "../parts/runs.js";
@@ -30,13 +31,16 @@ export function open(page) {
   const why = query("Control/Why", { service: key }, signal);
   const container = query("Services/GetContainer", { service: key }, signal, { everyMs: 60_000 });
   const usage = serviceUsage(key, () => routesOf(key).length > 0, signal);
+  const incidents = serviceIncidents(key, signal);
   return (snapshot) =>
     serviceFrame(snapshot, page, (service) => [
       isSettled(service.state) || HIDDEN_FAILURES.includes(service.state)
         ? problemList(problemsOf(snapshot).filter((problem) => problem.service === service || problem.id === name))
         : loaded(why, (answer) => whyCard(answer, service.state, ctl("why", name))),
       hasUpdate(service) && section("Update", rolloutCard(service)),
-      service.job ? section("Runs", runTable(snapshot, [service])) : [taskSection(snapshot, "service"), usage()],
+      service.job
+        ? section("Runs", runTable(snapshot, [service]))
+        : [taskSection(snapshot, "service"), incidents(), usage()],
       section(
         "Definition",
         definition(service, container.value),
