@@ -75,6 +75,7 @@ export function problemsOf(snapshot) {
     ...snapshot.nodes.filter(({ state }) => !isSettled(state)).map((node) => ofNode(snapshot, node)),
     ...snapshot.servers.filter(({ state }) => state !== "unknown").map(ofServer),
     ...services.map(ofService),
+    ...servicesOf(snapshot).flatMap(ofReplacedData),
     ...routes.map(ofRoute),
     ...snapshot.volumes.flatMap(ofVolume),
     ...(alerts.value?.failing_channels.map(ofChannel) ?? []),
@@ -133,6 +134,16 @@ function ofService(service) {
     project: key.project,
     service,
   };
+}
+
+/**
+ * A completed service has a reason only if its data has been replaced since.
+ * @param {Api.Service} service
+ * @returns {Problem[]}
+ */
+function ofReplacedData(service) {
+  if (service.state !== "complete" || !service.reason) return [];
+  return [{ ...ofService(service), state: "warning", summary: `${fullName(service.key)} may need to run again` }];
 }
 
 /** @param {Api.RouteStatus} route @returns {Problem} */
