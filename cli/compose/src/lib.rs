@@ -242,15 +242,22 @@ pub fn variable_use(options: &LoadOptions, sources: &dyn Sources) -> Result<Vari
 /// The variables of an env file, and notices about it.
 pub type EnvFileContent = (BTreeMap<String, String>, Vec<Notice>);
 
-/// Parses an env file. Its `${NAME}` looks in the file itself, and then in `shell`.
+/// Parses an env file. Its `${NAME}` looks in the file itself, then in `stored`, and then in `shell`. A line with
+/// only a name takes the stored value. A sealed value becomes a reference.
 pub fn env_file(
     name: &str,
     bytes: &[u8],
     is_raw: bool,
+    stored: &Stored,
     shell: &BTreeMap<String, String>,
 ) -> Result<EnvFileContent, Vec<Problem>> {
+    let mut known = shell.clone();
+    known.extend(stored.variables.iter().map(|(key, one)| (key.clone(), variables::interpolated(key, &one.value))));
+    let own = dotenv::variables(&mut Context::new(&Disk), name, bytes, is_raw, &|_| None, &known);
+    let passed_on =
+        |key: &str| known.get(key).filter(|_| stored.variables.contains_key(key) && !own.contains_key(key)).cloned();
     let mut cx = Context::new(&Disk);
-    let variables = dotenv::variables(&mut cx, name, bytes, is_raw, &|_| None, shell);
+    let variables = dotenv::variables(&mut cx, name, bytes, is_raw, &passed_on, &known);
     let (problems, notices) = cx.finish();
     if problems.is_empty() { Ok((variables, notices)) } else { Err(problems) }
 }

@@ -123,8 +123,9 @@ impl Assembly<'_, '_> {
             let path = self.local(written, *at)?;
             let key = env_file_key(self.cx.dir(Mark::default()), &path, written);
             self.cx.variables.env_files.insert(path.clone(), EnvFileUse { key: key.clone(), is_raw: false });
+            let is_local = key == ".env" || self.cx.ignores(&path);
             // `outer` has the stored variables.
-            if self.cx.sources.stored().is_some_and(|stored| key == ".env" || !stored.standing_in(&key).is_empty()) {
+            if self.cx.sources.stored().is_some_and(|stored| is_local || !stored.standing_in(&key).is_empty()) {
                 self.cx.ignore_env_file(&key, &path);
                 continue;
             }

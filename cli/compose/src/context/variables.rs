@@ -1,5 +1,7 @@
 //! Records which variables a manifest uses, and refuses sealed ones where a node would not fill them.
 
+use std::path::Path;
+
 use proto_model::command;
 use proto_model::variable::{SELECTORS, StoredValue, reference, references};
 
@@ -131,8 +133,22 @@ impl Context<'_> {
         found
     }
 
+    /// Whether the user has been told that this env file is ignored.
+    pub fn ignores(&self, path: &Path) -> bool {
+        self.ignored.contains(path)
+    }
+
+    /// Stored variables cannot replace an env file that a container gets as a file.
+    pub fn note_mounted_env_file(&mut self, at: Mark, path: &Path) {
+        if self.ignores(path) {
+            let text = "containers still get your local copy of this env file, not the stored variables; use \
+                        `env_file`, or a config whose `content` has the variables";
+            self.remark(at, text);
+        }
+    }
+
     /// Says that a local env file is not read, if it exists.
-    pub fn ignore_env_file(&mut self, name: &str, path: &std::path::Path) {
+    pub fn ignore_env_file(&mut self, name: &str, path: &Path) {
         if self.sources.read(path, proto_model::limits::MANIFEST_MAX_BYTES).is_ok()
             && self.ignored.insert(path.to_owned())
         {

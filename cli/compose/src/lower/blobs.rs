@@ -288,6 +288,7 @@ pub fn content(
                     return None;
                 }
             };
+            cx.note_mounted_env_file(at, &path);
             match cx.sources.read(&path, BLOB_MAX_BYTES) {
                 Ok(bytes) => {
                     if let Some(what) = surprise(kind, &bytes) {

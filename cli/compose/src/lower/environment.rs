@@ -189,7 +189,7 @@ fn stored_or_read(
     let (names, hint) = (stored.standing_in(&key), stored.hint_to_import(&key));
     let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
     // The `.env` beside a Compose file has a developer's own values, even if a service names it.
-    if names.is_empty() && !is_missing && file.path != cx.dir(file.at).join(".env") {
+    if names.is_empty() && !is_missing && !cx.ignores(&file.path) && file.path != cx.dir(file.at).join(".env") {
         let found = read(cx, "env_file", file, own, earlier);
         for (name, value) in &found {
             if cx.variables.sealed.contains_key(name) && cx.env(file.at).get(name) != Some(value) {

@@ -268,6 +268,7 @@ fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Op
                 );
                 cx.remark(field.node.at, message);
             } else if is_by_pwd || !path.starts_with('/') {
+                cx.note_mounted_env_file(field.node.at, absolute.as_ref());
                 cx.relative_paths.insert(absolute.clone());
             }
             Some(MountSource::Bind { path: absolute, create, propagation: None })

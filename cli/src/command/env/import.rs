@@ -8,10 +8,11 @@ use compose::{EnvFileUse, LoadOptions, Stored};
 use proto::id::BlobDigest;
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::revision::Wall;
-use proto::v1;
-use proto::variable::{SELECTORS, StoredValue, StoredVariable};
+use proto::variable::{SELECTORS, StoredValue, StoredVariable, references};
+use proto::{command, v1};
 
 use crate::args::{EnvImportArgs, ManifestArgs};
+use crate::client::Client;
 use crate::exit::Failure;
 use crate::manifest_loader::{self, Checkout};
 use crate::session::Session;
@@ -34,14 +35,14 @@ pub(super) fn prepare(
     let mut target = wanted.map(|key| EnvFileUse { key: key.to_owned(), is_raw: false });
     if let Some(options) = &options {
         // The path of an `env_file` may itself have one of the variables.
-        let (values, _) = compose::env_file(&name, &bytes, false, &session.env).unwrap_or_default();
+        let (values, _) = compose::env_file(&name, &bytes, false, before, &session.env).unwrap_or_default();
         let mut files = survey(options, before, &values, &values, "")?.env_files;
         target = match wanted {
             None => files.remove(&compose::absolute(&session.dir, &args.source)),
             Some(key) => Some(files.into_values().find(|file| file.key == key).ok_or_else(|| no_such_env_file(key))?),
         };
     }
-    let values = parse(session, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
+    let values = parse(session, before, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
     request.env_file = target.map(|file| file.key).unwrap_or_default();
     let plain = plain_ones(options.as_ref(), before, &values, &request.env_file)?;
     request.set = values
@@ -49,6 +50,46 @@ pub(super) fn prepare(
         .map(|(name, value)| v1::NewVariable { plain: plain.contains_key(&name), name, value })
         .collect();
     Ok(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")).collect())
+}
+
+/// Returns a line for each stored variable that the import changes.
+///
+/// In Compose, a service's env file and `.env` can give one name two values, so the former may replace none by joining.
+pub(super) async fn replacements(
+    client: &Client,
+    before: &Stored,
+    request: &v1::ChangeVariablesRequest,
+) -> Result<Vec<String>, Failure> {
+    let (mut lines, file) = (Vec::new(), &request.env_file);
+    for new in &request.set {
+        let (name, Some(old)) = (&new.name, before.variables.get(&new.name)) else { continue };
+        if new.plain && old.value.plain().is_none() {
+            lines.push(format!("no longer sealed: {name}"));
+        }
+        if !differs(client, &request.project, &old.value, new).await? {
+            continue;
+        }
+        if !["", ".env"].contains(&file.as_str()) && !old.env_files.contains(file) {
+            let unset = command!("{} env unset {} -p {}", before.ctl, name, before.project);
+            let message = format!(
+                "`{name}` is stored with another value, and a project has one value for each name; nothing was stored"
+            );
+            return Err(Failure::refused(message)
+                .hint("if both values are needed, move this one to its service's `environment`")
+                .hint(format!("if the stored value is no longer needed, discard it with `{unset}`")));
+        }
+        let others: String =
+            old.env_files.iter().filter(|other| *other != file).map(|other| format!(", also for {other}")).collect();
+        lines.push(format!("new value: {name}{others}"));
+    }
+    Ok(lines)
+}
+
+async fn differs(client: &Client, project: &str, old: &StoredValue, new: &v1::NewVariable) -> Result<bool, Failure> {
+    let Some(digest) = old.digest() else { return Ok(old.plain().is_some_and(|text| text != new.value)) };
+    let (project, name, value) = (project.to_owned(), new.name.clone(), new.value.clone());
+    let request = v1::SealVariableRequest { project, name, value, digest_only: true };
+    Ok(client.seal_variable(request).await?.digest != digest.0)
 }
 
 fn no_such_env_file(key: &str) -> Failure {
@@ -64,12 +105,18 @@ fn read(session: &Session, args: &EnvImportArgs) -> Result<zeroize::Zeroizing<Ve
     stored::read(file.map_err(|e| Failure::refused(format!("cannot read {name}: {e}")))?, MANIFEST_MAX_BYTES, &name)
 }
 
-fn parse(session: &mut Session, name: &str, bytes: &[u8], is_raw: bool) -> Result<Values, Failure> {
+fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_raw: bool) -> Result<Values, Failure> {
     let invalid = |problems| {
         Failure::refused(format!("{name} is not a valid env file; nothing was stored")).with_problems(problems)
     };
-    let (mut values, notices) = compose::env_file(name, bytes, is_raw, &session.env).map_err(invalid)?;
+    let (mut values, notices) = compose::env_file(name, bytes, is_raw, before, &session.env).map_err(invalid)?;
     session.terminal.notes(&notices);
+    if let Some((key, sealed)) = values.iter().find_map(|(key, text)| Some((key, references(text).next()?))) {
+        let message = format!(
+            "`{key}` in {name} needs the sealed variable `{sealed}`, which ctl cannot read; nothing was stored"
+        );
+        return Err(Failure::refused(message).hint("move that line to the service's `environment` in the Compose file"));
+    }
     for selector in SELECTORS.into_iter().filter(|selector| values.remove(*selector).is_some()) {
         session.terminal.notes([format!(
             "`{selector}` is not stored, because ctl needs it to find the project. A clone without this file needs \

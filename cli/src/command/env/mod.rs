@@ -35,7 +35,10 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
         EnvCommand::Set(args) => {
             (request.set, request.env_file) = (values(session, args)?, args.env_file.clone().unwrap_or_default())
         }
-        EnvCommand::Import(args) => details = import::prepare(session, args, &manifest, &before, &mut request)?,
+        EnvCommand::Import(args) => {
+            details = import::prepare(session, args, &manifest, &before, &mut request)?;
+            details.extend(import::replacements(&client, &before, &request).await?);
+        }
         EnvCommand::Unset(args) => request.unset.clone_from(&args.keys),
         EnvCommand::List(_) => {}
     }

@@ -66,6 +66,30 @@ fn a_release_keeps_its_sealed_values() {
 }
 
 #[test]
+fn env_files_do_not_change_values_unnoticed() {
+    let host = Host::bare(EngineKind::Classic);
+    host.init();
+    let keys = "    env_file: web.env\n    labels: {tag: '${TAG}'}\n    volumes: ['./.env:/env:ro']\n";
+    host.write("compose.yaml", &project("app", &[service("web", IDLE, keys)]));
+    host.write(".env", "PW=one\nTAG=7\n");
+    host.ok("ctl env import .env");
+    let import = |lines: &str| format!("printf '{lines}' | ctl env import - --for web.env");
+    for line in ["URL=app:${PW}@db", "PW"] {
+        host.refuses(&import(line), "needs the sealed variable `PW`");
+    }
+    for line in ["PW=two", "TAG=8"] {
+        host.refuses(&import(line), "is stored with another value");
+    }
+    host.ok(&import("PW=one\\nVERSION=v${TAG:-dev}"));
+    assert!(host.ok("echo v7 | ctl env set VERSION 2>&1").contains("no change"));
+    assert!(host.ok("echo PW=two | ctl env import - 2>&1").contains("new value: PW, also for web.env"));
+    assert!(host.ok("ctl config -q 2>&1").contains("containers still get your local copy"));
+
+    host.write("nested.yaml", &project("app", &[service("web", IDLE, "    env_file: ../.env\n")]));
+    host.refuses("mkdir deploy; mv nested.yaml deploy; ctl plan -f deploy/nested.yaml", "ignores this file");
+}
+
+#[test]
 fn failures_do_not_quote_sealed_values() {
     let host = deployed("", "");
     let services = [
