@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use crate::id::{ServiceKey, TaskId};
 pub use crate::route::answers::Answers;
-use crate::route::traffic::{OTHER_PATHS, RequestCounts, RouteTraffic};
+use crate::route::traffic::{CLIENT_CLOSED, OTHER_PATHS, RequestCounts, RouteTraffic};
 use crate::spec::ScaleMetric;
 
 pub const REPORT_EVERY_MS: u64 = 1_000;
@@ -61,6 +61,9 @@ pub struct RouteResponses {
     pub failures: Vec<StatusCount>,
     /// The folded paths with the most failures, and those with the most successes.
     pub paths: Vec<PathResponses>,
+    /// Of all paths for which `is_page` holds.
+    pub pages_succeeded: u32,
+    pub pages_failed: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,6 +79,30 @@ pub struct PathResponses {
     pub failed: u32,
 }
 
+/// Whether a folded path is neither a static file's nor a health check's. Those usually work during an outage.
+#[rustfmt::skip]
+pub fn is_page(path: &str) -> bool {
+    let is_file = path.rsplit_once('.').is_some_and(|(_, extension)| matches!(
+        extension,
+        "avif" | "css" | "gif" | "ico" | "jpeg" | "jpg" | "js" | "map" | "mp3" | "mp4" | "png" | "svg" | "ttf" | "txt"
+        | "webmanifest" | "webp" | "woff" | "woff2"
+    ));
+    !is_file && !path.split('/').any(|segment| matches!(
+        segment.trim_matches('_'),
+        "assets" | "health" | "health-check" | "health_check" | "healthcheck" | "healthz" | "livez" | "manifest.json"
+        | "metrics" | "ping" | "ready" | "readyz" | "static" | "up"
+    ))
+}
+
+/// Any visitor can get 501 or 505 from a healthy server, with an unknown method or version.
+fn is_failure(status: u16) -> bool {
+    matches!(status, 500 | 502..=504 | 506..)
+}
+
+fn responses_with(counts: &RequestCounts, is_counted: fn(u16) -> bool) -> u64 {
+    counts.statuses.iter().filter(|(status, _)| is_counted(**status)).map(|(_, count)| count).sum()
+}
+
 impl RouteResponses {
     pub fn of(service: ServiceKey, route: String, traffic: &RouteTraffic) -> RouteResponses {
         let narrow = |count: u64| u32::try_from(count).unwrap_or(u32::MAX);
@@ -83,22 +110,26 @@ impl RouteResponses {
         let named = traffic.paths.iter().filter(|(path, _)| *path != OTHER_PATHS).map(|(path, counts)| PathResponses {
             path: path.clone(),
             succeeded: succeeded(counts),
-            failed: narrow(counts.errors()),
+            failed: narrow(responses_with(counts, is_failure)),
         });
         let mut paths = Vec::from_iter(named.filter(|one| one.succeeded > 0 || one.failed > 0));
         paths.sort_by_key(|one| Reverse((one.failed, one.succeeded)));
-        paths.get_mut(REPORTED_PATHS_MAX / 2..).unwrap_or_default().sort_by_key(|one| Reverse(one.succeeded));
+        let rest = paths.get_mut(REPORTED_PATHS_MAX / 2..).unwrap_or_default();
+        rest.sort_by_cached_key(|one| Reverse((one.succeeded > 0 && is_page(&one.path), one.succeeded)));
         paths.truncate(REPORTED_PATHS_MAX);
         let total = traffic.total();
-        let failures = total.statuses.range(500..);
+        let failures = total.statuses.iter().filter(|(status, _)| is_failure(**status));
+        let mut pages = RequestCounts::default();
+        traffic.paths.iter().filter(|(path, _)| is_page(path)).for_each(|(_, counts)| pages.add(counts));
         RouteResponses {
             service,
             route,
             succeeded: succeeded(&total),
-            // 499 stands for a client that has left.
-            client_errors: narrow(total.statuses.range(400..499).map(|(_, count)| count).sum()),
+            client_errors: narrow(responses_with(&total, |status| status != CLIENT_CLOSED && !is_failure(status))),
             failures: failures.map(|(status, n)| StatusCount { status: (*status).into(), count: narrow(*n) }).collect(),
             paths,
+            pages_succeeded: succeeded(&pages),
+            pages_failed: narrow(responses_with(&pages, is_failure)),
         }
     }
 }

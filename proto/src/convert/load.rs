@@ -31,7 +31,9 @@ mirror!(RouteResponses {
     succeeded: same,
     client_errors: same,
     failures: list,
-    paths: list
+    paths: list,
+    pages_succeeded: same,
+    pages_failed: same
 });
 mirror!(StatusCount { status: same, count: same });
 mirror!(PathResponses { path: same, succeeded: same, failed: same });

@@ -3,6 +3,42 @@
 use tests::docker::amount;
 use tests::sim::traffic::Site;
 
+const UPDATE: &str = "apply shop\n  web route=a.test image=app:2 on-errors=rollback\nrequests 4s shop/web /=200";
+
+/// The transcript of a site that works for a minute, and then follows the script.
+fn after_a_good_minute(script: &str) -> String {
+    let start = "nodes 2 n\napply shop\n  web route=a.test\nrequests 60s shop/web /=200 /healthz=200";
+    tests::scenario::play(&format!("{start}\n{script}\n")).expect("a valid script")
+}
+
+#[test]
+fn static_files_and_health_checks_hide_no_outage() {
+    let flood = format!("/=500 /cart=500{}", " /logo.png=200".repeat(30));
+    for pages in ["/=500", "/posts/a*=500 /posts/b*=500", flood.as_str()] {
+        let minute = format!("requests 60s shop/web {pages} /favicon.ico=200 /healthz=200\n");
+        let told = after_a_good_minute(&format!("{minute}elected\n{minute}{minute}"));
+        assert!(told.contains("errors-began") && !told.contains("errors-ended"), "{told}");
+        let told = after_a_good_minute(&format!("{minute}requests 60s shop/web /=200"));
+        assert!(told.contains("errors-ended"), "{told}");
+        let told = after_a_good_minute(&format!("{UPDATE}\n{minute}"));
+        assert!(told.contains("errors rose during the update"), "{told}");
+    }
+}
+
+#[test]
+fn requests_that_never_worked_roll_no_release_back() {
+    for odd in ["/old=500 /older=500", "/=501 /=501 /=501"] {
+        let told = after_a_good_minute(&format!("{UPDATE}\nrequests 60s shop/web /=200 {odd}"));
+        assert!(!told.contains("errors rose during the update"), "{told}");
+    }
+}
+
+#[test]
+fn a_scan_whose_paths_are_folded_into_one_is_no_incident() {
+    let told = after_a_good_minute("requests 120s shop/web /:id=404 /:id=404 /:id.php=404 /:id.php=500");
+    assert!(!told.contains("errors-began"), "{told}");
+}
+
 #[test]
 fn a_week_of_ordinary_traffic_with_deploys_raises_no_alert() {
     let week = |seed: u64| {

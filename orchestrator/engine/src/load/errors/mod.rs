@@ -1,10 +1,11 @@
 //! Decides from the responses that all gateways report whether a service's requests fail, and whether an update has
-//! made them fail. `window` judges one route.
+//! made them fail. `route` and `window` judge one route.
 //!
 //! # Guarantees
 //! Only the start of an incident, its end, and at most one revision a minute enter the log. A new leader keeps an open
 //! incident until it has seen the service recover, or has heard of no failure for `SILENCE_MS`.
 
+mod route;
 mod tally;
 mod window;
 
@@ -16,8 +17,9 @@ use std::collections::BTreeMap;
 use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{ErrorStep, FailedRequests, Incident, Service};
 use crate::state::State;
+use route::RouteWatch;
 pub use tally::ROUTES_NAMED_MAX;
-use tally::{Tally, figures};
+use tally::figures;
 use window::RouteWindow;
 
 /// Further routes of a project are judged by their totals alone, which bounds the leader's memory.
@@ -40,7 +42,7 @@ pub(super) struct ErrorWatch {
 
 #[derive(Debug, Default)]
 struct ServiceWatch {
-    routes: BTreeMap<String, RouteWindow>,
+    routes: BTreeMap<String, RouteWatch>,
     /// When this leader first saw the open incident, and when it last revised it.
     open: Option<(Time, Time)>,
     update: Option<Update>,
@@ -67,7 +69,7 @@ impl ErrorWatch {
     /// Returns whether `steps` has work again.
     pub(super) fn report(&mut self, state: &State, routes: Vec<RouteResponses>, now: Time) -> bool {
         let (was_busy, mut releases) = (self.is_busy, BTreeMap::new());
-        for mut report in routes {
+        for report in routes {
             let Some(service) = state.service(&report.service) else { continue };
             let Some(threshold) = threshold(service, &report.route) else { continue };
             if is_from_downtime(state, service, &report, now) {
@@ -78,29 +80,23 @@ impl ErrorWatch {
             let own = serving_release(state, service, now);
             let release = own.or_else(|| *releases.entry(project).or_insert_with(of_any));
             let update = release.map(|release| Update { release, is_own: own.is_some() });
-            let window = self.window(&service.key, &report.route, update, now);
-            if window.ignores_paths {
-                report.paths.clear();
-            }
-            window.threshold = threshold;
-            window.add(&Tally::of(&report), now);
-            let is_troubled = is_recent(window.last_trouble(), 2 * REPORT_MS, now);
+            let route = self.route(&service.key, &report.route, update, now);
+            route.add(report, threshold, now);
+            let is_troubled = is_recent(route.last_trouble(), 2 * REPORT_MS, now);
             self.is_busy |= is_troubled;
         }
         self.is_busy && !was_busy
     }
 
-    fn window(&mut self, key: &ServiceKey, route: &str, update: Option<Update>, now: Time) -> &mut RouteWindow {
+    fn route(&mut self, key: &ServiceKey, route: &str, update: Option<Update>, now: Time) -> &mut RouteWatch {
         let is_new = self.services.get(key).is_none_or(|watch| !watch.routes.contains_key(route));
         let own = self.services.iter().filter(|(other, _)| other.project == key.project);
         let ignores_paths = is_new && own.map(|(_, watch)| watch.routes.len()).sum::<usize>() >= ROUTES_WITH_PATHS_MAX;
         let watch = self.services.entry(key.clone()).or_default();
         if std::mem::replace(&mut watch.update, update) != update && update.is_some() {
-            watch.routes.values_mut().for_each(|window| window.begin_update(now));
+            watch.routes.values_mut().flat_map(RouteWatch::windows_mut).for_each(|window| window.begin_update(now));
         }
-        let window = watch.routes.entry(route.to_owned()).or_default();
-        window.ignores_paths |= ignores_paths;
-        window
+        watch.routes.entry(route.to_owned()).or_insert_with(|| RouteWatch::new(ignores_paths))
     }
 
     pub(super) fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, ErrorStep)> {
@@ -152,23 +148,25 @@ impl ServiceWatch {
     fn catch_up(&mut self, service: &Service, is_open: bool, now: Time) {
         let has_ended = self.open.is_some() && !is_open;
         self.open = is_open.then(|| self.open.unwrap_or((now, now)));
-        self.routes.retain(|name, window| {
-            window.expire(now);
+        self.routes.retain(|name, route| {
+            route.windows_mut().for_each(|window| window.expire(now));
             if has_ended {
-                window.forget_failures();
+                route.windows_mut().for_each(RouteWindow::forget_failures);
             }
-            threshold(service, name).is_some() && (has_ended || window.last_response().is_some())
+            threshold(service, name).is_some() && (has_ended || route.all.last_response().is_some())
         });
     }
 
     fn last_trouble(&self) -> Option<Time> {
-        self.routes.values().filter_map(RouteWindow::last_trouble).max()
+        self.routes.values().filter_map(RouteWatch::last_trouble).max()
     }
 
     /// Since when some routes fail, and their figures.
     fn failure(&self, now: Time) -> Option<(Time, FailedRequests)> {
-        let in_use = self.routes.iter().filter(|(_, window)| is_recent(window.last_trouble(), SILENCE_MS, now));
-        let failing = Vec::from_iter(in_use.filter_map(|(name, window)| Some((name, window.failure()?))));
+        let failing = Vec::from_iter(self.routes.iter().filter_map(|(name, route)| {
+            let mut in_use = route.windows().filter(|window| is_recent(window.last_trouble(), SILENCE_MS, now));
+            Some((name, in_use.find_map(RouteWindow::failure)?))
+        }));
         let since = failing.iter().map(|(_, (since, _))| *since).min()?;
         Some((since, figures(failing.into_iter().map(|(name, (_, tally))| (name, tally)))?))
     }
@@ -192,11 +190,15 @@ impl ServiceWatch {
 
     fn end(&self, service: &Service, open: &Incident, now: Time) -> Option<ErrorStep> {
         let (seen, _) = self.open?;
+        let share = open.latest.percent().min(100) * 10;
+        let has_recovered = |route: &RouteWatch| {
+            route.all.has_recovered(share) && (route.pages.last_trouble().is_none() || route.pages.has_recovered(share))
+        };
         let is_over = |name: &String| {
-            let window = self.routes.get(name);
+            let route = self.routes.get(name);
             threshold(service, name).is_none()
-                || window.is_some_and(|window| window.has_recovered(open.latest.percent().min(100) * 10))
-                || !is_recent(window.and_then(RouteWindow::last_trouble).or(Some(seen)), SILENCE_MS, now)
+                || route.is_some_and(has_recovered)
+                || !is_recent(route.and_then(RouteWatch::last_trouble).or(Some(seen)), SILENCE_MS, now)
         };
         let ago_ms = self.last_trouble().map_or(0, |at| now.since_ms(at));
         (open.latest.routes.iter().all(is_over) && self.failure(now).is_none()).then_some(ErrorStep::End { ago_ms })
@@ -208,7 +210,8 @@ impl ServiceWatch {
         let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
         let routes =
             self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
-        let figures = figures(routes.filter_map(|(name, window)| Some((name, window.rise()?))))?;
+        let risen = routes.filter_map(|(name, route)| Some((name, route.windows().find_map(RouteWindow::rise)?)));
+        let figures = figures(risen)?;
         self.rise = Some((update.release, figures.clone()));
         let rollout = service.guarded_rollout().filter(|rollout| update.is_own && rollout.release == update.release)?;
         Some(ErrorStep::RollBack { since: rollout.since, figures })
@@ -218,7 +221,8 @@ impl ServiceWatch {
         let update = self.update.filter(|update| update.release == release);
         let new = state.tasks_of(&service.key).filter(|task| task.spec_hash == service.spec_hash);
         let is_young = is_recent(new.filter_map(|task| task.ready_since).min(), 2 * REPORT_MS, now);
-        let mut in_use = self.routes.values().filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
+        let windows = self.routes.values().flat_map(RouteWatch::windows);
+        let mut in_use = windows.filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
         in_use.any(|window| match update {
             Some(update) => window.may_rise() || is_young && !(update.is_own && window.has_tried_update()),
             None => is_young,

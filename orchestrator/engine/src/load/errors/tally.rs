@@ -1,6 +1,6 @@
 //! Adds up the responses of routes.
 
-use proto_model::load::{REPORTED_PATHS_MAX, RouteResponses};
+use proto_model::load::{REPORTED_PATHS_MAX, RouteResponses, is_page};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -60,6 +60,14 @@ impl Tally {
             statuses,
             paths: paths.collect(),
         }
+    }
+
+    /// Without static files and health checks. The statuses are those of all paths.
+    pub(super) fn of_pages(report: &RouteResponses) -> Tally {
+        let mut tally = Tally::of(report);
+        tally.all = Outcomes { succeeded: report.pages_succeeded.into(), failed: report.pages_failed.into() };
+        tally.paths.retain(|path, _| is_page(path));
+        tally
     }
 
     pub(super) fn add(&mut self, other: &Tally) {

@@ -44,7 +44,8 @@ struct Interval {
 #[derive(Debug, Default)]
 pub(super) struct RouteWindow {
     pub(super) threshold: u64,
-    pub(super) ignores_paths: bool,
+    /// Static files and health checks are left out.
+    has_only_pages: bool,
     /// Oldest first.
     intervals: Vec<Interval>,
     /// When each path last had only successes.
@@ -56,6 +57,10 @@ pub(super) struct RouteWindow {
 }
 
 impl RouteWindow {
+    pub(super) fn of_pages() -> RouteWindow {
+        RouteWindow { has_only_pages: true, ..RouteWindow::default() }
+    }
+
     pub(super) fn add(&mut self, tally: &Tally, now: Time) {
         self.expire(now);
         let is_over = |last: &Interval| now.since_ms(last.at) >= INTERVAL_MS || last.at < self.update.0;
@@ -154,7 +159,17 @@ impl RouteWindow {
 
     /// The responses since the update began, if far more of them fail than before.
     pub(super) fn rise(&self) -> Option<Tally> {
-        self.judge(self.since_update(), self.rise_threshold(), FOR_RISE).filter(|_| self.fails_now())
+        self.judge(self.since_update(), self.rise_threshold(), FOR_RISE)
+            .filter(|_| self.fails_now() && !self.has_spared_known_paths())
+    }
+
+    /// Whether the paths that are known to have worked still do since the update. Any visitor can ask for others, which
+    /// may always have been broken.
+    fn has_spared_known_paths(&self) -> bool {
+        let paths = self.since_update().iter().skip(1).flat_map(|interval| &interval.tally.paths);
+        let known = paths.filter(|(path, own)| own.succeeded > 0 || self.worked.contains_key(*path));
+        let known = Outcomes::sum(known.map(|(_, own)| *own));
+        known.succeeded > 0 && known.share() < self.threshold / 2
     }
 
     /// Whether more responses may show a rise.
@@ -190,9 +205,14 @@ impl RouteWindow {
         let began = self.failing.get(worst).map_or(Time(0), |since| since.after_ms(INTERVAL_MS));
         let still_working = self.worked.iter().filter(|(path, at)| *path != worst && **at > began).count();
         let other_successes = sum.all.succeeded.saturating_sub(of_worst.succeeded);
-        let others_work = still_working >= 2 || other_successes * 4 >= sum.all.total();
+        let enough = if self.has_only_pages { 1 } else { 2 };
+        let others_work = still_working >= enough || other_successes * 4 >= sum.all.total();
         let is_scanned = sum.client_errors > sum.all.failed;
-        let is_real = |path: &String, own: &Outcomes| own.total() >= REPEATED || self.worked.contains_key(path);
+        let is_real = |path: &String, own: &Outcomes| {
+            // Folding makes one path of many that a scanner has made up.
+            let may_be_many = is_scanned && own.succeeded == 0 && path.starts_with("/:id");
+            own.total() >= REPEATED && !may_be_many || self.worked.contains_key(path)
+        };
         let counted = sum.paths.iter().filter(|(path, own)| is_real(path, own) && !(others_work && *path == worst));
         let rest = Outcomes::sum(counted.map(|(_, outcomes)| *outcomes));
         (others_work || is_scanned) && (rest.failed < needed.failures * 3 / 4 || rest.share() < threshold * 3 / 4)
