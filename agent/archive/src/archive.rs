@@ -33,12 +33,14 @@ pub struct Archive {
 #[derive(Default)]
 struct LastSweep {
     at_ns: u64,
-    kept_bytes: u64,
+    may_hold_logs: bool,
     written_since_bytes: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Progress {
+    /// No log is open.
+    Unused,
     Idle,
     CaughtUp,
     Behind,
@@ -104,7 +106,7 @@ impl Archive {
 
     /// Gives a turn to each log that is due, and keeps the limits. A log that fails does not hold up the others.
     pub fn work(&self, now_ns: u64) -> (Progress, Option<io::Error>) {
-        let (mut progress, mut failure) = (Progress::Idle, self.sweep_if_due(0, now_ns).err());
+        let (mut progress, mut failure) = (Progress::Unused, self.sweep_if_due(0, now_ns).err());
         let writers = lock(&self.writers).clone();
         for (dir, writer) in writers {
             let mut writer = lock(&writer);
@@ -112,7 +114,7 @@ impl Archive {
                 Ok(own) => progress = progress.max(own),
                 Err(error) => {
                     writer.is_closed |= Manifest::load(&dir).is_err_and(|error| is_lost(&error));
-                    failure = Some(error);
+                    (progress, failure) = (progress.max(Progress::Idle), Some(error));
                 }
             }
             let (is_closed, written_bytes) = (writer.is_closed, std::mem::take(&mut writer.written_bytes));
@@ -132,10 +134,11 @@ impl Archive {
         last.written_since_bytes += written_bytes;
         if last.at_ns.abs_diff(now_ns) >= SWEEP_EVERY_NS
             || last.written_since_bytes >= self.limits.headroom_bytes()
-            || shortage_bytes > 0 && last.kept_bytes + last.written_since_bytes > 0
+            || shortage_bytes > 0 && (last.may_hold_logs || last.written_since_bytes > 0)
         {
-            *last =
-                LastSweep { at_ns: now_ns, kept_bytes: self.sweep(shortage_bytes, now_ns)?, written_since_bytes: 0 };
+            // A sweep that fails counts too, or one unreadable file would have all manifests read in every turn.
+            *last = LastSweep { at_ns: now_ns, may_hold_logs: true, written_since_bytes: 0 };
+            last.may_hold_logs = self.sweep(shortage_bytes, now_ns)? > 0;
         }
         Ok(())
     }

@@ -107,12 +107,12 @@ impl Manifest {
     }
 }
 
-pub fn project_gaps(dir: &Path) -> Vec<Gap> {
-    read(&dir.join(GAPS)).unwrap_or_default()
+pub fn project_gaps(dir: &Path) -> io::Result<Vec<Gap>> {
+    read(&dir.join(GAPS)).or_else(|error| if is_lost(&error) { Ok(Vec::new()) } else { Err(error) })
 }
 
 pub fn change_project_gaps(dir: &Path, change: impl FnOnce(&mut Vec<Gap>)) -> io::Result<()> {
-    let before = project_gaps(dir);
+    let before = project_gaps(dir)?;
     let mut gaps = before.clone();
     change(&mut gaps);
     if gaps == before {

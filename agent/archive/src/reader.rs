@@ -13,9 +13,7 @@ use crate::block::{BLOCK_BYTES, Block, Decoder, Period, StoredBlock};
 use crate::gap::{Cause, Gap};
 use crate::manifest::{Chunk, Manifest};
 use crate::query::{Matches, Query};
-
-/// The lines of stdout and stderr are out of order by less than this.
-const DISORDER_NS: u64 = 1_000_000_000;
+use crate::writer::TURN_BYTES;
 
 pub struct Reader {
     /// `PROJECT/SERVICE.SLOT`.
@@ -52,6 +50,8 @@ struct DockerPlace {
     cursor: Cursor,
     since_ns: u64,
     line: u64,
+    /// How much it has read in a row that is later than the period.
+    late_bytes: u64,
 }
 
 impl Reader {
@@ -138,7 +138,13 @@ impl Reader {
             true => (None, self.matches.period.from, 0),
             false => (manifest.position, 0, manifest.lines),
         };
-        Some(Box::new(DockerPlace { files: manifest.rest(&self.dir)?, cursor: Cursor::at(position), since_ns, line }))
+        Some(Box::new(DockerPlace {
+            files: manifest.rest(&self.dir)?,
+            cursor: Cursor::at(position),
+            since_ns,
+            line,
+            late_bytes: 0,
+        }))
     }
 
     fn read_chunk(
@@ -207,12 +213,14 @@ impl Reader {
 }
 
 impl DockerPlace {
-    /// Returns whether more lines until `end_ns` may follow.
+    /// Returns whether more lines until `end_ns` may follow. They follow later ones if the clock was set back, so it
+    /// reads on for as much as a writer leaves in Docker's files.
     fn read(&mut self, block: &mut Block, bytes: usize, end_ns: u64) -> io::Result<bool> {
         block.reset(bytes);
         let more = self.cursor.read(&self.files, self.since_ns, false, block)?;
         self.line += block.summary.lines;
-        Ok(more && block.summary.period.from <= end_ns.saturating_add(DISORDER_NS))
+        self.late_bytes = if block.summary.period.from > end_ns { self.late_bytes + block.bytes() as u64 } else { 0 };
+        Ok(more && self.late_bytes < TURN_BYTES)
     }
 }
 

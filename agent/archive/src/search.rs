@@ -78,7 +78,8 @@ impl Search {
                     _ => {}
                 }
             }
-            let mut gaps = project_gaps(&archive.join(&project));
+            let mut gaps = project_gaps(&archive.join(&project))
+                .unwrap_or_else(|_| vec![Gap::of_unknown_log(&project, search.query.now_ns)]);
             gaps.retain(|gap| search.query.is_affected_by(gap));
             search.note(gaps);
         }

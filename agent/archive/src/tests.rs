@@ -12,6 +12,7 @@ use proto_model::id::{ServiceKey, Slot, TaskId};
 use proto_pattern::Pattern;
 
 use crate::block::DAY_NS;
+use crate::manifest::Manifest;
 use crate::{Archive, Limits, Progress, Query, Search, Target};
 
 const START_NS: u64 = 1_700_000_000_000_000_000;
@@ -272,6 +273,47 @@ fn logs_expire_and_damage_hides_no_other_log() {
     let now_ns = START_NS + 29 * DAY_NS;
     assert_eq!(node.archive.sweep(0, now_ns).unwrap(), 0);
     assert!(node.find(Query { now_ns, ..query("p") }).starts_with("; lines older than 14d may be missing"));
+}
+
+#[test]
+fn lines_are_found_after_the_clock_was_set_back() {
+    let node = Node::new(100);
+    let web = node.start("p", 1);
+    web.write((3_600_000..3_610_000).chain(0..10));
+    let find = || node.find(Query { until_ns: Some(at(100)), now_ns: at(200), ..query("p") });
+    assert_eq!(find(), "0..10");
+    node.remove(&web);
+    assert_eq!(find(), "0..10");
+}
+
+#[test]
+fn thousands_of_overlapping_logs_are_merged() {
+    const LOGS: u64 = 3000;
+    let node = Node::new(100);
+    let first = node.run_once("p", 0, 0..30);
+    assert_eq!(node.archive.work(NOW_NS).0, Progress::Unused);
+    // Copies spare the writer's syncs.
+    let model = Manifest::load(&first.archived).unwrap();
+    for task in 1..LOGS {
+        let (dir, manifest) = (first.archived.with_file_name(task.to_string()), Manifest { task, ..model.clone() });
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join("manifest.json"), serde_json::to_vec(&manifest).unwrap()).unwrap();
+        fs::hard_link(model.chunks[0].path(&first.archived), model.chunks[0].path(&dir)).unwrap();
+    }
+    let (mut search, _) = node.archive.search(query("p")).unwrap();
+    let lines = std::iter::from_fn(|| search.next_batch()).flatten().flat_map(|run| run.lines);
+    assert!(lines.map(|line| line.at_unix_ns).eq((0..30 * LOGS).map(|index| at(index / LOGS))));
+}
+
+#[test]
+fn gaps_that_cannot_be_read_are_reported_and_cause_no_further_sweeps() {
+    let mut node = Node::new(100);
+    let web = node.run_once("p", 1, 0..10);
+    std::os::unix::fs::symlink("gaps.json", web.archived.with_file_name("gaps.json")).unwrap();
+    node.restart();
+    let found = node.find(query("p"));
+    assert!(found.starts_with("0..10; ") && found.ends_with("cannot be read"), "{found}");
+    assert_eq!([0, 1, DAY_NS].map(|later| node.archive.work(NOW_NS + later).1.is_some()), [true, false, true]);
 }
 
 #[test]

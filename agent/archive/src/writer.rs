@@ -13,7 +13,7 @@ use crate::gap::Cause;
 use crate::manifest::{Chunk, Manifest, SPOOL};
 
 /// A turn is due when Docker has written this much, so that little is left for a removal or a search.
-const TURN_BYTES: u64 = 4 << 20;
+pub const TURN_BYTES: u64 = 4 << 20;
 /// Space is freed in chunks.
 const CHUNK_BYTES: u64 = 1 << 20;
 const SPOOL_WITHIN: Duration = Duration::from_secs(2);

@@ -15,6 +15,8 @@ use crate::runtime::{ContainerRuntime, RuntimeError};
 use crate::view::View;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Without containers, only the limits have to be kept.
+const UNUSED_LOOK_EVERY: Duration = Duration::from_secs(60);
 /// A log that has just needed a turn may rotate again soon, and so may that of a new container.
 const BUSY_LOOK_EVERY: Duration = Duration::from_millis(200);
 const BUSY_FOR: Duration = Duration::from_secs(10);
@@ -102,11 +104,12 @@ impl LogArchive {
             match progress {
                 Progress::Behind => continue,
                 Progress::CaughtUp => busy_at = Instant::now(),
-                Progress::Idle => {}
+                Progress::Idle | Progress::Unused => {}
             }
+            let pause = if progress == Progress::Unused { UNUSED_LOOK_EVERY } else { LOOK_EVERY };
             if busy_at.elapsed() < BUSY_FOR {
                 sleep(BUSY_LOOK_EVERY).await;
-            } else if timeout(LOOK_EVERY, beginnings.changed()).await.is_ok() {
+            } else if timeout(pause, beginnings.changed()).await.is_ok() {
                 busy_at = Instant::now();
             }
         }
