@@ -269,6 +269,25 @@ mod tests {
         assert_eq!(store.lacking(&manifest), [manifest.id]);
     }
 
+    #[test]
+    fn no_layer_is_removed_because_a_file_cannot_be_opened() {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::of(dir.path(), &"shop".parse().unwrap());
+        let (manifest, aside) = (put(&store, "layer"), dir.path().join("aside"));
+        store.put_manifest(&manifest).unwrap();
+        let fails_without = |path: &Path, call: &dyn Fn() -> io::Result<()>| {
+            fs::rename(path, &aside).unwrap();
+            std::os::unix::fs::symlink(path, path).unwrap();
+            assert!(call().is_err() && path.is_symlink(), "{path:?}");
+            fs::remove_file(path).unwrap();
+            fs::rename(&aside, path).unwrap();
+        };
+        fails_without(&store.dir, &|| store.remove_unlisted(Duration::ZERO));
+        fails_without(&store.path(&manifest.id, MANIFEST).unwrap(), &|| store.remove_unlisted(Duration::ZERO));
+        fails_without(&store.path(&manifest.id, LAYER).unwrap(), &|| store.verify(&manifest.id));
+        store.verify(&manifest.id).unwrap();
+    }
+
     fn send(store: &Store, room: &Room, byte: u8, len: usize, padding: u32) -> io::Result<()> {
         let (plain, mut compressed) = (vec![byte; len], Vec::new());
         shipping::layer::compress(&mut &plain[..], &mut compressed).unwrap();
