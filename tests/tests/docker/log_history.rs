@@ -48,7 +48,9 @@ fn logs_outlive_rotations_and_containers_but_not_their_project() {
     assert_eq!(laptop.ok(errors), all);
     let said = laptop.sh(&format!("{errors} web")).expect(0);
     assert_eq!((said.out.as_str(), said.err.as_str()), (all, ""));
-    assert!(laptop.ok("ctl logs web --since 1h --grep v1").starts_with("web.1 t"), "it is told from today's web.1");
+    assert_eq!(laptop.ok("ctl logs web --since 1h --grep v1"), "ERROR v1", "a program gets no prefix for one replica");
+    let screen = laptop.ok("script -qefc 'ctl logs web --since 1h --grep v1 --no-color' /dev/null");
+    assert!(screen.contains("web.1 t"), "it is told from today's web.1: {screen}");
     assert_eq!(laptop.ok("ctl logs web --since 1h --tail 1 --no-log-prefix"), "1200\n1200\n1200");
     let second = laptop.json("ctl logs web --since 1h --grep v2");
     assert_eq!(laptop.ok(&format!("{errors} --until {}", second["at"])), "ERROR v1\nERROR v2");

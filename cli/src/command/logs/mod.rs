@@ -127,7 +127,10 @@ async fn stream(
             }
         };
         let Some(lines) = lines.transpose() else { break };
-        printer.containers = existing + logs.summary.map_or(0, |summary| summary.removed_containers as usize);
+        // A program that reads one replica's lines gets them in the same form before and after a deploy.
+        if session.terminal.width.is_some() {
+            printer.containers = existing + logs.summary.map_or(0, |summary| summary.removed_containers as usize);
+        }
         read.has_lines |= lines.iter().flatten().any(|lines| !lines.lengths.is_empty());
         match lines.map_err(cut_short).and_then(|lines| printer.print(&mut session.terminal, &lines)) {
             // Report problems after the output, where they are noticed, or immediately when following.
