@@ -249,16 +249,7 @@ async fn live(
         ));
         return std::future::pending().await;
     };
-    let loaded = match manifest.load(session, &client).await {
-        Ok(loaded) => loaded,
-        Err(failure) => {
-            crate::report(&mut session.terminal, &failure);
-            session
-                .terminal
-                .say(&paint(DIM, "the cluster keeps running, so that you can apply again; Ctrl-C stops it"));
-            return std::future::pending().await;
-        }
-    };
+    let loaded = manifest.load(session, &client).await?;
     let (project, since) = (loaded.spec.name.to_string(), now_ms());
     let asked = ApplyOptions { after: After::Follow, cluster_since_unix_ms: Some(started_unix_ms), ..OPTIONS };
     match apply::send(session, &client, loaded, &Default::default(), None, asked).await {
