@@ -38,6 +38,7 @@ fn logs_outlive_rotations_and_containers_but_not_their_project() {
     laptop.apply(&[service("web", &failing(2), near)]);
     laptop.ok("ctl apply --prune");
     laptop.until("ctl logs --previous web --grep '^1200$' | grep 1200");
+    assert!(laptop.ok("ctl logs --previous web --grep ERROR 2>&1").contains("to search all the logs"));
     let following = laptop.start("ctl logs web -f --since 1h --grep ERROR --no-log-prefix >followed");
     laptop.until("grep v2 followed");
     laptop.apply(&[service("web", &failing(3), near)]);

@@ -10,6 +10,9 @@ use crate::exit::{Exit, Failure};
 use crate::name::{self, Scope, full};
 use crate::session::Session;
 
+const SEARCH_HINT: &str = "to search all the logs that the nodes keep, including those of removed containers, use \
+                           --since without --previous";
+
 pub(super) async fn run(
     session: &mut Session,
     client: &Client,
@@ -28,8 +31,14 @@ pub(super) async fn run(
             .hint("specify fewer services or a shorter time range"));
     }
     if answer.logs.is_empty() {
-        return Err(Failure::refused("--previous found no logs of containers that were replaced or removed")
-            .hint("to see the output from before a crash or restart, run `ctl logs` without --previous"));
+        let hint = match args.since {
+            Some(_) => SEARCH_HINT,
+            None => "to see the output from before a crash or restart, run `ctl logs` without --previous",
+        };
+        return Err(Failure::refused("--previous found no logs of containers that were replaced or removed").hint(hint));
+    }
+    if args.tail.is_none() && answer.logs.iter().any(|log| log.cut) {
+        session.terminal.notes([SEARCH_HINT]);
     }
     Ok(Exit::Done)
 }
