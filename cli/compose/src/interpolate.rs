@@ -238,6 +238,8 @@ fn name_length(text: &str) -> usize {
 pub struct Findings {
     /// For each unset variable, the position of its first use and the warning.
     pub unset: BTreeMap<String, (Mark, String)>,
+    /// The values that an unset variable has left empty, each with its name.
+    pub emptied: BTreeMap<Mark, String>,
     /// Substitutions that failed, each with the place of its value.
     pub faults: Vec<(Mark, Fault)>,
     /// Running total across all files, for the size limit.
@@ -285,6 +287,9 @@ impl Substitution<'_> {
                 if findings.substituted_bytes > SUBSTITUTED_MAX_BYTES {
                     let message = format!("substituted values have more than {SUBSTITUTED_MAX_BYTES} bytes in total");
                     findings.faults.push((at, Fault::new(at, message, "")));
+                }
+                if let Some(unset) = expanded.unset.first().filter(|_| expanded.text.is_empty()) {
+                    findings.emptied.insert(at, unset.name.clone());
                 }
                 for unset in expanded.unset {
                     let told = || (place(unset.offset), unset.message());

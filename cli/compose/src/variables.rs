@@ -12,6 +12,8 @@ use proto_model::id::ProjectName;
 use proto_model::variable::{StoredValue, StoredVariable, reference};
 use zeroize::Zeroizing;
 
+use crate::tree::Mark;
+
 /// The variables that the cluster stores for a project.
 #[derive(Debug, Clone)]
 pub struct Stored {
@@ -29,6 +31,11 @@ impl Stored {
 
     pub(crate) fn hint_to_set(&self, name: &str) -> String {
         format!("store the variable with `{}`", command!("{} env set {} -p {}", self.ctl, name, self.project))
+    }
+
+    pub(crate) fn hint_to_set_plain(&self, name: &str) -> String {
+        let set = command!("{} env set --plain {}=VALUE -p {}", self.ctl, name, self.project);
+        format!("store the variable with `{set}`")
     }
 
     pub(crate) fn hint_to_import(&self, key: &str) -> String {
@@ -74,6 +81,8 @@ pub struct VariableUse {
     pub misplaced: BTreeMap<String, String>,
     /// The env files of services and of `include`, by their absolute paths.
     pub env_files: BTreeMap<PathBuf, EnvFileUse>,
+    /// The values that an unset variable has left empty, each with its name.
+    pub(crate) emptied: BTreeMap<Mark, String>,
 }
 
 #[derive(Debug, Clone)]

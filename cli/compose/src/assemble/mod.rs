@@ -288,6 +288,7 @@ impl<'c, 's> Assembly<'c, 's> {
         let dollars = |at: Mark, nth: usize| self.texts.get(&at.file).map_or(at, |text| text.dollar(at, nth));
         run(Substitution { variables: &variables, dollars: &dollars }, &mut findings);
         self.substituted_bytes = findings.substituted_bytes;
+        self.cx.variables.emptied.extend(findings.emptied);
         for (value, fault) in findings.faults {
             self.cx.fault(fault);
             self.cx.silence(value);

@@ -98,9 +98,16 @@ impl Context<'_> {
         let scalar = self.scalar(field, expected)?;
         match read(scalar) {
             Ok(value) => Some(value),
-            Err(hint) => {
-                let message = format!("`{}`: expected {expected}, found {}", field.path, field.node.describe());
-                self.problem(field.node.at, message, &hint);
+            Err(mut hint) => {
+                let mut found = format!("found {}", field.node.describe());
+                if let Some(name) = self.variables.emptied.get(&field.node.at) {
+                    found = format!("but the variable `{name}` is not set");
+                    hint = match self.sources.stored() {
+                        Some(stored) => stored.hint_to_set_plain(name),
+                        None => "set it in the shell or in `.env`, or with `ctl env set --plain NAME=VALUE`".into(),
+                    };
+                }
+                self.problem(field.node.at, format!("`{}`: expected {expected}, {found}", field.path), &hint);
                 None
             }
         }

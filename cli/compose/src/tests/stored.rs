@@ -117,6 +117,7 @@ fn what_is_missing_comes_with_the_command_that_stores_it() {
         ("env_file: other.env", "ctl env import FILE --for other.env -p shop"),
         ("env_file: .env", "ctl env import FILE --for .env -p shop"),
         ("user: ${NEW:?}", "ctl env set NEW -p shop"),
+        ("x-wherry: {http: {host: '${NEW}', port: 80}}", "ctl env set --plain NEW=VALUE -p shop"),
         ("user: ${EMPTY:?}", "ctl env set EMPTY -p shop"),
         ("environment: [OLD]", "ctl env set OLD -p shop"),
     ] {
