@@ -71,8 +71,8 @@ fn denial(call: &CallContext, project: &str) -> Status {
     Status::permission_denied(match (roles.0.as_slice(), roles.in_project(project).map(|role| role.as_str())) {
         ([only], _) => format!("{caller} may only see and change project {}; ask an admin", only.project_name()),
         (_, Some(role)) if !project.is_empty() => format!(
-            "{caller} is a {role} of project {project:.80}, and a {role} may not call {name} in the API; ask an admin \
-             for a role that allows this"
+            "{caller} is a {role} of project {project:.80}, and a {role} may not call {name} in the API; check that \
+             you meant this project (your roles: {roles}), or ask an admin for a role that allows this"
         ),
         _ => format!("the roles of {caller} ({roles}) do not allow this; ask an admin"),
     })
