@@ -9,6 +9,7 @@ import { may } from "../data/session.js";
 import { isSameService } from "../data/states.js";
 import { LogBuffer } from "../logs/buffer.js";
 import { button } from "../ui/controls.js";
+import { icon } from "../ui/icons.js";
 import { facts, gaps, lines, loaded, section } from "../ui/layout.js";
 import { command, excerpt, prose } from "../ui/text.js";
 
@@ -49,7 +50,11 @@ function card(incident, minute) {
   return h(
     "div.card.problem",
     { key: incident.began_unix_ms, class: ended ? "idle" : "bad" },
-    h("h3", `${dateAndTime(began)}: requests ${ended ? `failed for ${duration(ended - began)}` : "are failing"}`),
+    h(
+      "div.problem-title",
+      icon(ended ? "idle" : "bad"),
+      h("h3", `${dateAndTime(began)}: requests ${ended ? `failed for ${duration(ended - began)}` : "are failing"}`),
+    ),
     facts({
       Cause: prose(incident.cause),
       Paths: minute && loaded(minute.usage, failingPaths),
