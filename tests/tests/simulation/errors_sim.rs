@@ -70,3 +70,10 @@ fn an_outage_is_one_alert_that_comes_within_two_minutes_and_outlasts_its_leader(
         println!("{visits} visits, share {share}: told within {:?} s", slowest.max());
     }
 }
+
+#[test]
+fn an_outage_keeps_its_alert_while_the_fix_waits_for_a_migration() {
+    let fix = "apply shop\n  migrate\n  web route=a.test image=app:2 needs=migrate:completed";
+    let told = after_a_good_minute(&format!("requests 60s shop/web /=500\n{fix}\nalerts list"));
+    assert!(told.contains("requests-failing") && !told.contains("no-ready-task"), "{told}");
+}

@@ -34,7 +34,9 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         watched.filter_map(|service| Some((&service.key, (&**service, condition(state, service, moment)?)))).collect();
     let mut effects = Vec::new();
     for (service, condition) in troubled.values() {
-        let root = root_cause(service, &troubled);
+        // Its requests fail on tasks that run, whatever its next version waits for.
+        let is_own = condition.alert.kind == AlertKind::RequestsFailing;
+        let root = if is_own { *service } else { root_cause(service, &troubled) };
         let is_of_host = matches!(troubled[&root.key].1.alert.kind, NoReadyTask | ReplicasMissing);
         let host = Some(root).filter(|_| is_of_host).and_then(|root| failed_host(state, root, found));
         match host {
