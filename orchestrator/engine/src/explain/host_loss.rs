@@ -67,6 +67,8 @@ fn data(state: &State) -> Vec<Finding> {
              cache, set `x-wherry: {on_lost: replace}` in the service, which discards the data when the host is lost"
         } else if volume.is_path() || volume.external {
             "Wherry does not copy host paths or external volumes; back them up yourself, or use a named volume"
+        } else if state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some()) {
+            "`backup` is set, but there is no backup yet; make one now with `ctl backup run PROJECT`"
         } else {
             "set `standby` or `backup` under each volume's `x-wherry` key, and check the copies with `ctl volume list`"
         };
