@@ -111,6 +111,10 @@ impl Api {
             ("", "") => {
                 let key: ServiceKey = required("service", request.service).map_err(invalid)?;
                 let mut answer = explain::why(&state, &key, request.slot.map(Slot), wall);
+                if let Some(answer) = &mut answer {
+                    let risen = |release| self.load.errors_during(&state, &key.project, release).risen;
+                    explain::incidents::add_rise(answer, &state, &key, wall, risen);
+                }
                 answer.iter_mut().for_each(|answer| answer.detail.extend(self.load.describe(&state, &key)));
                 answer
                     .iter_mut()

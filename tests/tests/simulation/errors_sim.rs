@@ -26,6 +26,13 @@ fn static_files_and_health_checks_hide_no_outage() {
 }
 
 #[test]
+fn why_tells_of_a_rise_before_it_is_an_incident() {
+    let told =
+        after_a_good_minute("apply shop\n  web route=a.test image=app:2\nrequests 25s shop/web /=500\nwhy shop/web");
+    assert!(told.contains("cause: errors rose") && told.contains("ctl rollout undo shop/web"), "{told}");
+}
+
+#[test]
 fn requests_that_never_worked_roll_no_release_back() {
     for odd in ["/old=500 /older=500", "/=501 /=501 /=501"] {
         let told = after_a_good_minute(&format!("{UPDATE}\nrequests 60s shop/web /=200 {odd}"));

@@ -8,12 +8,14 @@ use proto_model::route::Route;
 use proto_schedule::{rfc3339, utc};
 
 use super::{Explanation, NOTHING_TO_DO, counts};
-use crate::model::{Incident, Service};
+use crate::model::{FailedRequests, Incident, Service};
 use crate::state::State;
 use crate::words::{ago, span};
 
 /// How long `ctl why` mentions an incident that has ended.
 const MENTIONED_MS: u64 = 86_400_000;
+/// How long after an update it mentions a rise of errors that has not become an incident.
+const RISE_MENTIONED_MS: u64 = 120_000;
 
 /// The open incident, unless the service has since been stopped or has gone down, which then explains it.
 pub fn present<'a>(state: &'a State, service: &Service) -> Option<&'a Incident> {
@@ -39,7 +41,12 @@ pub fn command(key: &ServiceKey, incident: &Incident) -> CommandLine {
 
 pub(super) fn next(service: &Service, incident: &Incident) -> String {
     let look = format!("`{}` shows the failing paths and the log lines", command(&service.key, incident));
-    let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == incident.release);
+    with_undo(look, service, incident.release)
+}
+
+/// Adds the command that undoes `release`, if that is the service's latest update.
+fn with_undo(look: String, service: &Service, release: Option<u64>) -> String {
+    let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
     match rollout.filter(|rollout| rollout.back.is_none() && rollout.from.is_some()) {
         Some(_) => {
             format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", service.key))
@@ -64,6 +71,30 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
         }
         Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(service, open))),
         None => told.detail.extend(last_ended(state, key, wall)),
+    }
+}
+
+/// Repeats the warning of `ctl apply` while it is too early for an incident. `risen` gives the services whose errors
+/// rose during a release.
+pub fn add_rise(
+    told: &mut Explanation,
+    state: &State,
+    key: &ServiceKey,
+    wall: Wall,
+    risen: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
+) {
+    let rollouts = state.services_of(&key.project).filter_map(|service| service.rollout.as_ref());
+    let (Some(service), Some(latest)) = (state.service(key), rollouts.max_by_key(|one| one.release)) else { return };
+    let is_old = latest.ended_at.is_some_and(|at| wall.0.saturating_sub(at.0) >= RISE_MENTIONED_MS);
+    let last = state.alerts().incidents.get(key).and_then(|all| all.last());
+    let is_recorded = last.is_some_and(|incident| incident.release == Some(latest.release));
+    if told.next != NOTHING_TO_DO || latest.back.is_some() || is_old || is_recorded {
+        return;
+    }
+    if let Some((_, figures)) = risen(latest.release).into_iter().find(|(of, _)| of == key) {
+        let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
+        told.cause = format!("errors rose during the update: {figures}");
+        told.next = with_undo(look, service, Some(latest.release));
     }
 }
 
