@@ -14,7 +14,7 @@ use super::state::State;
 pub const LISTED_MAX: usize = 8;
 
 /// The networks that a spec names: the manifest's key, and the settings.
-fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &NetworkAttachment)> {
+pub(crate) fn attachments(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &NetworkAttachment)> {
     const PLAIN: &NetworkAttachment =
         &NetworkAttachment { name: None, external: false, internal: false, subnet: None, ipv4_address: None };
     let keys = spec.networks.iter().map(String::as_str).chain(spec.networks.is_empty().then_some("default"));

@@ -5,7 +5,10 @@ use orchestrator::engine::model::project::SOURCES_MAX;
 use orchestrator::engine::{Command, Outcome, Rejection, Steer};
 use proto::limits::RELEASES_KEPT;
 use proto::release_source::ReleaseSource;
-use proto::spec::{CopyPolicy, Mount, MountSource, ProjectSpec, StandbyPolicy, VolumeSpec};
+use proto::spec::{
+    Connectivity, CopyPolicy, Dependency, DependencyCondition, JobSpec, Mount, MountSource, NetworkAttachment,
+    ProjectSpec, RestartPolicy, ServiceMode, ServiceSpec, StandbyPolicy, VolumeSpec,
+};
 use std::sync::Arc;
 
 use super::{Cluster, key, name, project, put, service, with_image};
@@ -86,4 +89,39 @@ fn the_other_services_keep_their_volumes_and_copies() {
     cluster.accept(apply_only(shop(&[("web", "web:1")]), "a"));
     whole.services.extend(shop(&[("web", "web:1")]).services);
     assert_eq!(**cluster.state.project(&name("shop")).unwrap().spec(), whole);
+
+    let part = ProjectSpec { copies: std::mem::take(&mut whole.copies), ..with_volume(shop(&[("db", "db:1")]), "old") };
+    let dump = whole.services.get_mut(&key("dump").service).unwrap();
+    (dump.mode, dump.replicas) = (ServiceMode::Global, 0);
+    cluster.accept(put(whole));
+    cluster.refuse(apply_only(part, "a"), "`dump` uses this volume on several nodes");
+}
+
+#[test]
+fn the_other_services_keep_their_networks() {
+    let on = |network: &str, internal| {
+        let settings = NetworkAttachment { name: Some(network.to_owned()), internal, ..NetworkAttachment::default() };
+        let connectivity =
+            Connectivity { networks: [("default".to_owned(), settings)].into(), ..Connectivity::default() };
+        ServiceSpec { connectivity: Some(connectivity), ..service(1) }
+    };
+    let mut cluster = Cluster::new();
+    cluster.accept(put(project("shop", [("db", on("old", false)), ("web", on("old", false))])));
+    for db in [on("new", false), on("old", true)] {
+        cluster.refuse(apply_only(project("shop", [("db", db)]), "a"), "`web` is on it too");
+    }
+    cluster.accept(apply_only(project("shop", [("db", with_image("db:2", on("old", false)))]), "a"));
+    cluster.accept(apply_only(project("shop", [("db", on("new", false)), ("web", on("new", false))]), "a"));
+}
+
+#[test]
+fn the_other_services_keep_what_they_wait_for() {
+    let completed = Dependency { condition: DependencyCondition::Completed, required: true, restart: false };
+    let web = ServiceSpec { depends_on: [(name("migrate"), completed)].into(), ..service(1) };
+    let (mut cluster, once) = (Cluster::new(), ServiceSpec { restart: RestartPolicy::No, ..service(1) });
+    cluster.accept(put(project("shop", [("migrate", once.clone()), ("web", web)])));
+    let only = |migrate| apply_only(project("shop", [("migrate", migrate)]), "a");
+    cluster.refuse(only(ServiceSpec { job: Some(JobSpec::default()), ..service(0) }), "cannot become a job");
+    cluster.refuse(only(ServiceSpec { restart: RestartPolicy::Always, ..service(1) }), "always restart");
+    cluster.accept(only(with_image("app:2", once)));
 }
