@@ -128,6 +128,8 @@ pub struct Loaded {
     pub blobs: Vec<Blob>,
     /// The images to build, by service. A service without an active profile is here if another build uses its image.
     pub builds: BTreeMap<ServiceName, BuildSpec>,
+    /// The jobs that labels define, each with the service that has the labels.
+    pub label_jobs: BTreeMap<ServiceName, ServiceName>,
     /// The project's directory, absolute.
     pub dir: PathBuf,
     /// The sources of the bind mounts that mean this machine and not a node, made absolute as in `spec`.
@@ -218,13 +220,13 @@ pub fn load(options: &LoadOptions, sources: &dyn Sources) -> Result<Loaded, Vec<
     let files = cx.names();
     let dir = cx.dir(tree::Mark::default()).to_owned();
     let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
-    let implied = std::mem::take(&mut cx.implied);
+    let (implied, label_jobs) = (std::mem::take(&mut cx.implied), std::mem::take(&mut cx.label_jobs));
     let variables = cx.take_variables();
     let (problems, notices) = cx.finish();
     match (assembled, lowered) {
         (Some(assembled), Some((spec, blobs, builds))) if problems.is_empty() => {
             let spans = Spans::of(&assembled.root, files, implied);
-            Ok(Loaded { spec, blobs, builds, dir, relative_paths, external, notices, spans, variables })
+            Ok(Loaded { spec, blobs, builds, label_jobs, dir, relative_paths, external, notices, spans, variables })
         }
         _ if !problems.is_empty() => Err(problems),
         _ => Err(vec![nameless(files.first().cloned().unwrap_or_default())]),

@@ -9,7 +9,7 @@ use compose::Loaded;
 use proto::id::ServiceName;
 use proto::release_source::ReleaseSource;
 use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, ServiceSpec};
-use proto::states::ServiceChange;
+use proto::states::{ServiceChange, ServiceState};
 use proto::{command, v1};
 
 use crate::args::{ApplyArgs, DataFormat, ShipArgs, Waiting};
@@ -101,13 +101,13 @@ async fn await_release(
     answer: &v1::ApplyProjectResponse,
     asked: ApplyOptions,
 ) -> Result<Exit, Failure> {
-    let waiting = asked.waiting;
+    let (waiting, mut goal) = (asked.waiting, goal(spec, answer));
     if !waiting.no_wait {
         say_awaited_exits(session, spec, answer);
+        goal.services.extend(Box::pin(restarted_dependants(client, spec, answer)).await?);
     }
     if let After::Report(format) = asked.after {
-        let exit =
-            Box::pin(report::after_waiting(session, client, goal(spec, answer), answer, waiting, format)).await?;
+        let exit = Box::pin(report::after_waiting(session, client, goal, answer, waiting, format)).await?;
         if exit == Exit::Done
             && answer.changed
             && !waiting.no_wait
@@ -129,7 +129,7 @@ async fn await_release(
         ));
         return Ok(Exit::Done);
     }
-    let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal(spec, answer) };
+    let goal = WaitGoal { cluster_since_unix_ms: asked.cluster_since_unix_ms, ..goal };
     let ended = wait::until(&mut session.terminal, client, goal, waiting.timeout).await?;
     if let WaitOutcome::Done(snapshot) = &ended {
         let routed = Box::pin(super::get::routes::urls(session, client, spec)).await;
@@ -168,6 +168,25 @@ fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {
         stops: false,
         cluster_since_unix_ms: None,
     }
+}
+
+/// The running services outside the spec that restart with a dependency, and their replicas. If one of them fails, the
+/// whole release is rolled back.
+async fn restarted_dependants(
+    client: &Client,
+    spec: &ProjectSpec,
+    answer: &v1::ApplyProjectResponse,
+) -> Result<Vec<(String, u32)>, Failure> {
+    let replaced = answer.services.iter().filter(|one| one.change() == Some(ServiceChange::Replaced));
+    let mut names = BTreeSet::from_iter(replaced.map(|one| one.service.clone()));
+    names.retain(|name| spec.services.keys().all(|own| own.as_str() != name.as_str()));
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let services = client.snapshot(spec.name.as_str(), 0).await?.services.into_iter();
+    let running = services
+        .filter(|s| s.job.is_none() && !matches!(s.state(), Some(ServiceState::Stopping | ServiceState::Stopped)));
+    Ok(running.filter_map(|s| Some((s.key?.service, s.replicas))).filter(|(name, _)| names.contains(name)).collect())
 }
 
 /// Whether a service looks like a one-off job: no restart, ports or health check, and others await only its exit.

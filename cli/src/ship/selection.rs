@@ -26,13 +26,15 @@ pub fn chosen<'a>(loaded: &'a Loaded, names: &[String]) -> Result<Vec<&'a Servic
     Ok(all().filter(|service| names.is_empty() || names.iter().any(|name| name == service.as_str())).collect())
 }
 
-/// The named services with their dependencies, volumes and networks.
-fn of_spec(mut spec: ProjectSpec, names: &[String]) -> ProjectSpec {
+/// The named services with their dependencies, volumes and networks, and the jobs that their labels define.
+fn of_spec(whole: &Loaded, names: &[String]) -> ProjectSpec {
+    let mut spec = whole.spec.clone();
     let mut others = std::mem::take(&mut spec.services);
     let mut open: Vec<ServiceName> = names.iter().filter_map(|name| name.parse().ok()).collect();
     while let Some(name) = open.pop() {
         if let Some(service) = others.remove(&name) {
             open.extend(service.depends_on.keys().cloned());
+            open.extend(whole.label_jobs.iter().filter(|(_, owner)| **owner == name).map(|(job, _)| job.clone()));
             spec.services.insert(name, service);
         }
     }
@@ -51,7 +53,7 @@ pub fn of_project<'a>(whole: &'a Loaded, names: &[String]) -> Result<Cow<'a, Loa
     }
     chosen(whole, names)?;
     let mut part = whole.clone();
-    part.spec = of_spec(part.spec, names);
+    part.spec = of_spec(whole, names);
     let services = Vec::from_iter(part.spec.services.values());
     let blobs =
         BTreeSet::from_iter(services.iter().flat_map(|s| s.blobs()).map(|(kind, name, _)| (kind, name.to_owned())));

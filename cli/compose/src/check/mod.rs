@@ -112,12 +112,13 @@ pub fn check(options: &LoadOptions, sources: &dyn Sources) -> CheckReport {
     let (record, replaced) = (cx.take_record(), std::mem::take(&mut cx.replaced));
     let dir = cx.dir(Mark::default()).to_owned();
     let (relative_paths, external) = (std::mem::take(&mut cx.relative_paths), std::mem::take(&mut cx.external));
-    let variables = cx.take_variables();
+    let (variables, label_jobs) = (cx.take_variables(), std::mem::take(&mut cx.label_jobs));
     let (problems, notices) = cx.finish();
     let loaded = lowered.take_if(|_| problems.is_empty()).map(|(spec, blobs, builds)| Loaded {
         spec,
         blobs,
         builds,
+        label_jobs,
         dir,
         relative_paths,
         external,

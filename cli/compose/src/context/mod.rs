@@ -20,6 +20,7 @@ use crate::problem::{Notice, Notices, PROBLEMS_KEPT, PROBLEMS_KEPT_BY_CHECK, Pro
 use crate::suggest::nearest;
 use crate::tree::{Fault, Mark};
 use crate::variables::VariableUse;
+use proto_model::id::ServiceName;
 use proto_model::spec::BlobKind;
 
 /// A file's interpolation variables: `.env` or an include's `env_file`, overridden by the process environment.
@@ -55,6 +56,8 @@ pub struct Context<'a> {
     pub replaced: Vec<(String, Mark, Mark)>,
     /// The sources of bind mounts that are written relative to the project, made absolute.
     pub relative_paths: BTreeSet<String>,
+    /// The jobs that labels define, each with the service that has the labels.
+    pub label_jobs: BTreeMap<ServiceName, ServiceName>,
     /// The cluster's name of each `external` config and secret that a service uses.
     pub external: BTreeMap<(BlobKind, String), String>,
     /// The path of each job that labels define, and where they are.
@@ -88,6 +91,7 @@ impl<'a> Context<'a> {
             record: Rc::default(),
             replaced: Vec::new(),
             relative_paths: BTreeSet::new(),
+            label_jobs: BTreeMap::new(),
             external: BTreeMap::new(),
             implied: BTreeMap::new(),
             variables: VariableUse::default(),

@@ -97,6 +97,29 @@ secrets: {key: {file: key}}
 }
 
 #[test]
+fn a_named_service_brings_the_jobs_of_its_labels_and_the_dependants_that_restart() {
+    let team = Team::with_nodes(1, EngineKind::Containerd);
+    write_compose(
+        &team,
+        "  db:
+    <<: *idle
+    build: {dockerfile_inline: FROM IMAGE}
+    environment: [V]
+    labels: {ofelia.enabled: 'true', ofelia.job-exec.dump.schedule: '@yearly', ofelia.job-exec.dump.command: env}
+  web: &dependant
+    <<: *idle
+    build: {dockerfile_inline: FROM IMAGE}
+    depends_on: {db: {condition: service_started, restart: true}}
+  worker: *dependant
+",
+    );
+    team.ok("V=1 ctl apply && ctl stop worker");
+    assert_says(&team.says("V=2 ctl apply db"), "web: running 1/1");
+    assert_says(&team.ok("ctl why worker"), "is stopped");
+    assert_says(&team.says("ctl run db-dump"), "V=2");
+}
+
+#[test]
 fn the_hints_about_failover_work_and_satisfy_the_doctor() {
     let team = Team::with_nodes(2, EngineKind::Containerd);
     let services = |cache: &str, db: &str| {

@@ -75,6 +75,7 @@ pub fn translate(
         ),
     );
     cx.implied.insert(format!("services.{}", job.name), job.at);
+    cx.label_jobs.insert(job.name.clone(), owner.name.clone());
     Some(job)
 }
 
