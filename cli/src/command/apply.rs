@@ -261,11 +261,11 @@ fn suggest(session: &mut Session, spec: &ProjectSpec, answer: &v1::ApplyProjectR
     }
 }
 
-/// The main service among those that the release has changed: the first with published ports, or else the first.
+/// The main service among those that the release has changed: the first with ports, with routes, or that stays up.
 fn entrance<'a>(spec: &'a ProjectSpec, answer: &v1::ApplyProjectResponse) -> Option<&'a ServiceName> {
     let changed =
         spec.services.iter().filter(|(name, s)| s.job.is_none() && (!answer.changed || is_changed(answer, name)));
-    changed.min_by_key(|(_, service)| service.ports.is_empty()).map(|(name, _)| name)
+    changed.min_by_key(|(name, s)| (s.ports.is_empty(), s.routes.is_empty(), ends(spec, name))).map(|(name, _)| name)
 }
 
 fn is_changed(answer: &v1::ApplyProjectResponse, name: &ServiceName) -> bool {
