@@ -119,6 +119,11 @@ fn consequences(before: &Stored, request: &v1::ChangeVariablesRequest) -> Vec<St
     } else if before.variables.keys().all(|name| request.unset.contains(name)) {
         notes.push("the project has no stored variables left, so `.env` is read again".to_owned());
     }
+    if request.set.iter().any(|one| one.name.contains("PASS") && before.variables.contains_key(&one.name)) {
+        let note = "an existing database keeps its old password; if you have changed one, also change it in the \
+                    database (in PostgreSQL, with `ALTER ROLE`) just before you apply";
+        notes.push(note.to_owned());
+    }
     notes.push("the change takes effect at the next `ctl apply`".to_owned());
     notes
 }
