@@ -126,12 +126,18 @@ pub(super) fn marks(
     };
     // Events reach further back than the releases that are kept, unless there were very many.
     let releases = project.map_or(&[][..], |project| &project.releases[..]);
+    // An incident is marked when it begins, also without a channel. The alert that follows is the same one.
+    let mut awaits_alert = false;
     let events = state.events().filter(|event| is_about_it(event)).filter_map(|event| {
+        if matches!(event.kind.as_str(), "errors-began" | "errors-ended") {
+            awaits_alert = event.kind == "errors-began";
+        }
         let (kind, text) = match event.kind.as_str() {
             "project-applied" if releases.first().is_none_or(|kept| event.at < kept.at) => {
                 ("release", event.message.clone())
             }
             "task-restarted" => ("restart", format!("{}: {}", event.subject, event.message)),
+            "alert-fired" if event.subject == service && std::mem::take(&mut awaits_alert) => return None,
             "alert-fired" | "errors-began" => ("alert", event.message.clone()),
             _ => return None,
         };

@@ -181,7 +181,11 @@ function resourceCharts({ points }, axis, running, host) {
 }
 
 /** @param {Api.Chart} data @param {Axis} axis @returns {Series[]} */
-function trafficCharts({ points, total }, axis) {
+function trafficCharts({ points, total, until_unix_ms }, axis) {
+  // The last step is still being counted, and would look like a loss of traffic until it has caught up.
+  const [before, last] = points.slice(-2).map(({ counts }) => Number(counts?.requests ?? 0));
+  const isOpen = Number(points.at(-1)?.at_unix_ms) + axis.stepMs > Number(until_unix_ms);
+  const counted = isOpen && Number(last) < Number(before) ? points.slice(0, -1) : points;
   /** @param {number} inStep */
   const perMinute = (inStep) => `${figure((inStep * 60_000) / axis.stepMs)}/min`;
   return [
@@ -189,7 +193,7 @@ function trafficCharts({ points, total }, axis) {
       title: "Requests",
       note: "through the gateway",
       summary: [figure(Number(total?.requests)), "in this period"],
-      columns: columnsOf(points, axis, ({ counts }) => counts?.requests ?? 0),
+      columns: columnsOf(counted, axis, ({ counts }) => counts?.requests ?? 0),
       format: perMinute,
     },
     {
