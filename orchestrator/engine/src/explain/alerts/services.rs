@@ -19,6 +19,8 @@ use crate::state::State;
 
 /// Longer than the minute for which one burst of load keeps a service at its limit.
 const AT_LIMIT_MS: u64 = 120_000;
+/// Visitors get errors while an update leaves a site without a task, and the team is to know within two minutes.
+const SITE_UPDATE_MS: u64 = 90_000;
 
 /// The kind, severity and delay of a condition, and what it says of the service.
 type Trouble = ((AlertKind, Severity, u64), String);
@@ -70,15 +72,17 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
         if told.next == explain::NOTHING_TO_DO { format!("see `{}`", command!("ctl logs {}", key)) } else { told.next };
     let source = explain::project::deployed_from(state, key).map(|words| format!(" ({words})")).unwrap_or_default();
     let words = Words { summary: format!("{key} {what}"), cause: told.cause + source.as_str(), next, command };
-    let is_expected = matches!(grade.0, NoReadyTask | ReplicasMissing) && is_starting_normally(state, service, moment);
+    let is_expected =
+        matches!(grade.0, NoReadyTask | ReplicasMissing) && is_starting_normally(state, service, grade.2, moment);
     Some(Condition { is_expected, ..Condition::new(grade, key.to_string(), Some(&key.project), words) })
 }
 
 /// Whether the service is being started or updated, and no task has failed or is overdue. The ages come from the tasks,
 /// because conditions are not timed without a channel.
-fn is_starting_normally(state: &State, service: &Service, moment: &Moment) -> bool {
+fn is_starting_normally(state: &State, service: &Service, delay_ms: u64, moment: &Moment) -> bool {
+    let overdue_ms = if delay_ms == SITE_UPDATE_MS { SITE_UPDATE_MS } else { PATIENT_MS };
     let is_on_course = |task: &Task| {
-        let is_new = task.setback.is_none() && !task.was_ready && moment.now.since_ms(task.created) < PATIENT_MS;
+        let is_new = task.setback.is_none() && !task.was_ready && moment.now.since_ms(task.created) < overdue_ms;
         !lost::is_lost(state, task) && (task.is_satisfied() || is_new)
     };
     let is_changing = match explain::service(state, service).state {
@@ -122,12 +126,15 @@ fn shortage(state: &State, service: &Service) -> Option<Trouble> {
     }
     let is_copied =
         state.volumes_in(&service.key.project).any(|v| v.locked_until.is_some() && service.mounts(&v.docker_name));
-    let has_failed = matches!(
-        explain::service(state, service).state,
-        ServiceState::Failed | ServiceState::Degraded | ServiceState::Paused
-    );
+    let status = explain::service(state, service).state;
+    let has_failed = matches!(status, ServiceState::Failed | ServiceState::Degraded | ServiceState::Paused);
     let is_lost = state.tasks_of(&service.key).any(|task| task.is_wanted() && lost::is_lost(state, task));
-    let delay_ms = if (has_failed || is_lost) && !is_copied { OUTAGE_MS } else { PATIENT_MS };
+    let delay_ms = match status {
+        _ if is_copied => PATIENT_MS,
+        _ if has_failed || is_lost => OUTAGE_MS,
+        ServiceState::Updating if !service.spec.routes.is_empty() => SITE_UPDATE_MS,
+        _ => PATIENT_MS,
+    };
     Some(((NoReadyTask, Critical, delay_ms), "has no ready task".to_owned()))
 }
 
