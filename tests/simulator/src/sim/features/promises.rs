@@ -106,6 +106,7 @@ pub fn awaited(cluster: &Cluster<'_>, project: &ProjectSpec, service: &Service) 
         (state.nodes().any(|node| !node.is_up()), "is lost"),
         (state.tasks_of(&service.key).any(|task| task.status.exit_code.is_some_and(|code| code != 0)), "code 1"),
         (service.is_stopped(), "ctl start"),
+        (spec.update.rollback_on_errors && service.is_updating(), "watched for errors"),
     ];
     words.extend(others.into_iter().filter(|(applies, _)| *applies).map(|(_, word)| word.to_owned()));
     words
