@@ -120,7 +120,7 @@ def test_the_nodes_search_the_logs_of_a_period(ada, cluster):
     expect(ada.main).to_contain_text("Complete")
     expect(log).not_to_contain_text("db is open")
     ada.role("searchbox", "Search logs").fill("ärger (1+")
-    expect(log.get_by_role("mark")).to_have_text("Ärger (1+")
+    expect(log.get_by_role("mark")).to_have_text(["Ärger (1+"])
 
     ada.go("/projects/shop/logs?since=1000&until=2000")
     expect(log).to_contain_text("No output in this period")
