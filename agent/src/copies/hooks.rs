@@ -10,6 +10,7 @@ use tokio_util::sync::CancellationToken;
 use super::step::{CopyError, Result, StepContext, problem, unless_cancelled};
 use crate::runtime::access::{AttachedProcess, ContainerAccess, ProcessOutput};
 use crate::runtime::pauses::is_refusal;
+use crate::runtime::sealed::SealedValues;
 
 const TIMEOUT_DEFAULT_MS: u64 = 3_600_000;
 const OUTPUT_MAX_BYTES: usize = 1024;
@@ -69,19 +70,21 @@ async fn exec(
     cancel: &CancellationToken,
 ) -> Result<Option<&'static str>> {
     let command = v1::ExecAction { command: command_of(hook), user: hook.user.clone(), ..Default::default() };
-    until_success(access.spawn(container, &command).await?, hook, cancel).await
+    let sealed = access.sealed_values(container).await?;
+    until_success(access.spawn(container, &command).await?, hook, &sealed, cancel).await
 }
 
-/// Returns why the success is in doubt, if it is.
+/// Returns why the success is in doubt, if it is. An error quotes the output, without the `sealed` values.
 pub async fn until_success(
     mut process: AttachedProcess,
     hook: &v1::BackupHook,
+    sealed: &SealedValues,
     cancel: &CancellationToken,
 ) -> Result<Option<&'static str>> {
     let (limit_ms, mut tail) = (hook.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS), Vec::new());
     let exited = timeout(Duration::from_millis(limit_ms), follow(&mut process, &mut tail));
     let exited = unless_cancelled(cancel, exited).await;
-    let said = String::from_utf8_lossy(&tail);
+    let mut said = String::from_utf8_lossy(&tail).into_owned();
     let why = match exited {
         Ok(Ok(Ok(0))) => {
             let is_nested = |[.., script]: [&str; 3]| script.contains("sh -c") && !script.contains("pipefail");
@@ -95,6 +98,7 @@ pub async fn until_success(
         Ok(Ok(Err(error))) | Err(error) => error.to_string(),
     };
     process.control.hang_up().await;
+    sealed.hide_in(&mut said);
     Err(problem(if said.trim().is_empty() { why } else { format!("{why}: {}", last_lines(&said)) }))
 }
 

@@ -37,13 +37,13 @@ async fn check(
     volumes: &BTreeMap<String, PathBuf>,
 ) -> Result<Option<&'static str>> {
     let (access, model) = (context.access()?, hooks::container_of(context, task)?);
-    let (command, user) = (hooks::command_of(hook), hook.user.clone());
+    let (command, user, sealed) = (hooks::command_of(hook), hook.user.clone(), access.sealed_values(&model).await?);
     let container =
         access.create_scratch(&context.identity, &ScratchContainer { model, command, user, volumes }).await?;
     let ran = async {
         let process = access.attach(&container, false, false).await?;
         context.runtime.start(&container).await?;
-        hooks::until_success(process, hook, &context.cancel).await
+        hooks::until_success(process, hook, &sealed, &context.cancel).await
     };
     let ran = Box::pin(ran).await;
     if let Err(error) = access.remove_scratch(&container).await {

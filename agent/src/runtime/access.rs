@@ -10,6 +10,7 @@ use std::io;
 use tokio::io::AsyncWrite;
 
 use super::pauses::Pauses;
+use super::sealed::SealedValues;
 use super::{Identity, RuntimeError};
 
 pub type ByteStream = BoxStream<'static, io::Result<Bytes>>;
@@ -73,6 +74,8 @@ pub trait ContainerAccess: Send + Sync {
     async fn attach(&self, container: &str, terminal: bool, stdin: bool) -> Result<AttachedProcess, RuntimeError>;
     /// Returns once an `attach` to the container is open.
     async fn until_attached(&self, container: &str);
+    /// What must be hidden in the output of its processes before that is reported.
+    async fn sealed_values(&self, container: &str) -> Result<SealedValues, RuntimeError>;
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError>;
     /// The directory of a plain local volume that no running container has. With `create`, its labels, a missing one is made.
     async fn volume_dir(

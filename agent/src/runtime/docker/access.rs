@@ -21,6 +21,7 @@ use super::super::access::{
     AttachedProcess, ByteStream, ContainerAccess, PathKind, ProcessControl, ProcessOutput, ScratchContainer, VolumeUser,
 };
 use super::super::pauses::Pauses;
+use super::super::sealed::SealedValues;
 use super::super::{Identity, RuntimeError, translate};
 use super::exec::{EXEC, ended};
 use super::failure::Object;
@@ -96,6 +97,10 @@ impl ContainerAccess for DockerRuntime {
 
     async fn until_attached(&self, container: &str) {
         let _ = self.shared.attached.subscribe().wait_for(|attached| attached.contains(container)).await;
+    }
+
+    async fn sealed_values(&self, container: &str) -> Result<SealedValues, RuntimeError> {
+        Ok(self.look_at(container, self.deadlines().look).await?.sealed_values())
     }
 
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError> {

@@ -37,6 +37,20 @@ fn a_backup_has_what_was_asked_for_or_says_what_it_lacks() {
 }
 
 #[test]
+fn a_failed_hook_or_check_quotes_no_sealed_value() {
+    let (host, fails) = (&host(), "'echo bad $$PW; exit 1'");
+    host.ok("echo planted-one | ctl env set -p p PW");
+    let apply = |settings: String| {
+        host.apply(&backed_up("p", NEVER, &settings).replace("  db:\n", "  db:\n    environment: {PW: '${PW}'}\n"));
+    };
+    apply(format!("before: {fails}"));
+    host.refuses("ctl backup run p", "bad (sealed)");
+    apply(format!("test: {{schedule: '{NEVER}', check: {fails}}}"));
+    host.refuses("ctl backup run p; ctl backup test p", "bad (sealed)");
+    assert!(!said(host, "ctl events; ctl volume list -o json; ctl get alerts -o json").contains("planted-"));
+}
+
+#[test]
 fn a_volume_whose_backups_have_ended_is_restored_only_by_name_or_if_it_is_missing() {
     let host = &host();
     let with = |old: &str, mounts: &str| {
