@@ -25,12 +25,20 @@ impl Client {
         if self.internal_errors < PROBE_FROM || !self.probe(signal).await || self.internal_errors < SPLIT_FROM {
             return None;
         }
-        let mut rejected = 0;
+        let (mut records, mut rejected) = (0, 0);
         for part in split::by_resource(body)? {
+            records += part.records();
             rejected += self.send_in_halves(signal, part).await?;
         }
-        let reason = "it answered 500 Internal Server Error to them, while it accepted other records".to_owned();
-        (rejected == 0 || self.probe(signal).await).then_some(Outcome::Accepted { rejected, reason })
+        // A receiver that takes nothing but probes may be partly down. After a rejection, the callers slow down.
+        let outcome = if rejected > 0 && rejected == records {
+            let problem = "the receiver answered 500 Internal Server Error to all records but a probe".to_owned();
+            Outcome::Rejected { problem }
+        } else {
+            let reason = "it answered 500 Internal Server Error to them, while it accepted other records".to_owned();
+            Outcome::Accepted { rejected, reason }
+        };
+        (rejected == 0 || self.probe(signal).await).then_some(outcome)
     }
 
     async fn probe(&mut self, signal: Signal) -> bool {

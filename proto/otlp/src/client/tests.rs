@@ -109,6 +109,16 @@ fn bad_settings_are_refused_without_quoting_them() {
 /// Sends the lines of some containers until they are accepted, at most 50 times. The receiver answers 500 if `fails`
 /// says so for a request's number and lines. Returns how many were rejected, and what it has stored besides probes.
 async fn retried(containers: &[Vec<String>], fails: fn(u32, &[String]) -> bool) -> (Option<u64>, Vec<String>) {
+    match until_settled(containers, fails).await {
+        (Some(Outcome::Accepted { rejected, .. }), stored) => (Some(rejected), stored),
+        (outcome, _) => (outcome.map(|other| panic!("{other:?}")), Vec::new()),
+    }
+}
+
+async fn until_settled(
+    containers: &[Vec<String>],
+    fails: fn(u32, &[String]) -> bool,
+) -> (Option<Outcome>, Vec<String>) {
     let (listener, (store, stored)) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), mpsc::channel());
     let mut client = Client::new(&receiver(&format!("http://{}", listener.local_addr().unwrap()), "a", "b")).unwrap();
     tokio::spawn(async move {
@@ -124,8 +134,9 @@ async fn retried(containers: &[Vec<String>], fails: fn(u32, &[String]) -> bool) 
     let resources = containers.iter().map(|lines| ResourceLogs::new(Vec::new(), records(lines))).collect();
     let body = LogsRequest { resources }.encode_to_vec();
     for _ in 0..50 {
-        if let Outcome::Accepted { rejected, .. } = client.send(Signal::Logs, &body).await {
-            return (Some(rejected), stored.try_iter().flatten().filter(|line| !line.ends_with("probe")).collect());
+        let outcome = client.send(Signal::Logs, &body).await;
+        if !matches!(outcome, Outcome::Retry { .. }) {
+            return (Some(outcome), stored.try_iter().flatten().filter(|line| !line.ends_with("probe")).collect());
         }
     }
     (None, Vec::new())
@@ -156,6 +167,12 @@ async fn a_record_that_always_gets_a_500_is_the_only_one_lost() {
 async fn a_container_of_bad_records_costs_few_requests_and_no_line_of_another() {
     let fails = |number, lines: &[String]| has_bad(lines) || number > 2 * (SPLIT_FROM + SPLITS_MAX) + 3;
     assert_eq!(retried(&[vec!["bad".to_owned(); 1_000], numbers()], fails).await, (Some(1_000), numbers()));
+}
+
+#[tokio::test]
+async fn a_receiver_that_takes_only_probes_rejects_the_request() {
+    let (outcome, _) = until_settled(&[numbers()], |_, lines| !lines[0].ends_with("probe")).await;
+    assert!(matches!(outcome, Some(Outcome::Rejected { .. })), "{outcome:?}");
 }
 
 #[tokio::test]
