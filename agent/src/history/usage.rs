@@ -91,9 +91,7 @@ impl Sampler {
         let notes = Vec::from_iter(lacks_memory_cgroup(&self.views.borrow()).then(|| {
             "its kernel has no memory cgroup, so the memory of tasks is neither measured nor limited; see `ctl doctor`".to_owned()
         }));
-        let (timeline, request) = (Arc::clone(&self.history.timeline), request.clone());
-        let mut past =
-            tokio::task::spawn_blocking(move || timeline.answer(&request, now_ms())).await.unwrap_or_default();
+        let mut past = Arc::clone(&self.history.timeline).read(request.clone()).await;
         problems.append(&mut past.problems);
         let series = joined.into_values().collect();
         v1::GetUsageResponse { series, traffic, problems, notes, kept_ms: HISTORY_KEPT_MS, ..past }

@@ -26,7 +26,12 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 impl History for Api {
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
         let (call, mut request) = admit_change(request)?;
-        let (shown, state, now) = (call.projects(&request.project), self.present(), now_ms());
+        let (mut shown, state, now) = (call.projects(&request.project), self.present(), now_ms());
+        if call.is_restricted() {
+            // Whoever has rights for the name of a deleted project may be about to create another.
+            let existing = state.projects().map(|of| of.name.to_string());
+            shown = ProjectSet::Only(existing.filter(|name| shown.has(name)).collect());
+        }
         if request.chart && !request.nodes_only && (request.project.is_empty() || request.service.is_empty()) {
             return Err(Status::invalid_argument("`chart` needs `project` and `service`, or `nodes_only`"));
         }

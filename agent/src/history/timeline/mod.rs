@@ -41,11 +41,13 @@ pub struct Timeline {
     /// Is locked before `unsaved`, so that a reader sees each minute once.
     files: Mutex<TimelineFiles>,
     unsaved: Mutex<Sums>,
+    /// Requests wait here, where they hold no thread and can be cancelled, so a save waits for one scan at most.
+    reader: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Timeline {
     pub fn new(dir: PathBuf) -> Timeline {
-        Timeline { files: Mutex::new(TimelineFiles::new(dir)), unsaved: Mutex::default() }
+        Timeline { files: Mutex::new(TimelineFiles::new(dir)), ..Timeline::default() }
     }
 
     pub fn count_requests(&self, key: &ServiceKey, route: &str, first_ms: u64, traffic: &RouteTraffic) {
@@ -108,8 +110,20 @@ impl Timeline {
         files.append(&ended)
     }
 
-    /// The paths and the chart that are asked for. It blocks.
-    pub fn answer(&self, request: &v1::GetUsageRequest, now_ms: u64) -> v1::GetUsageResponse {
+    /// The paths and the chart that are asked for.
+    pub async fn read(self: Arc<Self>, request: v1::GetUsageRequest) -> v1::GetUsageResponse {
+        if !request.paths && !request.chart {
+            return v1::GetUsageResponse::default();
+        }
+        let turn = Arc::clone(&self.reader).lock_owned().await;
+        let scan = move || {
+            let _turn = turn;
+            self.answer(&request, now_ms())
+        };
+        tokio::task::spawn_blocking(scan).await.unwrap_or_default()
+    }
+
+    fn answer(&self, request: &v1::GetUsageRequest, now_ms: u64) -> v1::GetUsageResponse {
         let mut query = Query { timeline: self, request, period: request.period(now_ms), problem: None };
         let (paths, chart) = (request.paths.then(|| query.paths()), request.chart.then(|| query.chart()));
         v1::GetUsageResponse { paths, chart, problems: Vec::from_iter(query.problem), ..Default::default() }
@@ -212,8 +226,10 @@ impl Query<'_> {
         start_ms.max(self.period.start) < end_ms.min(self.period.end)
     }
 
+    /// A deleted project has no history, since whoever asks may be about to create another with its name.
     fn created_ms(&self, project: &str) -> u64 {
-        self.request.projects_created_unix_ms.get(project).copied().unwrap_or(0)
+        let unlisted = if project == NODE { 0 } else { u64::MAX };
+        self.request.projects_created_unix_ms.get(project).copied().unwrap_or(unlisted)
     }
 }
 

@@ -23,7 +23,9 @@ fn count(timeline: &Timeline, project: &str, at: u64, path: &str, status: u16) {
 
 fn request(project: &str, period: Range<u64>) -> v1::GetUsageRequest {
     let (project, since_unix_ms, until_unix_ms) = (project.to_owned(), START + period.start, START + period.end);
-    v1::GetUsageRequest { project, since_unix_ms, until_unix_ms, paths: true, chart: true, ..Default::default() }
+    let projects_created_unix_ms = [(project.clone(), 0)].into();
+    let all = v1::GetUsageRequest { paths: true, chart: true, projects_created_unix_ms, ..Default::default() };
+    v1::GetUsageRequest { project, since_unix_ms, until_unix_ms, ..all }
 }
 
 fn ask(timeline: &Timeline, project: &str, period: Range<u64>) -> v1::GetUsageResponse {
@@ -77,6 +79,9 @@ fn a_new_project_sees_nothing_of_an_earlier_one_with_its_name() {
             assert_eq!(paths(&answer), [("/new", 1)]);
             assert_eq!(answer.chart.unwrap().points.len(), 1);
         }
+        let deleted = v1::GetUsageRequest { projects_created_unix_ms: [].into(), ..request("shop", 0..DAY) };
+        let answer = timeline.answer(&deleted, START + DAY);
+        assert_eq!((paths(&answer).len(), answer.chart.unwrap().points.len()), (0, 0));
     };
     check();
     timeline.save(u64::MAX).unwrap();
