@@ -320,5 +320,9 @@ fn gaps_that_cannot_be_read_are_reported_and_cause_no_further_sweeps() {
 fn patterns_are_bounded() {
     let longest = "x".repeat(proto_pattern::TEXT_MAX_BYTES);
     assert!(proto_pattern::is_searchable(&longest) && !proto_pattern::is_searchable(&(longest + "x")));
+    assert_eq!(
+        ["(?iu)a", "(?x)( ?u:b)", r"\(?user", "(?i)u"].map(proto_pattern::is_searchable),
+        [false, false, true, true]
+    );
     assert!(Pattern::new("((a{999}){999}){999}").is_none() && Pattern::new("(").is_none());
 }

@@ -25,7 +25,16 @@ fn dialect() -> syntax::Config {
 
 /// Checks the length and the syntax, which is much cheaper than compiling.
 pub fn is_searchable(text: &str) -> bool {
-    text.len() <= TEXT_MAX_BYTES && syntax::parse_with(text, &dialect()).is_ok()
+    text.len() <= TEXT_MAX_BYTES && !has_unicode_flag(text) && syntax::parse_with(text, &dialect()).is_ok()
+}
+
+/// If another crate turns on Unicode's tables, parsing `(?iu)` with wide classes takes many seconds. The flag `x`
+/// could hide a `u` behind spaces.
+fn has_unicode_flag(text: &str) -> bool {
+    text.split("(?").skip(1).any(|group| {
+        let rest = group.trim_start_matches(['i', 'm', 's', 'R', 'U', 'u', 'x']);
+        group[..group.len() - rest.len()].contains(['u', 'x']) && rest.starts_with([')', ':', '-'])
+    })
 }
 
 impl Pattern {
