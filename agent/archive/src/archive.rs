@@ -2,13 +2,14 @@
 //!
 //! Whoever changes the manifest of an open log holds the lock of its writer. Searches read without a lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::{fmt, fs};
 
 use agent_export::Source;
+use proto_model::id::ProjectName;
 
 use crate::block::{DAY_NS, Period};
 use crate::gap::{Cause, Gap, moment};
@@ -28,6 +29,8 @@ pub struct Archive {
     /// By the log's directory. This lock also guards the projects' directories and gaps.
     writers: Mutex<BTreeMap<PathBuf, Arc<Mutex<Writer>>>>,
     last_sweep: Mutex<LastSweep>,
+    /// Those of the cluster. Empty if they are unknown.
+    projects: Mutex<BTreeSet<ProjectName>>,
 }
 
 #[derive(Default)]
@@ -48,11 +51,16 @@ pub enum Progress {
 
 impl Archive {
     pub fn new(dir: PathBuf, limits: Limits) -> Archive {
-        Archive { dir, limits, writers: Mutex::default(), last_sweep: Mutex::default() }
+        Archive { dir, limits, writers: Mutex::default(), last_sweep: Mutex::default(), projects: Mutex::default() }
     }
 
     pub fn limits(&self) -> Limits {
         self.limits
+    }
+
+    /// Other projects have been deleted. That only decides whose logs give way when the budget is used up.
+    pub fn set_projects(&self, projects: BTreeSet<ProjectName>) {
+        *lock(&self.projects) = projects;
     }
 
     /// Continues the logs that were open when the agent stopped.
@@ -146,10 +154,12 @@ impl Archive {
     /// Returns the bytes that are left.
     pub(crate) fn sweep(&self, shortage_bytes: u64, now_ns: u64) -> io::Result<u64> {
         let (mut sweep, oldest_ns, mut outcome) = (Sweep::default(), self.limits.oldest_ns(now_ns), Ok(()));
+        let existing = lock(&self.projects).clone();
+        let is_deleted = |of: &Manifest| !existing.is_empty() && !existing.contains(&of.origin.service.project);
         for project in subdirectories(&self.dir)? {
             for dir in subdirectories(&project)? {
                 match Manifest::load(&dir) {
-                    Ok(manifest) => sweep.count(&dir, &manifest, oldest_ns),
+                    Ok(manifest) => sweep.count(&dir, &manifest, oldest_ns, is_deleted(&manifest)),
                     Err(error) => outcome = outcome.and(self.delete_unreadable(&project, &dir, error, now_ns)),
                 }
             }

@@ -1,6 +1,7 @@
 //! Decides which chunks are deleted: expired ones, and then the oldest of the largest service of the largest project.
 //!
-//! So a project may use what the others leave, and loses nothing to them while it has less than an equal share.
+//! So a project may use what the others leave, and loses nothing to them while it has less than an equal share. All
+//! deleted projects together count as one, or short-lived ones would crowd out the rest.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -69,20 +70,22 @@ pub type Deletions = BTreeMap<Arc<Path>, Vec<Option<Cause>>>;
 
 #[derive(Default)]
 pub struct Sweep {
-    projects: BTreeMap<String, BTreeMap<String, ServiceUsage>>,
+    /// `None` stands for the deleted ones.
+    projects: BTreeMap<Option<String>, BTreeMap<(String, String), ServiceUsage>>,
     pub deletions: Deletions,
     pub bytes: u64,
 }
 
 impl Sweep {
-    pub fn count(&mut self, dir: &Path, manifest: &Manifest, oldest_ns: u64) {
+    pub fn count(&mut self, dir: &Path, manifest: &Manifest, oldest_ns: u64, is_deleted: bool) {
         let log = Arc::<Path>::from(dir);
         let expired = manifest.chunks.iter().take_while(|chunk| chunk.period.to < oldest_ns).count();
         if expired > 0 || manifest.chunks.is_empty() && manifest.files.is_none() {
             self.deletions.insert(log.clone(), vec![None; expired]);
         }
-        let project = self.projects.entry(manifest.origin.service.project.to_string()).or_default();
-        let service = project.entry(manifest.service()).or_default();
+        let name = manifest.origin.service.project.to_string();
+        let project = self.projects.entry((!is_deleted).then(|| name.clone())).or_default();
+        let service = project.entry((name, manifest.service())).or_default();
         for chunk in &manifest.chunks[expired..] {
             let bytes = chunk.bytes + if chunk.end_line() == manifest.lines { OVERHEAD_BYTES } else { 0 };
             service.chunks.push(Stored { latest_ns: chunk.period.to, bytes, log: log.clone() });

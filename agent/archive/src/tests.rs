@@ -262,6 +262,16 @@ fn the_budget_takes_from_the_largest_project_and_the_disk_from_all() {
 }
 
 #[test]
+fn deleted_projects_have_one_share_together() {
+    let node = Node::new(1);
+    node.archive.set_projects(["live".parse().unwrap()].into());
+    node.run_once("live", 100, 0..10_000);
+    (1..=20).for_each(|task| drop(node.run_once(&format!("gone{task}"), task, 0..5000)));
+    assert!((800 << 10..1 << 20).contains(&node.archive.sweep(0, NOW_NS).unwrap()));
+    assert_eq!(node.find(query("live")), "0..10000");
+}
+
+#[test]
 fn logs_expire_and_damage_hides_no_other_log() {
     let node = Node::new(100);
     let logs = [0, 1, 2].map(|task| node.run_once("p", task, task * 10..task * 10 + 10));

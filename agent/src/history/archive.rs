@@ -7,6 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, SystemTime};
 
 use agent_archive::{Archive, Coverage, Limits, Progress, Query, Search};
+use proto::endpoint::EndpointTable;
 use proto::id::ProjectName;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -54,13 +55,19 @@ impl LogArchive {
         tokio::task::spawn_blocking(move || work(&archive, agent_export::unix_ns(SystemTime::now()))).await?
     }
 
-    pub async fn run(self, runtime: Arc<dyn ContainerRuntime>, views: watch::Receiver<View>, is_new_node: bool) {
+    pub async fn run(
+        self,
+        runtime: Arc<dyn ContainerRuntime>,
+        views: watch::Receiver<View>,
+        tables: watch::Receiver<Arc<EndpointTable>>,
+        is_new_node: bool,
+    ) {
         if let Err(error) = self.call(move |archive, now_ns| archive.resume(is_new_node, now_ns)).await {
             tracing::warn!(%error, "cannot open the archive of logs");
         }
         if self.is_on() {
             let (began, beginnings) = watch::channel(());
-            tokio::join!(self.follow_containers(&*runtime, views, began), self.give_turns(beginnings));
+            tokio::join!(self.follow_containers(&*runtime, views, began), self.give_turns(beginnings, tables));
         }
         std::future::pending().await
     }
@@ -91,9 +98,14 @@ impl LogArchive {
         }
     }
 
-    async fn give_turns(&self, mut beginnings: watch::Receiver<()>) {
+    async fn give_turns(&self, mut beginnings: watch::Receiver<()>, mut tables: watch::Receiver<Arc<EndpointTable>>) {
         let (mut busy_at, mut has_failed) = (Instant::now(), false);
+        tables.mark_changed();
         loop {
+            if let Some(archive) = self.archive.as_ref().filter(|_| tables.has_changed().unwrap_or(false)) {
+                let table = Arc::clone(&tables.borrow_and_update());
+                archive.set_projects(table.services.keys().map(|key| key.project.clone()).collect());
+            }
             let worked = self.call(|archive, now_ns| Ok(archive.work(now_ns))).await;
             let (progress, failure) = worked.unwrap_or_else(|error| (Progress::Idle, Some(error)));
             if !std::mem::replace(&mut has_failed, failure.is_some())

@@ -247,7 +247,8 @@ impl Node {
         if self.mode == Mode::Host {
             history.archive = LogArchive::of(&config.data_dir, config.log_limits);
             let (runtime, is_new_node) = (Arc::clone(&self.runtime), self.sets.borrow().is_none());
-            tasks.spawn("log archive", history.archive.clone().run(runtime, self.views.clone(), is_new_node));
+            let (views, tables) = (self.views.clone(), self.endpoints.clone());
+            tasks.spawn("log archive", history.archive.clone().run(runtime, views, tables, is_new_node));
         }
         let sampler = Sampler {
             history,
