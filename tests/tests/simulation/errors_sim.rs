@@ -26,6 +26,39 @@ fn static_files_and_health_checks_hide_no_outage() {
 }
 
 #[test]
+fn other_pages_hide_no_outage_of_the_one_that_gets_most_requests() {
+    let minute = |status| format!("requests 60s shop/web /=200 /status=200{}\n", format!(" /api={status}").repeat(8));
+    let (good, bad) = (minute(200), minute(500));
+    let told = after_a_good_minute(&format!("{good}{good}{bad}elected\n{bad}{bad}{bad}{bad}"));
+    assert!(told.contains("errors-began") && !told.contains("errors-ended"), "{told}");
+    let told = after_a_good_minute(&format!("{good}{good}{bad}{good}"));
+    assert!(told.contains("errors-ended"), "{told}");
+    let told = after_a_good_minute(&format!("{good}{good}{UPDATE}\n{bad}"));
+    assert!(told.contains("errors rose during the update"), "{told}");
+    // It has not been seen to work, as after a quiet night.
+    let told = after_a_good_minute(&format!("requests 60s shop/web /=200 /main.js=200{}", " /api=500".repeat(10)));
+    assert!(told.contains("errors-began"), "{told}");
+}
+
+#[test]
+fn a_new_leader_ends_an_incident_once_other_pages_are_most_of_the_traffic() {
+    let day = "requests 120s shop/web /=200 /cart=200 /about=200 /report=500";
+    let told = after_a_good_minute(&format!("requests 90s shop/web /report=500\nelected\n{day}"));
+    assert!(told.contains("errors-began") && told.contains("errors-ended"), "{told}");
+}
+
+#[test]
+fn a_url_that_has_long_been_broken_is_no_part_of_an_outage() {
+    let serve = |span, status| format!("requests {span} shop/web /={status} /cart={status} /report=500 /report=500\n");
+    let before = serve("180s", 200);
+    let told = after_a_good_minute(&format!("{before}{}{before}", serve("15s", 500)));
+    assert!(!told.contains("errors-began"), "{told}");
+    let told = after_a_good_minute(&format!("{before}{}", serve("60s", 500)));
+    let began = told.lines().find(|line| line.contains("errors-began")).expect("an incident");
+    assert!(began.contains("/cart") && !began.contains("/report"), "{told}");
+}
+
+#[test]
 fn why_tells_of_a_rise_before_it_is_an_incident() {
     let told =
         after_a_good_minute("apply shop\n  web route=a.test image=app:2\nrequests 25s shop/web /=500\nwhy shop/web");

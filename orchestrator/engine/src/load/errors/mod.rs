@@ -80,7 +80,7 @@ impl ErrorWatch {
             let own = serving_release(state, service, now);
             let release = own.or_else(|| *releases.entry(project).or_insert_with(of_any));
             let update = release.map(|release| Update { release, is_own: own.is_some() });
-            let route = self.route(&service.key, &report.route, update, now);
+            let route = self.route(state, &service.key, &report.route, update, now);
             route.add(report, threshold, now);
             let is_troubled = is_recent(route.last_trouble(), 2 * REPORT_MS, now);
             self.is_busy |= is_troubled;
@@ -88,7 +88,14 @@ impl ErrorWatch {
         self.is_busy && !was_busy
     }
 
-    fn route(&mut self, key: &ServiceKey, route: &str, update: Option<Update>, now: Time) -> &mut RouteWatch {
+    fn route(
+        &mut self,
+        state: &State,
+        key: &ServiceKey,
+        route: &str,
+        update: Option<Update>,
+        now: Time,
+    ) -> &mut RouteWatch {
         let is_new = self.services.get(key).is_none_or(|watch| !watch.routes.contains_key(route));
         let own = self.services.iter().filter(|(other, _)| other.project == key.project);
         let ignores_paths = is_new && own.map(|(_, watch)| watch.routes.len()).sum::<usize>() >= ROUTES_WITH_PATHS_MAX;
@@ -96,7 +103,12 @@ impl ErrorWatch {
         if std::mem::replace(&mut watch.update, update) != update && update.is_some() {
             watch.routes.values_mut().flat_map(RouteWatch::windows_mut).for_each(|window| window.begin_update(now));
         }
-        watch.routes.entry(route.to_owned()).or_insert_with(|| RouteWatch::new(ignores_paths))
+        watch.routes.entry(route.to_owned()).or_insert_with(|| {
+            let mut new = RouteWatch::new(ignores_paths);
+            // A new leader has not seen the route work, and must not take an open incident for one broken URL.
+            new.pages.main_page = state.alerts().open_incident(key).and_then(|open| open.latest.paths.first().cloned());
+            new
+        })
     }
 
     pub(super) fn steps(&mut self, state: &State, now: Time) -> Vec<(ServiceKey, ErrorStep)> {

@@ -17,7 +17,7 @@ pub(super) struct Outcomes {
     pub(super) failed: u64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct Tally {
     pub(super) all: Outcomes,
     pub(super) client_errors: u64,
@@ -80,6 +80,18 @@ impl Tally {
                 None => _ = self.paths.insert(path.clone(), *outcomes),
             }
         }
+    }
+
+    /// The statuses stay those of all paths.
+    pub(super) fn remove(&mut self, path: &str) {
+        let own = self.paths.remove(path).unwrap_or_default();
+        self.all.succeeded = self.all.succeeded.saturating_sub(own.succeeded);
+        self.all.failed = self.all.failed.saturating_sub(own.failed);
+    }
+
+    /// The one with the most failures.
+    pub(super) fn worst_path(&self) -> Option<(&String, &Outcomes)> {
+        self.paths.iter().max_by_key(|(_, outcomes)| outcomes.failed)
     }
 
     /// Keeps the busiest paths, so that the size does not depend on the number of nodes.

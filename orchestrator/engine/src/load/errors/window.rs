@@ -20,6 +20,8 @@ const WORKING_PATHS: usize = 32;
 const REPEATED: u64 = 3;
 /// A route has recovered when this many failures were to be expected, and have not come.
 const SPARED_FAILURES: u64 = 15;
+/// A page with this many failures, and this share of the requests for pages, is the main one even if it never worked.
+const DOMINANT: (u64, u64) = (100, 900);
 /// The responses before an update that its own are compared with.
 const BASELINE_RESPONSES: u64 = 20;
 
@@ -32,16 +34,18 @@ struct Evidence {
 
 /// About 40 seconds, which is longer than a failover or a restart.
 const FOR_INCIDENT: Evidence = Evidence { failures: 10, intervals: 8 };
+/// On a quiet site, eight visits in a row sometimes go to the one URL that is broken.
+const FOR_ONE_PATH: Evidence = Evidence { failures: 10, intervals: INTERVALS };
 const FOR_RISE: Evidence = Evidence { failures: 5, intervals: 2 };
 const TO_GO_ON: Evidence = Evidence { failures: 1, intervals: 1 };
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct Interval {
     at: Time,
     tally: Tally,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(super) struct RouteWindow {
     pub(super) threshold: u64,
     /// Static files and health checks are left out.
@@ -52,6 +56,9 @@ pub(super) struct RouteWindow {
     worked: BTreeMap<String, Time>,
     /// Since when each path of the window has had failures in every report.
     failing: BTreeMap<String, Time>,
+    /// The page that got two thirds of the requests while the route last worked, such as an API's only endpoint. It is
+    /// never taken for one broken URL among healthy ones.
+    pub(super) main_page: Option<String>,
     /// When the latest update began to get requests, and the share that failed before.
     update: (Time, u64),
 }
@@ -65,6 +72,7 @@ impl RouteWindow {
         self.expire(now);
         let is_over = |last: &Interval| now.since_ms(last.at) >= INTERVAL_MS || last.at < self.update.0;
         if tally.all.total() > 0 && self.intervals.last().is_none_or(is_over) {
+            self.note_main_page();
             while self.intervals.len() >= INTERVALS && outcomes(&self.intervals[1..]).total() >= RESPONSES {
                 self.intervals.remove(0);
             }
@@ -76,6 +84,24 @@ impl RouteWindow {
             last.tally.add(tally);
             last.tally.trim();
         }
+    }
+
+    fn note_main_page(&mut self) {
+        let (all, is_working) = (outcomes(&self.intervals), self.last_trouble().is_none());
+        if !self.has_only_pages || all.total() < RESPONSES {
+            return;
+        }
+        let of = |path: &str| Outcomes::sum(self.intervals.iter().filter_map(|one| one.tally.paths.get(path).copied()));
+        let is_most = |requests: u64| requests * 3 >= all.total() * 2;
+        let is_main = |path: &&String| match is_working {
+            true => is_most(of(path).succeeded),
+            false => of(path).failed >= DOMINANT.0.max(all.total() * DOMINANT.1 / 1000),
+        };
+        // While it fails, visitors may ask for it less often, so it takes more to lose the rank than to gain it.
+        let stays = |path: &&String| !is_working && !is_most(all.succeeded.saturating_sub(of(path).succeeded));
+        let latest = self.intervals.last().into_iter().flat_map(|interval| interval.tally.paths.keys());
+        let known = self.main_page.iter();
+        self.main_page = known.clone().chain(latest).find(is_main).or(known.clone().find(stays)).cloned();
     }
 
     fn note_paths(&mut self, tally: &Tally, now: Time) {
@@ -116,9 +142,45 @@ impl RouteWindow {
 
     /// If the route fails: since when, and its responses since then.
     pub(super) fn failure(&self) -> Option<(Time, Tally)> {
+        let found = self.failure_of_all_paths()?;
+        // Its failures would put the start too early, and make a short outage look like a long one.
+        match self.long_broken_path(&found.1) {
+            Some(path) => self.without(path).failure_of_all_paths(),
+            None => Some(found),
+        }
+    }
+
+    /// The one path that has failed since before this window, while others worked.
+    fn long_broken_path(&self, sum: &Tally) -> Option<&String> {
+        let first = self.intervals.first()?.at;
+        let mut old = self.failing.iter().filter(|(_, since)| **since < first).map(|(path, _)| path);
+        let path = old.next().filter(|_| old.next().is_none())?;
+        self.is_among_healthy(path, sum).then_some(path)
+    }
+
+    fn without(&self, path: &str) -> RouteWindow {
+        let mut rest = self.clone();
+        rest.intervals.iter_mut().for_each(|interval| interval.tally.remove(path));
+        rest.intervals.retain(|interval| interval.tally.all.total() > 0);
+        rest
+    }
+
+    fn failure_of_all_paths(&self) -> Option<(Time, Tally)> {
         let since_onset = self.since_onset();
         let tally = self.judge(since_onset, self.threshold, FOR_INCIDENT).filter(|_| self.fails_now())?;
+        if self.may_be_one_of_several(&tally) {
+            self.judge(since_onset, self.threshold, FOR_ONE_PATH)?;
+        }
         Some((since_onset.first()?.at, tally))
+    }
+
+    /// Whether only one path fails, and several others worked when they were last requested.
+    fn may_be_one_of_several(&self, sum: &Tally) -> bool {
+        sum.worst_path().is_some_and(|(worst, own)| {
+            sum.all.failed.saturating_sub(own.failed) < REPEATED
+                && self.main_page.as_ref() != Some(worst)
+                && self.worked.keys().filter(|path| *path != worst).count() >= 2
+        })
     }
 
     fn fails_now(&self) -> bool {
@@ -197,16 +259,22 @@ impl RouteWindow {
         (!self.is_confined(&sum, threshold, needed)).then_some(sum)
     }
 
-    /// Whether one broken path among healthy ones, or the paths that a scanner has made up, explain the failures.
-    fn is_confined(&self, sum: &Tally, threshold: u64, needed: Evidence) -> bool {
-        let worst = sum.paths.iter().max_by_key(|(_, outcomes)| outcomes.failed);
-        let Some((worst, of_worst)) = worst else { return false };
+    /// Whether the route as a whole works although this path fails.
+    fn is_among_healthy(&self, path: &String, sum: &Tally) -> bool {
+        let own = sum.paths.get(path).copied().unwrap_or_default();
         // A path that last worked before the failures began may be broken too. A single one may be a health check's.
-        let began = self.failing.get(worst).map_or(Time(0), |since| since.after_ms(INTERVAL_MS));
-        let still_working = self.worked.iter().filter(|(path, at)| *path != worst && **at > began).count();
-        let other_successes = sum.all.succeeded.saturating_sub(of_worst.succeeded);
+        let began = self.failing.get(path).map_or(Time(0), |since| since.after_ms(INTERVAL_MS));
+        let still_working = self.worked.iter().filter(|(other, at)| *other != path && **at > began).count();
+        let other_successes = sum.all.succeeded.saturating_sub(own.succeeded);
         let enough = if self.has_only_pages { 1 } else { 2 };
         let others_work = still_working >= enough || other_successes * 4 >= sum.all.total();
+        others_work && self.main_page.as_ref() != Some(path)
+    }
+
+    /// Whether one broken path among healthy ones, or the paths that a scanner has made up, explain the failures.
+    fn is_confined(&self, sum: &Tally, threshold: u64, needed: Evidence) -> bool {
+        let Some((worst, _)) = sum.worst_path() else { return false };
+        let others_work = self.is_among_healthy(worst, sum);
         let is_scanned = sum.client_errors > sum.all.failed;
         let is_real = |path: &String, own: &Outcomes| {
             // Folding makes one path of many that a scanner has made up.
