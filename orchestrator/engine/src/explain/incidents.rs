@@ -26,12 +26,25 @@ pub fn present<'a>(state: &'a State, service: &Service) -> Option<&'a Incident> 
 /// The share, the statuses, the paths, the start and the release.
 pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
     let figures = if incident.ended.is_some() { &incident.worst } else { &incident.latest };
-    let has_several = state.service(key).is_some_and(|service| service.spec.routes.len() > 1);
-    let routes = if has_several { format!(" (route {})", figures.routes.join(", ")) } else { String::new() };
+    let routes = state.service(key).map(|service| on_routes(service, figures)).unwrap_or_default();
     let release = incident.release.zip(state.project(&key.project));
     let release =
         release.map(|(number, project)| format!(" with {}", project.release_in_words(number))).unwrap_or_default();
     format!("{figures}{routes}; this began at {}{release}", utc(incident.began.0))
+}
+
+/// Says where the requests fail, unless that is on all routes of the service.
+pub fn on_routes(service: &Service, figures: &FailedRequests) -> String {
+    let failing = Vec::from_iter(service.spec.routes.iter().filter(|route| figures.routes.contains(&route.name)));
+    if failing.is_empty() || failing.len() == service.spec.routes.len() {
+        return String::new();
+    }
+    let address = |route: &Route| {
+        let rule = route.check().ok()?;
+        Some(format!("{}{}", rule.claims().first()?, rule.paths().first().unwrap_or(&"")))
+    };
+    let named = failing.into_iter().map(|route| address(route).unwrap_or_else(|| route.name.clone()));
+    format!(" (at {:.200})", Vec::from_iter(named).join(", "))
 }
 
 /// Shows the incident's paths and log lines, also after its end.

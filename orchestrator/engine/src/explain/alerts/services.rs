@@ -101,8 +101,9 @@ fn failing_requests(state: &State, service: &Service, moment: &Moment) -> Option
     let incident = incidents::present(state, service).filter(|_| crash_loop(state, service, moment).is_none())?;
     let key = &service.key;
     let closed_port = ports::closed_in(state, key, None).into_iter().next();
+    let routes = incidents::on_routes(service, &incident.latest);
     let words = Words {
-        summary: format!("{key} fails {}% of its requests", incident.latest.percent()),
+        summary: format!("{key} fails {}% of its requests{routes}", incident.latest.percent()),
         cause: incidents::cause(state, key, incident),
         next: closed_port.map_or_else(|| incidents::next(service, incident), |why| format!("{why}; {}", ports::REMEDY)),
         command: incidents::command(key, incident).into(),
