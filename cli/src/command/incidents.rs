@@ -1,6 +1,8 @@
 //! The part of `ctl why --since` about the past: the alerts that were sent, and each incident with the failing paths
 //! and the log lines of its first minute. Called by `why`.
 
+use std::collections::BTreeMap;
+
 use proto::{command, v1};
 use proto_pattern::Pattern;
 use serde::Serialize;
@@ -20,6 +22,9 @@ const INCIDENTS_IN_FULL: usize = 3;
 const ALERTS_SHOWN: usize = 20;
 const PATHS_SHOWN: usize = 10;
 const LINES_SHOWN: usize = 15;
+/// Of lines that differ only in their digits, so that a steady error does not hide the one that matters.
+const ALIKE_SHOWN: usize = 3;
+const LINES_READ_MAX: usize = 2_000;
 const LINE_COLUMNS: usize = 400;
 /// The first minute begins this long before the first failures were reported, since their cause precedes them.
 const LEAD_MS: u64 = 15_000;
@@ -151,21 +156,21 @@ impl Past {
         let (mut logs, mut found) = (Logs::new(client.clone(), vec![target], query).searching(search), Vec::new());
         // An older node sends all its lines.
         let pattern = Pattern::new(pattern);
-        while found.len() < LINES_SHOWN
+        while found.len() < LINES_READ_MAX
             && let Some(batches) = logs.next().await?
         {
             for batch in &batches {
                 self.missing.extend(Some(batch.problem.clone()).filter(|problem| !problem.is_empty()));
                 let in_time = batch.lines().filter(|line| line.at_unix_ns / 1_000_000 <= until);
                 let wanted = in_time.filter(|line| pattern.as_ref().is_none_or(|pattern| pattern.matches(line.bytes)));
-                found.extend(wanted.take(LINES_SHOWN - found.len()).map(|line| Entry {
+                found.extend(wanted.take(LINES_READ_MAX - found.len()).map(|line| Entry {
                     at: time(line.at_unix_ns / 1_000_000),
                     name: batch.source.clone(),
                     message: cut(&one_line(&String::from_utf8_lossy(line.bytes)), LINE_COLUMNS),
                 }));
             }
         }
-        Ok(found)
+        Ok(varied(found))
     }
 
     pub fn show(&self, session: &mut Session) -> Result<(), Failure> {
@@ -216,6 +221,16 @@ impl Incident {
     }
 }
 
+fn varied(lines: Vec<Entry>) -> Vec<Entry> {
+    let mut seen = BTreeMap::<String, usize>::new();
+    let is_shown = |line: &Entry| {
+        let count = seen.entry(line.message.replace(|c: char| c.is_ascii_digit(), "")).or_default();
+        *count += 1;
+        *count <= ALIKE_SHOWN
+    };
+    lines.into_iter().filter(is_shown).take(LINES_SHOWN).collect()
+}
+
 fn path_lines(rows: &[PathRow]) -> Option<String> {
     (!rows.is_empty()).then(|| format!("\n  {}", paths::table(rows).render(None).trim_end().replace('\n', "\n  ")))
 }
@@ -223,6 +238,24 @@ fn path_lines(rows: &[PathRow]) -> Option<String> {
 async fn sent_alerts(client: &Client, of: &v1::ServiceKey, since: u64) -> Result<Vec<Entry>, CallError> {
     let events = client.snapshot(&of.project, proto::limits::EVENTS_KEPT as u32).await?.events;
     let is_own = |subject: &str| of.service.is_empty() || subject == of.project || subject == full(of);
-    let sent = events.into_iter().filter(|e| e.kind == "alert-fired" && e.at_unix_ms >= since && is_own(&e.subject));
+    // They are newest first. Those before a removal are of an earlier project with the same name.
+    let events = events.into_iter().take_while(|event| event.kind != "project-removed");
+    let sent = Vec::from_iter(events)
+        .into_iter()
+        .rev()
+        .filter(|e| e.kind == "alert-fired" && e.at_unix_ms >= since && is_own(&e.subject));
     Ok(sent.map(|event| Entry { at: time(event.at_unix_ms), name: event.subject, message: event.message }).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_steady_error_hides_no_other_line() {
+        let noise = (0..100).map(|number| format!("ERROR job {number} was late"));
+        let entry = |message| Entry { at: String::new(), name: String::new(), message };
+        let shown = varied(noise.chain(["ERROR no such column".to_owned()]).map(entry).collect());
+        assert_eq!((shown.len(), shown[ALIKE_SHOWN].message.as_str()), (ALIKE_SHOWN + 1, "ERROR no such column"));
+    }
 }

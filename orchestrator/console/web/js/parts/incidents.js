@@ -16,8 +16,10 @@ import { command, excerpt, prose } from "../ui/text.js";
 const SHOWN_FOR_MS = 14 * 86_400_000;
 const INCIDENTS_MAX = 10;
 const PATHS_MAX = 10;
-// These four are the same as in `ctl why --since`.
+// These are the same as in `ctl why --since`.
 const LINES_MAX = 15;
+const ALIKE_MAX = 3;
+const LINES_READ_MAX = 2_000;
 const LEAD_MS = 15_000;
 const MINUTE_MS = 60_000;
 const ERROR_WORDS = "(?i)error|exception|fatal|panic|fail|critical";
@@ -107,13 +109,21 @@ async function search(key, since, wanted, signal) {
       for (const batch of chunk.lines) buffer.addLive(batch);
       problems.push(...chunk.lines.map(({ problem }) => problem).filter(Boolean));
       buffer.flush();
-      if (chunk.complete || buffer.lines.length >= LINES_MAX) enough.abort();
+      if (chunk.complete || buffer.lines.length >= LINES_READ_MAX) enough.abort();
     });
   } catch (error) {
     if (!enough.signal.aborted) throw error;
   }
-  // An older node also sends later lines.
-  return { lines: buffer.lines.filter(({ at }) => at <= Number(wanted.until_unix_ms)).slice(0, LINES_MAX), problems };
+  /** @type {Map<string, number>} Lines that differ only in their digits must not hide the others. */
+  const seen = new Map();
+  const varied = buffer.lines.filter(({ at, text }) => {
+    const kind = text.replace(/\d/g, "");
+    const count = (seen.get(kind) ?? 0) + 1;
+    seen.set(kind, count);
+    // An older node also sends later lines.
+    return count <= ALIKE_MAX && at <= Number(wanted.until_unix_ms);
+  });
+  return { lines: varied.slice(0, LINES_MAX), problems };
 }
 
 /** @param {Awaited<ReturnType<typeof search>>} found */
