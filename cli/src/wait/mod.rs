@@ -320,8 +320,10 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
 fn rolled_back(ctl: &CommandLine, taken: &Rollback) -> Failure {
     let Rollback { release, to, trouble } = taken;
     let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
+    let search = command!("{} logs {} --since 10m", ctl, trouble.subject);
+    let elsewhere = trouble.log.is_empty().then(|| format!("any output of its containers is in `{search}`"));
     Failure::new(Exit::RolledBack, message)
-        .lines(log_lines(trouble))
+        .lines(log_lines(trouble).into_iter().chain(elsewhere))
         .hint("fix the error above, and apply again")
         .hint(format!("to list the releases, run `{}`", command!("{} rollout history {}", ctl, trouble.subject)))
 }

@@ -122,6 +122,13 @@ fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
     })
 }
 
+/// Only the gateway counts errors.
+pub fn say_unwatched(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
+    if spec.update.rollback_on_errors && spec.routes.iter().all(|route| route.error_threshold().is_none()) {
+        cx.remark(at, "`on_errors: rollback` has no effect, because the service has no route whose errors are watched");
+    }
+}
+
 /// Warns if `order: start-first` is impossible because the old and the new container would conflict.
 pub fn say_forced(cx: &mut Context<'_>, at: Option<Mark>, spec: &ServiceSpec) {
     let forced = spec.collision().filter(|collision| !matches!(collision, Collision::HostPath(_)));

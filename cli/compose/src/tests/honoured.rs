@@ -483,6 +483,8 @@ fn errors() {
     check(keys, "/update/rollback_on_errors", json!(true));
     check(keys, "/routes/0/error_percent", json!(5));
     check(keys, "/routes/1/error_percent", json!(0));
+    let without_route = "services: {web: {image: a, x-wherry: {update: {on_errors: rollback}}}}";
+    assert!(notices(&loaded(without_route)).contains("`on_errors: rollback` has no effect"));
 }
 
 #[test]
