@@ -11,10 +11,11 @@ mod session;
 pub mod sessions;
 mod streams;
 mod task_leases;
+mod variable_audit;
 
 use proto::convert::WireEnum;
 use proto::endpoint::EndpointTable;
-use proto::id::{BlobDigest, NodeId, SessionId};
+use proto::id::{BlobDigest, NodeId, SessionId, TaskId};
 use proto::revision::Revision;
 use proto::spec::BlobKind;
 use proto::v1;
@@ -42,6 +43,7 @@ use crate::raft::{Applied, Clock, RaftHandle};
 use crate::switchboard::{Pushed, Switchboard};
 use projections::Projections;
 use sessions::Sessions;
+use variable_audit::VariableAudit;
 
 /// Messages that may wait for a slow agent.
 const MESSAGES_WAITING: usize = 64;
@@ -66,6 +68,7 @@ struct Inner {
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
     sessions: SharedSessions,
+    variable_audit: VariableAudit,
 }
 
 type SharedSessions = Arc<Mutex<Sessions<Line>>>;
@@ -108,6 +111,7 @@ impl Dispatcher {
                 authority,
                 clock,
                 sessions,
+                variable_audit: VariableAudit::default(),
             }),
         }
     }
@@ -223,8 +227,9 @@ impl Agents for Dispatcher {
         let digest = proto::convert::blob_digest("digest", request.digest)
             .map_err(|e| Status::invalid_argument(e.to_string()))?;
         let state = self.inner.state.borrow().clone();
-        let note = mounted(&call, &state, node, &digest).or_else(|| served(&call, &self.table(), node, &digest));
-        let Some(note) = note else {
+        let note = mounted(&call, &state, node, &digest)
+            .or_else(|| Some((served(&call, &self.table(), node, &digest)?, None)));
+        let Some((note, variable_of)) = note else {
             let why = Status::permission_denied(format!(
                 "the node's request was denied: no task of node {node} mounts config or secret {digest}"
             ));
@@ -233,7 +238,10 @@ impl Agents for Dispatcher {
         let blob = state.blob(&digest).ok_or_else(|| {
             Status::not_found(format!("the cluster has no config, secret or uploaded file with digest {digest}"))
         })?;
-        if blob.kind == BlobKind::Secret {
+        if let Some(task) = variable_of {
+            let record = self.inner.variable_audit.record_of(task, tokio::time::Instant::now());
+            record.get_or_try_init(|| self.inner.note_secret(&call, note)).await?;
+        } else if blob.kind == BlobKind::Secret {
             self.inner.note_secret(&call, note).await?;
         }
         let content = self.inner.unsealed(&digest)?;
@@ -307,16 +315,25 @@ impl Agents for Dispatcher {
     }
 }
 
-/// The audit note for the first task on the node that mounts the blob.
-fn mounted(call: &CallContext, state: &State, node: NodeId, digest: &BlobDigest) -> Option<AuditNote> {
+/// The audit note for the first task on the node that uses the blob, and that task if the blob is a variable.
+fn mounted(
+    call: &CallContext,
+    state: &State,
+    node: NodeId,
+    digest: &BlobDigest,
+) -> Option<(AuditNote, Option<TaskId>)> {
     state.tasks_on(node).find_map(|task| {
         let file = task.container.files.iter().find(|f| f.digest == *digest).map(|file| &file.name);
         let name = file.or_else(|| task.uploads().find(|upload| upload.digest == digest.0).map(|upload| &upload.name));
-        let variable = task.container.sealed.iter().find(|value| value.digest == *digest);
-        let object =
-            name.map(|name| format!("secret/{name}")).or_else(|| Some(format!("variable/{}", variable?.name)))?;
+        let (object, variable_of) = match name {
+            Some(name) => (format!("secret/{name}"), None),
+            None if task.container.sealed.iter().any(|value| value.digest == *digest) => {
+                (format!("variables/{}", task.service.service), Some(task.id))
+            }
+            None => return None,
+        };
         let detail = format!("to node {node} for {}.{}", task.service.service, task.slot.0);
-        Some(call.note(task.service.project.as_str(), object, detail))
+        Some((call.note(task.service.project.as_str(), object, detail), variable_of))
     })
 }
 
