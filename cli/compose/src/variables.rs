@@ -74,6 +74,10 @@ pub struct VariableUse {
     pub sources: BTreeMap<String, VariableSource>,
     /// The stored variables that it does not use.
     pub unused: BTreeSet<String>,
+    /// The files that would fill `${NAME}` if the project stored no variables.
+    pub dotenv_files: BTreeSet<PathBuf>,
+    /// The variables that it uses and that are unset, each with the one of those files that sets it.
+    pub only_in_dotenv: BTreeMap<String, PathBuf>,
     pub sealed: BTreeMap<String, StoredValue>,
     /// Local values for sealed variables. Until they are sealed too, the spec has the digests of the stored ones.
     pub overrides: BTreeMap<String, Zeroizing<String>>,

@@ -126,7 +126,7 @@ impl Assembly<'_, '_> {
             let is_local = key == ".env" || self.cx.ignores(&path);
             // `outer` has the stored variables.
             if self.cx.sources.stored().is_some_and(|stored| is_local || !stored.standing_in(&key).is_empty()) {
-                self.cx.ignore_env_file(&key, &path);
+                self.ignore_dotenv(&key, &path);
                 continue;
             }
             let more = self.dotenv(&self.shown(&path), &path, Some(*at), &outer, &found);

@@ -303,11 +303,22 @@ impl<'c, 's> Assembly<'c, 's> {
     /// Adds the variables of an optional `.env` file to `outer`, which takes precedence.
     fn with_dotenv(&mut self, name: &str, path: &Path, outer: &Environment) -> Environment {
         if self.cx.sources.stored().is_some() {
-            self.cx.ignore_env_file(name, path);
+            self.ignore_dotenv(name, path);
             return outer.clone();
         }
         let found = self.dotenv(name, path, None, outer, &BTreeMap::new());
         over(outer, found)
+    }
+
+    /// Stored variables replace this file, which would have filled `${NAME}`.
+    fn ignore_dotenv(&mut self, name: &str, path: &Path) {
+        self.cx.ignore_env_file(name, path);
+        self.cx.variables.dotenv_files.insert(path.to_owned());
+        let bytes = self.cx.sources.read(path, MANIFEST_MAX_BYTES).unwrap_or_default();
+        let Ok(text) = encoding::decode(&bytes) else { return };
+        for name in dotenv::parse(&text, &|_| None, &BTreeMap::new()).variables.into_keys() {
+            self.cx.variables.only_in_dotenv.entry(name).or_insert_with(|| path.to_owned());
+        }
     }
 
     /// Reads an env file. `by`: the reference to it; `None` makes the file optional. `earlier`: variables read so far.

@@ -94,8 +94,14 @@ impl Context<'_> {
     /// Reports the sealed variables in a text that ctl or the servers must be able to read.
     pub fn refuse_sealed(&mut self, at: Mark, text: &str, place: &str) {
         let names = Vec::from_iter(references(text).filter(|name| self.variables.sealed.contains_key(*name)));
+        let is_command =
+            [".backup.before", ".backup.after", ".backup.test.check"].iter().any(|key| place.contains(key));
+        let otherwise = match is_command {
+            true => "pass it in the service's `environment`, and write `$$NAME` here for the container's shell; or ",
+            false => "",
+        };
         for name in &names {
-            self.misplaced(at, name, place, "cannot hold a secret", "");
+            self.misplaced(at, name, place, "cannot hold a secret", otherwise);
         }
         if !names.is_empty() {
             self.silence(at);
@@ -126,9 +132,23 @@ impl Context<'_> {
                 let message =
                     format!("the value of `{name}` was lost when the cluster was restored without its sealing key");
                 self.problem(Mark::default(), message, &stored.hint_to_set(&name));
+            } else if found.overrides.get(&name).is_some_and(|text| text.is_empty())
+                && matches!(variable.value, StoredValue::Sealed { is_empty: false, .. })
+            {
+                // A pipeline exports a secret that has been deleted as an empty variable.
+                let message = format!("`{name}` {source} is empty, and would override the sealed value");
+                self.problem(Mark::default(), message, "unset the local variable to use the stored value");
             } else if *source != VariableSource::Stored {
                 self.remark(Mark::default(), format!("`{name}` {source} overrides the stored value"));
             }
+        }
+        found.only_in_dotenv.retain(|name, _| found.sources.get(name) == Some(&VariableSource::Unset));
+        for name in found.only_in_dotenv.keys() {
+            let hint = stored.hint_to_set(name);
+            self.remark(
+                Mark::default(),
+                format!("`{name}` is unset, as only an ignored env file has it; to keep it, {hint}"),
+            );
         }
         found
     }

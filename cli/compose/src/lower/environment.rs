@@ -221,9 +221,12 @@ fn read(
     match cx.sources.read(&file.path, MANIFEST_MAX_BYTES) {
         Ok(bytes) => {
             let (env, used) = (cx.env(file.at), cx.used.clone());
+            let ignored = BTreeSet::from_iter(cx.variables.only_in_dotenv.keys().cloned());
             let outer = |name: &str| {
-                let value = env.get(name).inspect(|_| _ = used.borrow_mut().insert(name.to_owned()));
-                value.or_else(|| own.get(name)?.as_ref()).cloned()
+                if env.contains_key(name) || ignored.contains(name) {
+                    used.borrow_mut().insert(name.to_owned());
+                }
+                env.get(name).or_else(|| own.get(name)?.as_ref()).cloned()
             };
             dotenv::variables(cx, &file.written, &bytes, file.raw, &outer, earlier)
         }

@@ -35,6 +35,8 @@ impl Integrations {
                 set_default(service, "AWS_ENDPOINT_URL_SERVICEDISCOVERY", url);
             }
             if self.otel {
+                let own = service.container.environment.get(ATTRIBUTES).map_or("", String::as_str);
+                cx.refuse_sealed(root.at, own, ATTRIBUTES);
                 add_otel_variables(service, spec.name.as_str(), name.as_str());
             }
         }
@@ -56,9 +58,10 @@ fn apis(cx: &mut Context<'_>, field: Field<'_>) -> BTreeSet<DiscoveryApi> {
     items.iter().filter_map(|item| cx.word(item, "a discovery API", parse)).collect()
 }
 
+const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
+
 /// The values are those of the service's exported logs, so that a store can join its traces with them.
 fn add_otel_variables(service: &mut ServiceSpec, project: &str, name: &str) {
-    const ATTRIBUTES: &str = "OTEL_RESOURCE_ATTRIBUTES";
     let own = service.container.environment.get(ATTRIBUTES).cloned().unwrap_or_default();
     let has = |key: &str| own.split(',').any(|pair| pair.split('=').next().map(str::trim) == Some(key));
     // This variable would override a name among the attributes.

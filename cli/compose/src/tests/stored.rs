@@ -89,6 +89,7 @@ fn a_sealed_value_is_refused_where_no_secret_can_go() {
         ("profiles: ['${PW}']", ""),
         ("environment: ['${PW}=1']", ""),
         ("environment: {VIRTUAL_HOST: '${PW}'}", ""),
+        ("environment: {OTEL_RESOURCE_ATTRIBUTES: '${PW}'}", "x-wherry: {otel: true}"),
         ("command: serve ${FLAGS}", ""),
         ("build: {context: ., args: [PW]}", ""),
         ("build: {context: ., secrets: [s]}", "secrets: {s: {environment: PW}}"),
@@ -102,6 +103,26 @@ fn a_sealed_value_is_refused_where_no_secret_can_go() {
 }
 
 #[test]
+fn a_backup_command_is_told_how_to_get_a_sealed_value() {
+    let volumes = "volumes: {a: {x-wherry: {backup: {schedule: '0 3 * * *', to: far, before: 'dump ${PW}'}}}}";
+    let said = shown(&load(world(), "volumes: ['a:/a']", volumes).unwrap_err());
+    assert!(said.contains("write `$$NAME` here"), "{said}");
+}
+
+#[test]
+fn an_empty_local_value_replaces_no_sealed_one() {
+    let said = shown(&load(world().env("PW", ""), "environment: [PW]", "").unwrap_err());
+    assert!(said.contains("`PW` from the shell is empty"), "{said}");
+    load(world().env("EMPTY", "").env("PW", ""), "environment: [EMPTY]", "").unwrap();
+}
+
+#[test]
+fn a_variable_that_only_an_env_file_misses_is_named() {
+    let world = world().file(".env", "LOGIN=live").file("url.env", "URL=${LOGIN:-dev}@db");
+    assert!(notices(&load(world, "env_file: url.env", "").unwrap()).contains("`LOGIN` is unset"));
+}
+
+#[test]
 fn local_files_are_ignored_with_a_note() {
     let world = world().file(".env", "TAG=dev\nDEBUG=1").file("app.env", "DEBUG=1").file("part/.env", "DEBUG=1");
     let world = world.file("part/c.yaml", "services: {db: {image: 'b:${DEBUG:-0}'}}");
@@ -109,6 +130,8 @@ fn local_files_are_ignored_with_a_note() {
     assert_eq!(environment(&loaded), "D=0 PW={{.Sealed.PW}} TAG=7");
     assert_eq!(service(&loaded, "db").container.image, "b:0");
     assert_eq!(notices(&loaded).matches("this file is ignored").count(), 3, "{}", notices(&loaded));
+    assert_eq!(Vec::from_iter(loaded.variables.only_in_dotenv.keys()), ["DEBUG"]);
+    assert!(notices(&loaded).contains("`DEBUG` is unset, as only an ignored env file has it"));
 }
 
 #[test]

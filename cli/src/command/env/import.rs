@@ -20,7 +20,11 @@ use crate::stored;
 
 type Values = BTreeMap<String, String>;
 
-/// Fills the request, and returns a line for each variable that stays plain.
+/// A variable whose name has such an ending is plain only if the user says so.
+const SECRET_ENDINGS: [&str; 8] =
+    ["PASSWORD", "PASSWD", "_PASS", "SECRET", "TOKEN", "SECRET_KEY", "API_KEY", "PRIVATE_KEY"];
+
+/// Fills the request, and returns a line for each variable that is used where no secret can go.
 pub(super) fn prepare(
     session: &mut Session,
     args: &EnvImportArgs,
@@ -44,12 +48,20 @@ pub(super) fn prepare(
     }
     let values = parse(session, before, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
     request.env_file = target.map(|file| file.key).unwrap_or_default();
-    let plain = plain_ones(options.as_ref(), before, &values, &request.env_file)?;
+    let mut plain = plain_ones(options.as_ref(), before, &values, &request.env_file)?;
+    let is_password = |name: &String| {
+        SECRET_ENDINGS.iter().any(|ending| name.to_ascii_uppercase().ends_with(ending))
+            && before.variables.get(name).is_none_or(|old| old.value.plain().is_none())
+    };
+    let mut lines = Vec::from_iter(plain.extract_if(.., |name, _| is_password(name)).map(|(name, place)| {
+        format!("sealed because of its name: {name} (`ctl apply` will refuse it in {place}, and say what to do)")
+    }));
     request.set = values
         .into_iter()
         .map(|(name, value)| v1::NewVariable { plain: plain.contains_key(&name), name, value })
         .collect();
-    Ok(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")).collect())
+    lines.extend(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")));
+    Ok(lines)
 }
 
 /// Returns a line for each stored variable that the import changes.

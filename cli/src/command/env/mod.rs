@@ -2,6 +2,7 @@
 
 mod import;
 mod list;
+mod side_effects;
 
 use std::collections::BTreeSet;
 
@@ -42,6 +43,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
         EnvCommand::Unset(args) => request.unset.clone_from(&args.keys),
         EnvCommand::List(_) => {}
     }
+    side_effects::check(session, &client, &manifest, &before, &request).await?;
     let is_changed = client.change_variables(request.clone()).await?.changed;
     session.terminal.say(&summary(&request, is_changed));
     details.iter().for_each(|line| session.terminal.say(line));

@@ -85,8 +85,32 @@ fn env_files_do_not_change_values_unnoticed() {
     assert!(host.ok("echo PW=two | ctl env import - 2>&1").contains("new value: PW, also for web.env"));
     assert!(host.ok("ctl config -q 2>&1").contains("containers still get your local copy"));
 
+    host.write("label.yaml", &project("app", &[service("web", IDLE, "    labels: {a: '${DB_PASSWORD}'}\n")]));
+    let said = host.ok("echo DB_PASSWORD=x | ctl env import - -f label.yaml 2>&1");
+    assert!(said.contains("stored DB_PASSWORD (sealed)") && said.contains("in services.web.labels.a"), "{said}");
+
     host.write("nested.yaml", &project("app", &[service("web", IDLE, "    env_file: ../.env\n")]));
     host.refuses("mkdir deploy; mv nested.yaml deploy; ctl plan -f deploy/nested.yaml", "ignores this file");
+}
+
+#[test]
+fn the_first_stored_variables_change_no_other_value() {
+    let host = Host::bare(EngineKind::Classic);
+    host.init();
+    let keys = "    env_file: web.env\n    environment: {DATA: '${DIR:-dev}', LOGIN: '${ROLE:-admin}'}\n";
+    host.write("compose.yaml", &project("app", &[service("web", IDLE, keys)]));
+    host.write(".env", "DIR=live\n");
+    host.write("web.env", "ROLE=reader\n");
+    host.ok("ctl apply");
+    for command in ["ctl env set --plain TAG=2", "ctl env import web.env", "echo A=1 | ctl env import -"] {
+        host.refuses(command, "the next apply would lack DIR");
+    }
+    host.refuses("ctl env set --plain TAG=2", "`ctl env import .env -p app`");
+    host.ok("ctl env import .env -p app; ctl env set --plain TAG=2");
+    host.refuses("ctl env import web.env", "also uses ROLE outside `web.env`");
+    host.ok("echo reader | ctl env set ROLE -p app; ctl env import web.env; ctl apply");
+    assert_eq!(host.ok("ctl exec web -- /bin/sh -c 'echo $DATA $LOGIN $ROLE'"), "live reader reader");
+    assert_eq!(host.ok("ctl get audit -o json").matches("variables/web").count(), 1, "one record covers both values");
 }
 
 #[test]
