@@ -58,6 +58,8 @@ const outcome = ({ changed }, done) => (changed ? `${done} ${EFFECT}` : "Nothing
 export function setVariable(project, stored, name = "") {
   const entry = { name, value: stored[name]?.value ?? "", plain: stored[name]?.sealed === false };
   const target = { env_file: "" };
+  // As in ctl. A pasted password often ends with a newline, which nobody could see later.
+  const value = () => (entry.plain ? entry.value : entry.value.replace(/\n$/, ""));
   const onchange = () => {
     entry.plain = !entry.plain;
   };
@@ -73,16 +75,16 @@ export function setVariable(project, stored, name = "") {
         notice("Once a project stores a variable, `ctl apply` ignores its `.env` file."),
     ],
     command() {
-      if (!isOperand(entry.name) || !(entry.plain || entry.value)) return "";
+      if (!isOperand(entry.name) || !(entry.plain || value())) return "";
       const options = target.env_file ? [`--for=${target.env_file}`] : [];
       const variable = entry.plain ? ["--plain", `${entry.name}=${entry.value}`] : [entry.name];
       return ctl("env", "set", "-p", project, ...options, ...variable);
     },
-    send: async (request) =>
-      outcome(
-        await call("Projects/ChangeVariables", { request, project, set: [entry], ...target }),
-        `Stored ${entry.name}.`,
-      ),
+    async send(request) {
+      const set = [{ ...entry, value: value() }];
+      const answer = await call("Projects/ChangeVariables", { request, project, set, ...target });
+      return outcome(answer, `Stored ${entry.name}.`);
+    },
   });
 }
 
