@@ -89,7 +89,8 @@ impl Manifest {
 
     /// Loads it with the variables that this cluster stores.
     pub async fn load(self, session: &Session, client: &Client) -> Result<Loaded, Failure> {
-        let checkout = Box::pin(Checkout::on(session, client, &self.options)).await?;
+        let checkout = Box::pin(Checkout::on(session, client, &self.options)).await;
+        let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
         match checkout.stored() {
             Some(_) => checkout.load(&self.options),
             None => self.local.map(|loaded| *loaded).map_err(|problems| refuse(&problems)),
@@ -100,8 +101,16 @@ impl Manifest {
     pub async fn connect(self, session: &Session) -> Result<(Loaded, Client), Failure> {
         match session.client().await {
             Ok(client) => Ok((self.load(session, &client).await?, client)),
-            Err(failure) => Err(self.local().err().filter(|_| !session.has_remote_cluster()).unwrap_or(failure)),
+            Err(failure) if session.has_remote_cluster() => Err(self.with_local_problems(failure)),
+            Err(failure) => Err(self.local().err().unwrap_or(failure)),
         }
+    }
+
+    /// Without the cluster, ctl cannot tell whether stored variables would fix them.
+    fn with_local_problems(&self, failure: Failure) -> Failure {
+        let Err(problems) = &self.local else { return failure };
+        let hint = "the errors in the Compose file were found without the variables that the cluster may store";
+        failure.with_problems(problems.clone()).hint(hint)
     }
 }
 
