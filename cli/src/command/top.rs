@@ -67,7 +67,6 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
     let Measurement { rows, problems, notes } = measure(&client, args, &scope, span_ms).await?;
     session.terminal.notes(notes);
     let has_no_paths = matches!(&rows, Rows::Paths(list) if list.items.is_empty());
-    session.terminal.notes(has_no_paths.then_some("the gateways have counted no request in this period"));
     session.terminal.print(&match format {
         Format::Table | Format::Wide if has_no_paths => String::new(),
         Format::Json => to_json(&rows),
