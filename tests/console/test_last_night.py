@@ -136,3 +136,10 @@ def test_errors_are_told_and_can_be_explained_three_deploys_later(cluster, ada):
 
         done = apply(cluster, site(6, BROKEN, on_errors="rollback"))
         assert done.returncode != 0 and "rolled back" in done.stderr and "errors rose" in done.stderr, done.stderr
+        assert "ctl logs night/web" in done.stderr or "  | " in done.stderr, done.stderr
+
+    until("the project is gone", lambda: not cluster.items("get projects", name="night"))
+    assert cluster.items("top paths --since 1h", service="night/web") == []
+    with cluster.running(site(1, WORKING)):
+        past = json.loads(cluster.ctl("why night --since 12h -o json"))["past"]
+        assert (past["alerts"], past["incidents"], past["paths"]) == ([], [], [])

@@ -20,7 +20,7 @@ def test_what_is_set_reaches_the_container_at_the_next_apply(cluster, published,
         bob = open_tab(published.link("bob --role deployer:shop --role deployer:wiki")).go("/projects/wiki/variables")
         cluster.ctl("env set -p wiki --for app.env --plain MODE=fast")
         expect(bob.main).to_contain_text("for app.env")
-        fill(bob, "Set variable", "PASSWORD", PASSWORD)
+        fill(bob, "Set variable", "PASSWORD", f"{PASSWORD}\n")
         bob.role("combobox").select_option("app.env")
         expect(bob.dialog.locator(".command")).to_have_text("ctl env set -p wiki --for=app.env PASSWORD")
         assert bob.barriers() == []
@@ -43,6 +43,7 @@ def test_what_is_set_reaches_the_container_at_the_next_apply(cluster, published,
         app = service(env_file="app.env", secrets=["pin"])
         cluster.apply({"name": "wiki", "services": {"app": app}, "secrets": {"pin": {"external": True}}})
         assert cluster.ctl("exec wiki/app -- sh -c 'echo $PASSWORD; cat /run/secrets/pin'").split() == [PASSWORD] * 2
+        assert cluster.ctl("""exec wiki/app -- sh -c 'echo "$PASSWORD."'""") == f"{PASSWORD}."
 
         for name, command in ("NOTE", "env unset"), ("pin", "secret remove"):
             row = bob.role("row").filter(has_text=name)
