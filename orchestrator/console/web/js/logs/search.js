@@ -46,6 +46,6 @@ export async function searchLogs(target, { since, until, text }, buffer, signal,
  */
 function patternOf(text) {
   const escaped = text.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
-  const cased = escaped.replace(/\P{ASCII}/gu, (one) => `(?u-i:${one}|${one.toLowerCase()}|${one.toUpperCase()})`);
+  const cased = escaped.replace(/\P{ASCII}/gu, (one) => `(?:${one}|${one.toLowerCase()}|${one.toUpperCase()})`);
   return text && `(?i)${cased}`;
 }
