@@ -104,17 +104,19 @@ fn wakes(cluster: &Cluster, name: &str) -> usize {
     events.lines().filter(|line| line.contains("service-woken")).count()
 }
 
-/// Brief calls by name, and a connection that stays silent; with how often their services have been woken.
+/// Brief calls by name, and a connection that stays silent; with how often the former's service was woken before.
 pub fn keep_using(cluster: &Cluster) -> (Clients, TcpStream, usize) {
     let (caller, echo) = (caller(cluster), address(cluster, "night/echo"));
     let open = caller.enter(|| TcpStream::connect(echo)).expect("it wakes");
-    let brief = Clients::start(&caller, vec![address(cluster, "night/named")], "named/", 1, 1_000);
-    (brief, open, wakes(cluster, "night/named"))
+    // Otherwise it may be about to sleep, and nobody could tell whether the first call must wake it.
+    until_ready(cluster, "night/named", 0);
+    let woken = wakes(cluster, "night/named");
+    (Clients::start(&caller, vec![address(cluster, "night/named")], "named/", 1, 1_000), open, woken)
 }
 
 pub fn only_the_unused_sleep(cluster: &Cluster, (brief, open, woken): (Clients, TcpStream, usize)) {
     eventually("health checks are no use", || status(cluster, "night/published")["state"] == "sleeping");
     tests::docker::netns::echo(&open, 100).expect("an open connection keeps its service awake");
     assert_eq!(brief.failures(), []);
-    assert!(woken > 0 && wakes(cluster, "night/named") == woken, "it has slept while it was called");
+    assert_eq!(wakes(cluster, "night/named"), woken + 1, "it has slept while it was called");
 }
