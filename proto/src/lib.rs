@@ -4,6 +4,7 @@
 
 pub mod convert;
 pub mod copies;
+pub mod dns_client;
 pub mod hello;
 pub mod host_routes;
 pub mod journal;

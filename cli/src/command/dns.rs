@@ -6,13 +6,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 use std::time::Duration;
 
-use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
+use hickory_proto::op::{Message, Query, ResponseCode};
 use hickory_proto::rr::{Name, Record, RecordType};
+use proto::dns_client::{DnsClient, PORT, Transport};
 use proto::states::NodeState;
 use proto::v1;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpStream, UdpSocket};
-use tokio::time::timeout;
 
 use crate::args::{LookupArgs, RecordKind};
 use crate::exit::{Exit, Failure};
@@ -23,9 +21,8 @@ use crate::output::table::Table;
 use crate::session::Session;
 
 const ZONE: &str = "svc.cluster.local";
-const PORT: u16 = 53;
-const ANSWER_DEADLINE: Duration = Duration::from_secs(2);
-const TRIES: usize = 2;
+const CLIENT: DnsClient =
+    DnsClient { transport: Transport::Udp, wants_recursion: true, tries: 2, within: Duration::from_secs(2) };
 
 pub async fn lookup(session: &mut Session, args: &LookupArgs) -> Result<Exit, Failure> {
     let scope = manifest_loader::scope(session, &args.scope);
@@ -143,63 +140,9 @@ fn is_short(labels: &[&str]) -> bool {
 }
 
 async fn ask(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Message, Failure> {
-    let bug = |e: String| Failure::refused(format!("cannot encode the DNS query: {e}"));
-    let id = getrandom::u32().map_or(1, |n| n as u16);
-    let mut query = Message::new(id, MessageType::Query, OpCode::Query);
-    query.metadata.recursion_desired = true;
-    query.add_query(Query::query(name.clone(), kind));
-    let packet = query.to_vec().map_err(|e| bug(e.to_string()))?;
-    let mut problem = String::new();
-    for _ in 0..TRIES {
-        match timeout(ANSWER_DEADLINE, over_udp(server, &packet, id)).await {
-            Ok(Ok(answer)) if answer.metadata.truncation => {
-                let whole = timeout(ANSWER_DEADLINE, over_tcp(server, &packet)).await;
-                return whole.unwrap_or_else(|_| Err(timed_out())).map_err(|e| unreachable(server, &e.to_string()));
-            }
-            Ok(Ok(answer)) => return Ok(answer),
-            Ok(Err(e)) => problem = e.to_string(),
-            Err(_) => problem = timed_out().to_string(),
-        }
-    }
-    Err(unreachable(server, &problem))
-}
-
-fn timed_out() -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::TimedOut, format!("no response within {} s", ANSWER_DEADLINE.as_secs()))
-}
-
-fn unreachable(server: SocketAddr, problem: &str) -> Failure {
-    Failure::new(Exit::Unreachable, format!("cannot query Wherry's DNS resolver at {server}: {problem}"))
-}
-
-async fn over_udp(server: SocketAddr, packet: &[u8], id: u16) -> std::io::Result<Message> {
-    let any: SocketAddr = if server.is_ipv4() { ([0, 0, 0, 0], 0).into() } else { ([0u16; 8], 0).into() };
-    let socket = UdpSocket::bind(any).await?;
-    socket.connect(server).await?;
-    socket.send(packet).await?;
-    let mut buffer = vec![0; 4096];
-    loop {
-        let length = socket.recv(&mut buffer).await?;
-        let answer = Message::from_vec(&buffer[..length]).map_err(nonsense)?;
-        if answer.metadata.id == id {
-            return Ok(answer);
-        }
-    }
-}
-
-async fn over_tcp(server: SocketAddr, packet: &[u8]) -> std::io::Result<Message> {
-    let mut stream = TcpStream::connect(server).await?;
-    let length = u16::try_from(packet.len()).map_err(nonsense)?;
-    stream.write_all(&length.to_be_bytes()).await?;
-    stream.write_all(packet).await?;
-    let length = stream.read_u16().await?;
-    let mut buffer = vec![0; usize::from(length)];
-    stream.read_exact(&mut buffer).await?;
-    Message::from_vec(&buffer).map_err(nonsense)
-}
-
-fn nonsense(error: impl std::fmt::Display) -> std::io::Error {
-    std::io::Error::new(std::io::ErrorKind::InvalidData, format!("the DNS response cannot be parsed: {error}"))
+    CLIENT.ask(server, Query::query(name.clone(), kind)).await.map_err(|error| {
+        Failure::new(Exit::Unreachable, format!("cannot query Wherry's DNS resolver at {server}: {error}"))
+    })
 }
 
 fn show(session: &mut Session, answer: &Message, name: &Name, kind: RecordType, server: &str) -> Result<Exit, Failure> {
@@ -259,6 +202,8 @@ fn rcode(code: ResponseCode) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::UdpSocket;
 
     fn snapshot() -> v1::Snapshot {
         let key = |p: &str, s: &str| Some(v1::ServiceKey { project: p.into(), service: s.into() });

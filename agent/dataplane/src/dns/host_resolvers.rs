@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use proto::dns_client::nameservers;
+
 /// resolv.conf has no syntax for another port.
 const PORT: u16 = 53;
 /// Minimum interval between checks of the resolv.conf files for changes.
@@ -86,15 +88,6 @@ pub fn choose(host: &str, systemd: Option<&str>, own: &[IpAddr]) -> Vec<SocketAd
         }
     }
     chosen
-}
-
-/// The addresses of a resolv.conf. Link-local ones with a zone (`fe80::1%eth0`) are skipped: they need an interface.
-fn nameservers(text: &str) -> Vec<IpAddr> {
-    let address = |line: &str| {
-        let mut words = line.split_whitespace();
-        (words.next() == Some("nameserver")).then(|| words.next()?.parse().ok()).flatten()
-    };
-    text.lines().filter_map(address).collect()
 }
 
 #[cfg(test)]
