@@ -211,7 +211,20 @@ impl RouteTable {
             let places = BTreeSet::from_iter(places.iter().chain(wide.get(project).into_iter().flatten()));
             let of_project = places.into_iter().map(|place| ranked[*place]).filter(|r| r.config.project == project);
             let possible = of_project.filter(|r| host.starts_with('*') || r.rule.may_match_host(host));
-            self.by_host.insert(host.to_owned(), possible.cloned().collect());
+            let mut possible = Vec::from_iter(possible.cloned());
+            // A route with both names and wildcards has the priority of a wildcard, but still wins for its names. That
+            // must not take a request away from a route with a login.
+            possible.sort_by_key(|served| {
+                let (route, is_named) = (&served.config.route, served.claims.iter().any(|claim| claim == host));
+                let restricts = route.may_restrict_access();
+                Reverse((
+                    route.priority,
+                    route.refused.is_some(),
+                    restricts,
+                    is_named && !route.from_labels && !restricts,
+                ))
+            });
+            self.by_host.insert(host.to_owned(), possible);
         }
     }
 
@@ -291,6 +304,19 @@ mod tests {
 
     use super::*;
     use crate::certificate::challenge_certificate;
+
+    #[test]
+    fn a_name_wins_a_tie_with_a_wildcard() {
+        let rules = [("a", "Host(`*.a.test`)"), ("b", "Host(`shop.a.test`, `*.b.test`)")];
+        let routes = rules.map(|(name, rule)| RouteConfig {
+            route: Route { name: name.into(), rule: rule.into(), port: 1, ..Route::default() },
+            ..RouteConfig::default()
+        });
+        let table =
+            RouteTable::new(&GatewayConfig { routes: routes.into(), ..Default::default() }, &Default::default());
+        let first = |host| table.candidates(host)[0].config.route.name.as_str();
+        assert_eq!(["shop.a.test", "other.a.test"].map(first), ["b", "a"]);
+    }
 
     #[test]
     fn a_client_without_a_server_name_gets_the_certificate_of_the_first_address() {
