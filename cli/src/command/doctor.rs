@@ -125,7 +125,7 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     let safety = snapshot.servers.first().map(|server| server.safety.clone()).unwrap_or_default();
     let away = snapshot.servers.iter().filter(|server| server.state != "ready");
     let mut findings = Vec::from_iter(away.map(|server| {
-        let name = &server.hostname;
+        let name = if server.hostname.is_empty() { &server.id } else { &server.hostname };
         Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
             format!(
                 "run `sudo wherry doctor --local` on that host; if the host is permanently lost, run `{}`",
