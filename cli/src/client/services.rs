@@ -42,8 +42,12 @@ impl Client {
 
     /// An empty `project` or `host` means all.
     pub async fn gateway(&self, project: &str, host: &str) -> Result<v1::GetGatewayResponse, CallError> {
-        let (request, this) =
-            (v1::GetGatewayRequest { project: project.to_owned(), host: host.to_owned() }, self.clone());
+        self.gateway_with(v1::GetGatewayRequest { project: project.to_owned(), host: host.to_owned(), resolved: None })
+            .await
+    }
+
+    pub async fn gateway_with(&self, request: v1::GetGatewayRequest) -> Result<v1::GetGatewayResponse, CallError> {
+        let this = self.clone();
         self.read("reading the routes", request, async move |_, r| this.services().get_gateway(r).await).await
     }
 

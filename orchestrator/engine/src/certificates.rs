@@ -25,21 +25,34 @@ pub enum CertificateStep {
     Forget,
 }
 
-/// Hosts and wildcards. A host is left out if it has a certificate in a secret; or if a wildcard from the authority
-/// covers it, and no earlier certificate of its own is in use.
+/// Hosts and wildcards, among them that of the zone. A host is left out if it has a certificate in a secret; or if a
+/// wildcard covers it, and no earlier certificate of its own is in use.
 pub fn wanted(state: &State) -> BTreeSet<String> {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
     let on_ports = routes(state).map(|(_, route)| route.on_ports(&gateway.settings.entrypoints));
     let served = on_ports.filter(|route| obstacles.https.is_none() && obstacles.to(route).is_none());
-    let all: BTreeSet<String> = served.flat_map(|route| route.certificate_names()).collect();
+    let (mut with_secret, of_zone) =
+        (hosts_with_secret(state), gateway.zone_wildcard().filter(|_| obstacles.https.is_none()));
+    // A secret for the zone's wildcard would serve only its own project.
+    with_secret.retain(|name| Some(name) != of_zone.as_ref());
+    let all: BTreeSet<String> = served.flat_map(|route| route.certificate_names()).chain(of_zone).collect();
     let is_issued = |name: &String| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
     let is_covered = |name: &String| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name && all.contains(wildcard));
         !is_issued(name)
-            && wildcard
-                .is_some_and(|wildcard| gateway.settings.acme.challenge == ChallengeKind::Dns || is_issued(&wildcard))
+            && wildcard.is_some_and(|wildcard| {
+                gateway.settings.acme.challenge == ChallengeKind::Dns || covers_hosts(gateway, &wildcard)
+            })
     };
-    all.difference(&hosts_with_secret(state)).filter(|name| !is_covered(name)).cloned().collect()
+    all.difference(&with_secret).filter(|name| !is_covered(name)).cloned().collect()
+}
+
+/// Whether the hosts below a wildcard need no order of their own. They wait for that of the zone unless it fails.
+pub(crate) fn covers_hosts(gateway: &GatewayState, wildcard: &str) -> bool {
+    gateway.certificates.get(wildcard).is_some_and(|certificate| {
+        certificate.directory.is_some()
+            || certificate.failure.is_none() && gateway.zone_wildcard().as_deref() == Some(wildcard)
+    })
 }
 
 /// A certificate that one route names serves all routes of its hosts.

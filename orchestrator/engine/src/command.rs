@@ -25,8 +25,8 @@ use super::model::{
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY, IMAGES,
-    INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
+    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
+    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
     RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED,
     UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
@@ -334,6 +334,7 @@ impl Command {
             Command::StepJobs { .. } => SCHEDULES,
             Command::ChangeCopies { change } => change.version(),
             Command::ChangeVolume { action: VolumeAction::MoveUnchangedTo(_), .. } => COMPLETIONS,
+            Command::ChangeGateway { change } if change.needs_state_12() => DNS_ZONE,
             Command::ChangeGateway { change: GatewayChange::Configure(set) } if set.contains_key("health-port") => {
                 ALERTS
             }

@@ -6,6 +6,7 @@ use proto_model::needs::Permission;
 use proto_model::route::rule::{ANY_HOST, Rule};
 use proto_model::route::{LabelRoutes, Route, is_label_proxy, wildcard_of};
 use proto_model::spec::ProjectSpec;
+use proto_model::zone::is_reserved_for;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::outcome::FieldProblem;
@@ -140,8 +141,12 @@ impl Change<'_> {
             taken.extend(claims);
         }
         // A name wins over a wildcard, and that over a pattern. A route for any host owns none.
+        let zone = self.after.gateway().settings.zone.as_ref();
         let overlaps = |claim: &str| match claim {
             _ if taken.contains(claim) => true,
+            // The zone is for all projects, and each has its automatic names there whatever the others claim.
+            _ if zone.is_some_and(|zone| is_pattern(claim) || claim.strip_prefix("*.") == Some(zone)) => true,
+            _ if zone.is_some_and(|zone| is_reserved_for(claim, zone, self.project)) => false,
             _ if is_pattern(claim) => !patterns.is_empty() || taken.contains(ANY_HOST),
             _ if claim.starts_with('*') => !patterns.is_empty(),
             host => {

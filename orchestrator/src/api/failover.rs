@@ -8,7 +8,8 @@ use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
 use crate::engine::explain::drain::{Forecast, forecast};
-use crate::engine::{Command, State, rebalance};
+use crate::engine::explain::zone::drain_warning;
+use crate::engine::{Command, State, rebalance, zone};
 
 impl Api {
     pub(super) async fn node_called(&self, name: &str) -> Result<NodeId, Status> {
@@ -26,7 +27,14 @@ impl Api {
             self.change(call, request.request, Command::DrainNode { node, draining: !request.activate }).await?;
         }
         let state = self.present();
-        Ok(view(&state, if request.activate { Vec::new() } else { forecast(&state, node) }))
+        if request.activate {
+            return Ok(v1::MovesResponse::default());
+        }
+        Ok(v1::MovesResponse {
+            cached_for_ms: state.node(node).map_or(0, |node| zone::cached_for_ms(&state, node, self.clock.wall())),
+            warnings: drain_warning(&state, node).into_iter().collect(),
+            ..view(&state, forecast(&state, node))
+        })
     }
 
     pub(super) async fn spread(
@@ -84,5 +92,5 @@ fn view(state: &State, forecasts: Vec<Forecast>) -> v1::MovesResponse {
             note,
         })
     });
-    v1::MovesResponse { moves: moves.collect() }
+    v1::MovesResponse { moves: moves.collect(), ..Default::default() }
 }

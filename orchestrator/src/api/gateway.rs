@@ -4,12 +4,12 @@
 use std::collections::BTreeMap;
 
 use proto::id::{BlobDigest, ServiceKey};
-use proto::route::rule::Rule;
-use proto::route::{EAB_KEY, GatewaySettings, HIDDEN, Middleware, Route, RouteScheme, wildcard_of};
+use proto::route::rule::{Rule, host_name};
+use proto::route::{EAB_KEY, GatewaySettings, HIDDEN, Middleware, Route, RouteScheme, SECRET_SETTINGS, wildcard_of};
 use proto::v1;
 use tonic::Status;
 
-use super::Api;
+use super::{Api, zone};
 use crate::access::{CallContext, ProjectSet};
 use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
@@ -19,7 +19,7 @@ use crate::engine::routes::{routes, users_of};
 use crate::pki::salt::salted;
 
 impl Api {
-    /// The changes as they go into the log, with the secret one sealed.
+    /// The changes as they go into the log, with the secret ones sealed.
     pub(super) async fn admit_settings(
         &self,
         call: &CallContext,
@@ -27,9 +27,14 @@ impl Api {
     ) -> Result<BTreeMap<String, String>, Status> {
         // Before the log, too: a key that was given as `acme-roots` by mistake must not get there.
         self.present().gateway().settings.clone().with(&changes).map_err(Status::invalid_argument)?;
-        if let Some(key) = changes.get_mut(EAB_KEY).filter(|key| !["off", HIDDEN].contains(&key.as_str())) {
-            eab_key(key).map_err(Status::invalid_argument)?;
-            *key = self.seal(call, salted(key)?).await?.0;
+        for name in SECRET_SETTINGS {
+            let Some(secret) = changes.get_mut(name).filter(|text| !["off", HIDDEN].contains(&text.as_str())) else {
+                continue;
+            };
+            if name == EAB_KEY {
+                eab_key(secret).map_err(Status::invalid_argument)?;
+            }
+            *secret = self.seal(call, salted(secret)?).await?.0;
         }
         Ok(changes)
     }
@@ -49,8 +54,12 @@ impl Api {
         });
         let root =
             state.gateway().local_authority.as_ref().and_then(|root| self.sealer.unseal(state.blob(&root.chain)?).ok());
+        let statuses = Vec::from_iter(statuses);
+        let resolved = request.resolved.as_ref().filter(|_| !statuses.is_empty() && host_name(&host).is_ok());
         v1::GetGatewayResponse {
-            routes: statuses.collect(),
+            routes: statuses,
+            zone: zone::status(&state),
+            dns: resolved.map(|resolved| zone::dns_status(&state, &host, resolved)),
             settings: state.gateway().settings.entries(),
             root_certificate: root.map(|pem| String::from_utf8_lossy(&pem).into_owned()).unwrap_or_default(),
             revision: state.revision().0,

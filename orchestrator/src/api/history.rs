@@ -91,7 +91,9 @@ impl History for Api {
             };
             v1::HostCheck { node: node.info.id.to_string(), ..check }
         });
-        Ok(Response::new(v1::CheckHostsResponse { hosts: hosts.collect().await, findings: self.host_loss() }))
+        let (hosts, of_zone) = tokio::join!(hosts.collect(), self.zone_findings());
+        let findings = self.host_loss().into_iter().chain(of_zone.iter().map(Into::into)).collect();
+        Ok(Response::new(v1::CheckHostsResponse { hosts, findings }))
     }
 
     async fn get_previous_logs(

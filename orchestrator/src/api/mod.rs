@@ -49,6 +49,7 @@ mod volume_copy;
 mod volume_list;
 mod volume_view;
 mod words;
+mod zone;
 
 pub use spec::check_project;
 

@@ -3,11 +3,13 @@
 use proto::id::NodeId;
 use proto::revision::Revision;
 use proto::v1;
+use proto::zone::{PUBLIC_IP_LABEL, public_ip};
 use tonic::Status;
 
-use super::{Api, changes};
+use super::{Api, changes, field_paths};
 use crate::access::CallContext;
 use crate::engine::explain::lost_data;
+use crate::engine::outcome::FieldProblem;
 use crate::engine::{Command, Outcome, State, preview};
 
 // === impl Api ===
@@ -21,6 +23,11 @@ impl Api {
         if id(&request.node).is_none() {
             // Resolve the hostname in an up-to-date State, not in one older than the client has already seen.
             self.read_barrier().await?;
+        }
+        if let Some(Err(hint)) = request.set.get(PUBLIC_IP_LABEL).map(|value| public_ip(value)) {
+            let (field, message) = (format!("labels.{PUBLIC_IP_LABEL}"), "is not a usable address".to_owned());
+            let problem = FieldProblem { field, message, hint: hint.to_owned() };
+            return Err(crate::errors::invalid(field_paths::located(&[problem], "LabelNode")));
         }
         let command = Command::LabelNode {
             node: named(&self.present(), &request.node)?,
@@ -40,9 +47,10 @@ impl Api {
         let state = self.present();
         let node = named(&state, &request.node)?;
         let restorable_volumes = lost_data::restorable_after_removal(&state, node);
+        let warnings = self.zone_warnings_for_removal(node).await;
         match self.change(call, request.request, Command::RemoveNode { node }).await? {
             Outcome::NodeRemoved { revision, tasks, volumes } => {
-                Ok(v1::RemoveNodeResponse { revision: revision.0, tasks, volumes, restorable_volumes })
+                Ok(v1::RemoveNodeResponse { revision: revision.0, tasks, volumes, restorable_volumes, warnings })
             }
             other => Err(crate::errors::unexpected(&other)),
         }
@@ -54,7 +62,9 @@ impl Api {
         let (node, now) = (named(&state, node)?, self.raft.now().unwrap_or(state.clock()));
         preview::dry_run(&state, Command::RemoveNode { node }, now, self.clock.wall())
             .map_err(|rejection| super::refusal::rejected(&rejection, "CheckNodeRemoval"))?;
-        Ok(v1::CheckNodeRemovalResponse { warnings: lost_data::removal_warnings(&state, node) })
+        let mut warnings = lost_data::removal_warnings(&state, node);
+        warnings.extend(self.zone_warnings_for_removal(node).await);
+        Ok(v1::CheckNodeRemovalResponse { warnings })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use proto::convert::{parsed, required};
 use proto::id::ServiceKey;
+use proto::route::ZONE;
 use proto::spec::{BlobKind, ContainerSpec, MountSource};
 use proto::v1;
 use proto::v1::services_server::Services;
@@ -66,8 +67,14 @@ impl Services for Api {
 
     async fn configure_gateway(&self, request: Request<v1::ConfigureGatewayRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
+        let names_zone = request.settings.contains_key(ZONE);
         let change = GatewayChange::Configure(Box::pin(self.admit_settings(&call, request.settings)).await?);
-        changed(&self.change(&call, request.request, Command::ChangeGateway { change }).await?).map(Response::new)
+        let outcome = self.change(&call, request.request, Command::ChangeGateway { change }).await?;
+        if names_zone {
+            // So that the client is told which records exist already. `ctl doctor` reports a failure.
+            let _ = crate::delegation::refresh(&self.raft).await;
+        }
+        changed(&outcome).map(Response::new)
     }
 
     async fn put_middlewares(&self, request: Request<v1::PutMiddlewaresRequest>) -> Answer<v1::ChangeResponse> {

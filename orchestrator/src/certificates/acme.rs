@@ -16,8 +16,9 @@ use proto::spec::BlobKind;
 use rcgen::{CertificateParams, DistinguishedName};
 use tokio::time::{Instant, sleep};
 
+use super::dns_challenge::Publisher;
 use super::https_client::{HttpsClient, asked_wait, noting_waits};
-use super::{CertificateStore, Failure, dns_hook, x509};
+use super::{CertificateStore, Failure, x509};
 use crate::engine::certificates::{failure, renewal_time};
 use crate::engine::model::gateway::{AcmeOrder, GatewayChange, KeyAndChain, ManagedCertificate};
 use crate::pki::salt::unsalted;
@@ -25,8 +26,6 @@ use crate::pki::salt::unsalted;
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.4).timeout(Duration::from_secs(180));
 /// After so many failures in a row, an order is begun anew.
 const INTERRUPTIONS_MAX: u32 = 3;
-/// One node that hangs must not stop all orders.
-const SPREAD_WITHIN: Duration = Duration::from_secs(15);
 /// How often a renewal hint is asked for, unless the authority says otherwise; and the limits for what it says.
 const HINTS_EVERY: Duration = Duration::from_secs(6 * 3_600);
 const HINTS_EVERY_MIN: Duration = Duration::from_secs(60);
@@ -108,21 +107,16 @@ impl AcmeClient {
 
     async fn obtain(&self, name: &str) -> Result<(), Failure> {
         let kind = if name.starts_with('*') { ChallengeKind::Dns } else { self.settings.challenge };
-        if kind == ChallengeKind::Dns {
-            dns_hook::check(&self.store.data_dir)?;
-        }
+        let publisher = match kind {
+            ChallengeKind::Dns => Some(Box::pin(Publisher::choose(&self.store, name)).await?),
+            ChallengeKind::Http | ChallengeKind::TlsAlpn => None,
+        };
         let (mut order, key) = self.begin_or_continue(name).await?;
         if order.state().status == OrderStatus::Pending {
             let mut record = None;
-            let proven = self.prove(name, kind, &mut order, &mut record).await;
-            if let Some(value) = record
-                && let Err(error) = dns_hook::run(&self.store.data_dir, "cleanup", name, &value).await
-            {
-                tracing::warn!(
-                    name, %error,
-                    "cannot remove the TXT record of a DNS challenge; the certificate is not affected, and you \
-                     can delete the record at your DNS provider"
-                );
+            let proven = self.prove(name, kind, publisher.as_ref(), &mut order, &mut record).await;
+            if let Some((publisher, value)) = publisher.as_ref().zip(record) {
+                publisher.clean_up(&self.store, name, &value).await;
             }
             proven?;
         }
@@ -167,7 +161,7 @@ impl AcmeClient {
             None => account.new_order(&NewOrder::new(&names)).await?,
         };
         let key = self.store.new_key().await?;
-        let stored = AcmeOrder { url: order.url().to_owned(), key: key.clone(), challenge: None };
+        let stored = AcmeOrder { url: order.url().to_owned(), key: key.clone(), challenge: None, record: None };
         self.store.update(name, |current| current.order = Some(stored)).await?;
         Ok((order, key))
     }
@@ -177,6 +171,7 @@ impl AcmeClient {
         &self,
         name: &str,
         kind: ChallengeKind,
+        publisher: Option<&Publisher>,
         order: &mut Order,
         record: &mut Option<String>,
     ) -> Result<(), Failure> {
@@ -193,8 +188,8 @@ impl AcmeClient {
                     gateway settings acme-challenge=TYPE`",
             )?;
             let answer = challenge.key_authorization();
-            if kind == ChallengeKind::Dns {
-                dns_hook::run(&self.store.data_dir, "present", name, record.insert(answer.dns_value())).await?;
+            if let Some(publisher) = publisher {
+                Box::pin(publisher.publish(&self.store, name, record.insert(answer.dns_value()))).await?;
             } else {
                 let (token, key_authorization) = (challenge.token.clone(), answer.as_str().to_owned());
                 self.spread(AcmeChallenge { host: name.to_owned(), token, key_authorization }).await?;
@@ -218,18 +213,12 @@ impl AcmeClient {
         }
     }
 
-    /// The authority may ask any node.
     async fn spread(&self, challenge: AcmeChallenge) -> Result<(), Failure> {
         let set = |current: &mut ManagedCertificate| {
             current.order.iter_mut().for_each(|o| o.challenge = Some(challenge.clone()))
         };
         self.store.update(&challenge.host, set).await?;
-        let (deadline, nodes, mut first) = (Instant::now() + SPREAD_WITHIN, &self.store.dispatcher, None);
-        while Instant::now() < deadline && !first.is_some_and(|revision| nodes.all_have_loaded(revision)) {
-            sleep(Duration::from_millis(50)).await;
-            let table = nodes.table();
-            first = first.or(table.gateway.challenges.contains(&challenge).then_some(table.revision));
-        }
+        self.store.until_nodes_have(|table| table.challenges.contains(&challenge)).await;
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Its path is fixed, so that no call of the API can make a server run a program.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -13,17 +13,13 @@ const FILE: &str = "acme-dns-hook";
 const HOME: &str = "acme-dns-hook.d";
 const DONE_WITHIN: Duration = Duration::from_secs(600);
 
-pub(super) fn check(data_dir: &Path) -> Result<(), Failure> {
-    let path = data_dir.join(FILE);
-    let missing = || {
-        format!("wildcard certificates and DNS-01 challenges need the program {} on every server", path.display())
-            .into()
-    };
-    path.is_file().then_some(()).ok_or_else(missing)
+/// Where the hook would have to be, unless it is there.
+pub(super) fn missing(data_dir: &Path) -> Option<PathBuf> {
+    Some(data_dir.join(FILE)).filter(|path| !path.is_file())
 }
 
 /// `verb` is `present` or `cleanup`. Its output may hold credentials, and goes only to the server's own log.
-pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) -> Result<(), Failure> {
+pub(super) async fn run(data_dir: &Path, verb: &str, record: &str, value: &str) -> Result<(), Failure> {
     let cannot = |error: std::io::Error| Failure::from(format!("cannot create the directory {HOME}: {error}"));
     let data_dir = std::path::absolute(data_dir).map_err(cannot)?;
     let home = data_dir.join(HOME);
@@ -33,7 +29,7 @@ pub(super) async fn run(data_dir: &Path, verb: &str, name: &str, value: &str) ->
     if std::env::var_os("HOME").is_none_or(|home| std::fs::read_dir(home).is_err()) {
         command.env("HOME", &home);
     }
-    command.args([verb, &format!("_acme-challenge.{}.", name.trim_start_matches("*.")), value]);
+    command.args([verb, &format!("{record}."), value]);
     command.env_remove("WHERRY_TOKEN").env_remove("NOTIFY_SOCKET").stdin(Stdio::null()).kill_on_drop(true);
     let why = match tokio::time::timeout(DONE_WITHIN, command.status()).await {
         Ok(Ok(status)) if status.success() => return Ok(()),

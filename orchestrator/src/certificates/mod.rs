@@ -3,6 +3,8 @@
 //! Every step that the next leader must know of is in the log before the authority hears of it.
 
 mod acme;
+mod cloudflare;
+mod dns_challenge;
 mod dns_hook;
 mod https_client;
 mod local;
@@ -49,6 +51,8 @@ async fn lead(store: &Arc<CertificateStore>) {
     let (mut states, mut seen) = (store.raft.state(), store.state());
     let acme = Arc::new(AcmeClient::new(Arc::clone(store), seen.gateway().settings.acme.clone()));
     let (mut names, mut jobs) = (wanted(&seen), Jobs { acme, running: BTreeMap::new() });
+    let sweep = || AbortOnDropHandle::new(tokio::spawn(dns_challenge::sweep(Arc::clone(store))));
+    let _sweeping = seen.gateway().settings.acme.cloudflare_token.is_some().then(sweep);
     loop {
         // Before State is read, so that it holds the results of the jobs that have ended.
         jobs.running.retain(|_, job| !job.is_finished());

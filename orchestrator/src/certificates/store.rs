@@ -2,10 +2,13 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use proto::gateway::GatewayTable;
 use proto::id::BlobDigest;
 use proto::spec::BlobKind;
 use rcgen::KeyPair;
+use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::Failure;
@@ -14,6 +17,9 @@ use crate::engine::model::gateway::{GatewayChange, ManagedCertificate};
 use crate::engine::{Command, Outcome, State};
 use crate::pki::sealer::Sealer;
 use crate::raft::{Clock, RaftHandle};
+
+/// One node that hangs must not stop all orders.
+const SPREAD_WITHIN: Duration = Duration::from_secs(15);
 
 #[derive(Debug)]
 pub struct CertificateStore {
@@ -59,6 +65,16 @@ impl CertificateStore {
         let mut certificate = self.get(name)?;
         change(&mut certificate);
         self.set(name, Some(certificate)).await
+    }
+
+    /// Waits until the nodes that are up have loaded a table with a challenge. The authority may ask any of them.
+    pub(super) async fn until_nodes_have(&self, has_challenge: impl Fn(&GatewayTable) -> bool) {
+        let (deadline, nodes, mut first) = (Instant::now() + SPREAD_WITHIN, &self.dispatcher, None);
+        while Instant::now() < deadline && !first.is_some_and(|revision| nodes.all_have_loaded(revision)) {
+            sleep(Duration::from_millis(50)).await;
+            let table = nodes.table();
+            first = first.or(has_challenge(&table.gateway).then_some(table.revision));
+        }
     }
 
     pub(super) async fn put_blob(&self, kind: BlobKind, text: String) -> Result<BlobDigest, Failure> {

@@ -270,6 +270,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(access::refusals::keep(noted, raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(audit_log::follow(raft.state(), stop.clone())),
         tokio::spawn(crate::certificates::run(store, stop.clone())),
+        tokio::spawn(crate::delegation::run(raft.clone(), stop.clone())),
         tokio::spawn(Alerting { raft: raft.clone(), sealer: sealer.clone(), clock: clock.clone() }.run(stop.clone())),
         tokio::spawn(
             EventExporter { raft: raft.clone(), sealer: sealer.clone(), clock: clock.clone() }.run(stop.clone()),

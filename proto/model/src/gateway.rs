@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::id::ServiceKey;
 use crate::route::{AcmeChallenge, GatewaySettings, Route};
+use crate::zone::PublicZone;
 
 /// The published console's route is listed under this name. No such service exists.
 pub const CONSOLE_SERVICE: &str = "wherry-console/console";
@@ -32,6 +33,9 @@ pub struct GatewayTable {
     /// The cluster's CA certificate in PEM, against which those servers are checked.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub console_ca: String,
+    /// Not in `settings`, like `health_port`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub zone: Option<PublicZone>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,9 +65,9 @@ impl GatewayTable {
         self.routes.is_empty()
     }
 
-    /// Whether it has neither a route nor a health URL.
+    /// Whether it has no route, no health URL and no zone.
     pub fn is_unused(&self) -> bool {
-        self.is_empty() && self.health_port == 0
+        self.is_empty() && self.health_port == 0 && self.zone.is_none()
     }
 }
 

@@ -42,5 +42,6 @@ pub mod syntax;
 pub mod task_state;
 pub mod template;
 pub mod variable;
+pub mod zone;
 
 pub use proto_route as route;

@@ -45,6 +45,8 @@ pub const FEATURE_MONITORS: &str = "monitors";
 pub const FEATURE_EXPORT: &str = "export";
 /// The node answers clients of Consul, Eureka and Cloud Map.
 pub const FEATURE_DISCOVERY: &str = "discovery";
+/// The node can be a name server of the delegated zone, and tells its peers whether it can serve visitors.
+pub const FEATURE_ZONE: &str = "zone";
 
 /// The host's kernel has no memory cgroup, so Docker ignores memory limits.
 pub const FEATURE_NO_MEMORY_CGROUP: &str = "no-memory-cgroup";

@@ -40,7 +40,8 @@ states! {
         PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
         JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed", RestoreTestFailed = "restore-test-failed",
         ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
-        AlertsDropped = "alerts-dropped", RequestsFailing = "requests-failing", ScaleMetric = "scale-metric-unreadable"
+        AlertsDropped = "alerts-dropped", RequestsFailing = "requests-failing", ScaleMetric = "scale-metric-unreadable",
+        ForeignNameServer = "foreign-name-server"
     }
     /// Of one run of a job. `Skipped`: an earlier run was active. `Missed`: no server led at its time. `Lost`: its node
     /// was lost, so its outcome is unknown.

@@ -21,6 +21,7 @@ pub use footprint::*;
 pub use middleware::*;
 pub use named::*;
 use rule::Rule;
+pub use rule::is_local_name;
 pub use settings::*;
 pub use values::*;
 
@@ -273,13 +274,6 @@ pub fn memory_of(routes: impl Iterator<Item: Deref<Target = Route>>) -> Result<u
 /// `*.example.com` for `shop.example.com`.
 pub fn wildcard_of(host: &str) -> Option<String> {
     host.split_once('.').map(|(_, parent)| format!("*.{parent}"))
-}
-
-/// Whether no public authority would certify the name.
-pub fn is_local_name(name: &str) -> bool {
-    !name.contains('.')
-        || name.parse::<std::net::IpAddr>().is_ok()
-        || [".localhost", ".local", ".internal", ".lan", ".home.arpa"].iter().any(|end| name.ends_with(end))
 }
 
 /// Whether the image is a proxy that configures itself from other containers' labels.

@@ -144,6 +144,13 @@ pub fn is_one_host(claim: &str) -> bool {
     !claim.starts_with(['*', '~'])
 }
 
+/// Whether no public authority would certify the name.
+pub fn is_local_name(name: &str) -> bool {
+    !name.contains('.')
+        || name.parse::<IpAddr>().is_ok()
+        || [".localhost", ".local", ".internal", ".lan", ".home.arpa"].iter().any(|end| name.ends_with(end))
+}
+
 impl FromStr for Rule {
     type Err = String;
 

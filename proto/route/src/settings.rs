@@ -6,13 +6,15 @@ use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 
 use crate::entrypoints::{Entrypoints, entrypoint_names};
-use crate::rule::{host_name, is_one_host};
+use crate::rule::{host_name, is_local_name, is_one_host};
 use crate::values::{address_ranges, comma_list};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// No browser trusts its certificates.
 pub const LETS_ENCRYPT_STAGING: &str = "https://acme-staging-v02.api.letsencrypt.org/directory";
 const VALUE_MAX_BYTES: usize = 16 << 10;
+/// Leaves room in a DNS name for one more label, and for the prefix of a challenge.
+const ZONE_MAX_BYTES: usize = 170;
 const MEMORY_MIB: u32 = 192;
 const MEMORY_MIN_MIB: u32 = 32;
 /// The settings that travel in a form that the agents of version 0.2.0 refuse.
@@ -20,9 +22,13 @@ pub const NODE_SETTINGS_SINCE_STATE_11: [&str; 2] = ["trusted-headers", "memory"
 /// The settings of the same age that only servers read.
 pub const SERVER_SETTINGS_SINCE_STATE_11: [&str; 6] =
     ["http-entrypoints", "https-entrypoints", "local-dns", "local-dns-hosts", "acme-eab-kid", EAB_KEY];
-/// The only setting that is a secret. The API seals it, and the log holds its digest.
+pub const SETTINGS_SINCE_STATE_12: [&str; 2] = [ZONE, CLOUDFLARE_TOKEN];
+pub const ZONE: &str = "zone";
 pub const EAB_KEY: &str = "acme-eab-key";
-/// What is shown in place of that secret.
+pub const CLOUDFLARE_TOKEN: &str = "acme-cloudflare-token";
+/// The API seals these settings, and the log holds their digests.
+pub const SECRET_SETTINGS: [&str; 2] = [EAB_KEY, CLOUDFLARE_TOKEN];
+/// What is shown in place of a secret.
 pub const HIDDEN: &str = "(hidden)";
 
 const SWITCH: &[(&str, bool)] = &[("on", true), ("off", false)];
@@ -60,6 +66,9 @@ pub struct GatewaySettings {
     /// Since State version 11.
     #[serde(skip_serializing_if = "Entrypoints::is_empty")]
     pub entrypoints: Entrypoints,
+    /// The DNS zone that is delegated to the nodes. Since State version 12.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub zone: Option<String>,
 }
 
 /// Which hosts of routes resolve, in containers, to the gateway of their own node.
@@ -93,6 +102,9 @@ pub struct AcmeSettings {
     /// The digest of the sealed blob with its HMAC key. Since State version 11.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eab_key: Option<String>,
+    /// The digest of the sealed blob with a token of Cloudflare's API. Since State version 12.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cloudflare_token: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,12 +148,13 @@ impl Default for GatewaySettings {
             acme: AcmeSettings::default(),
             local_dns: LocalDns::default(),
             entrypoints: Entrypoints::default(),
+            zone: None,
         }
     }
 }
 
 impl GatewaySettings {
-    /// Every setting by its name, in the form that `with` reads, apart from the secret one.
+    /// Every setting by its name, in the form that `with` reads, apart from the secret ones.
     pub fn entries(&self) -> BTreeMap<String, String> {
         let list = |items: &[String]| Some(items.join(",")).filter(|list| !list.is_empty());
         let entries = [
@@ -162,6 +175,8 @@ impl GatewaySettings {
             ("acme-roots", self.acme.roots.clone()),
             ("acme-eab-kid", self.acme.eab_kid.clone()),
             (EAB_KEY, self.acme.eab_key.as_ref().map(|_| HIDDEN.to_owned())),
+            (CLOUDFLARE_TOKEN, self.acme.cloudflare_token.as_ref().map(|_| HIDDEN.to_owned())),
+            (ZONE, self.zone.clone()),
             ("local-dns", word(SWITCH, !self.local_dns.is_off)),
             ("local-dns-hosts", list(&self.local_dns.hosts)),
         ];
@@ -251,7 +266,12 @@ impl GatewaySettings {
                 let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
                 self.acme.eab_kid = text(is_word, "the key id that the certificate authority gave you")?;
             }
-            (EAB_KEY, HIDDEN) => {}
+            (EAB_KEY | CLOUDFLARE_TOKEN, HIDDEN) => {}
+            (CLOUDFLARE_TOKEN, _) => {
+                let is_word = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_graphic());
+                self.acme.cloudflare_token = text(is_word, "@FILE with nothing but the API token")?;
+            }
+            (ZONE, _) => self.zone = given.map(zone_name).transpose()?,
             (EAB_KEY, _) => self.acme.eab_key = given.map(str::to_owned),
             ("local-dns", _) => self.local_dns.is_off = !choice(SWITCH, value)?,
             ("local-dns-hosts", _) => {
@@ -291,6 +311,28 @@ impl GatewaySettings {
     pub fn port_suffix(&self, https: bool) -> String {
         let (port, usual) = if https { (self.https_port, 443) } else { (self.http_port, 80) };
         port.filter(|port| *port != usual).map(|port| format!(":{port}")).unwrap_or_default()
+    }
+}
+
+/// A whole public domain would need name servers in another domain, and would lose its other records.
+fn zone_name(text: &str) -> Result<String, String> {
+    let name = host_name(text).ok().filter(|name| {
+        // A name server's name is the zone's with a short prefix.
+        let is_label = |label: &str| label.len() <= 58 && !label.contains(['*', '_']) && !label.ends_with('-');
+        name.contains('.')
+            && name.split('.').all(is_label)
+            && !name.ends_with(|c: char| c.is_ascii_digit())
+            && !name.ends_with(".localhost")
+    });
+    let name = name.ok_or("use a subdomain such as apps.example.com, or `off`")?;
+    let least_labels = if is_local_name(&name) { 2 } else { 3 };
+    if name.len() > ZONE_MAX_BYTES {
+        Err(format!("the name is longer than {ZONE_MAX_BYTES} characters"))
+    } else if name.split('.').count() < least_labels {
+        Err("the zone can hold no other records, such as those for mail, so use a subdomain such as apps.example.com"
+            .to_owned())
+    } else {
+        Ok(name)
     }
 }
 

@@ -9,6 +9,7 @@ use crate::route::{
     RewritePath, Route, RouteScheme, RouteSecret,
 };
 use crate::v1::{self, middleware::Kind};
+use crate::zone::{EntryNode, PublicZone, TxtRecord};
 
 /// Not by `enumeration!`, because an unspecified scheme means HTTPS.
 const SCHEMES: [(RouteScheme, v1::RouteScheme); 5] = [
@@ -56,8 +57,12 @@ mirror!(GatewayTable {
     health_port: port_or_zero,
     local_hosts: same,
     console_servers: same,
-    console_ca: same
+    console_ca: same,
+    zone: message_if
 });
+mirror!(PublicZone { name: same, name_servers: same, entries: list, delegated: list, challenges: list });
+mirror!(EntryNode { node: hex, address: text });
+mirror!(TxtRecord { name: same, value: same });
 mirror!(ServiceRoute { service: message, route: message, auth_services: map });
 mirror!(CertificateSource { name: same, blobs: same });
 mirror!(AcmeChallenge { host: same, token: same, key_authorization: same });

@@ -370,6 +370,7 @@ impl control_server::Control for Fake {
             revision: 2,
             tasks: 2,
             restorable_volumes: volumes.clone(),
+            warnings: Vec::new(),
             volumes,
         }))
     }

@@ -15,6 +15,7 @@ pub mod registrations;
 mod reserved_ports;
 pub(crate) mod routes;
 pub(crate) mod service_addresses;
+pub(crate) mod zone;
 
 use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
 use proto_model::endpoint::OPEN_NETWORK;
@@ -52,6 +53,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     ports(state, spec, &mut problems);
     reserved_ports::admit(state, spec, &mut problems);
     routes::admit(state, spec, &mut problems);
+    zone::admit_hosts(state, spec, &mut problems);
     recovered_volumes::admit(state, spec, &mut problems);
     fixed_addresses::admit(state, spec, &mut problems);
     problems.extend(service_addresses::choose(state, spec).err());

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::problem;
 use crate::outcome::FieldProblem;
 use crate::state::{ISOLATION, State};
+use crate::zone::DNS_PORT;
 
 /// Who uses each port.
 type Users = BTreeMap<(Protocol, u16), String>;
@@ -46,6 +47,10 @@ fn of_cluster(state: &State) -> Users {
     users.extend(of_servers.map(|port| ((Protocol::Tcp, port), "the cluster's servers".to_owned())));
     let health = state.gateway().settings.health_port;
     users.extend(health.map(|port| ((Protocol::Tcp, port), "the gateway's `health-port` setting".to_owned())));
+    if state.gateway().settings.zone.is_some() {
+        let user = || "the name servers of the gateway's `zone`".to_owned();
+        users.extend([Protocol::Tcp, Protocol::Udp].map(|protocol| ((protocol, DNS_PORT), user())));
+    }
     let tunnels = of_nodes.chain([VXLAN_PORT, WIREGUARD_PORT]);
     users.extend(tunnels.map(|port| ((Protocol::Udp, port), "the tunnels between nodes".to_owned())));
     users.retain(|(_, port), _| *port > 0);

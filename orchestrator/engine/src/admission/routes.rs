@@ -16,7 +16,7 @@ fn routes_of(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Route)>
     spec.services.iter().flat_map(|(name, service)| service.routes.iter().map(move |route| (name, route)))
 }
 
-fn field(service: &ServiceName, route: &Route) -> String {
+pub(super) fn field(service: &ServiceName, route: &Route) -> String {
     format!("services.{service}.{}", if route.from_labels { "labels" } else { "x-wherry.http" })
 }
 

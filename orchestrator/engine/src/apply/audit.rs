@@ -4,7 +4,7 @@
 
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::AUDIT_TEXT_MAX;
-use proto_model::route::{EAB_KEY, HIDDEN};
+use proto_model::route::{CLOUDFLARE_TOKEN, HIDDEN, SECRET_SETTINGS};
 use proto_model::spec::BlobKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -165,8 +165,9 @@ fn what(command: &Command) -> Option<What> {
         Command::ChangeGateway { change: GatewayChange::Configure(changes) } => {
             let given = changes.iter().take(16).map(|(name, value)| {
                 // Whoever knows the digest of a secret could mount it.
-                let shown = if name == EAB_KEY && value != "off" { HIDDEN } else { value };
-                format!("{name:.20}={:.80}", shown.lines().next().unwrap_or_default())
+                let shown = if SECRET_SETTINGS.contains(&name.as_str()) && value != "off" { HIDDEN } else { value };
+                let width = if name == CLOUDFLARE_TOKEN { name.len() } else { 20 };
+                format!("{name:.width$}={:.80}", shown.lines().next().unwrap_or_default())
             });
             about("ConfigureGateway", "", "gateway".to_owned(), Vec::from_iter(given).join(", "))
         }

@@ -26,11 +26,13 @@ pub(super) fn auto_refill(state: &State) -> Option<Time> {
 
 pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
     let refill_at = auto_refill(state).filter(|_| !draining);
+    let withdrawn_at = (draining && crate::zone::entry_address(state, id).is_some()).then_some(state.wall);
     let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
     if node.draining == draining {
         return done(state, false);
     }
     (node.draining, node.refill_at, node.modified) = (draining, refill_at, state.revision);
+    node.withdrawn_at = withdrawn_at;
     let (kind, message) = if draining {
         ("node-draining", "the node's tasks move to other nodes")
     } else {

@@ -78,6 +78,8 @@ mod variables;
 mod volume;
 #[cfg(test)]
 mod world;
+#[cfg(test)]
+mod zone_tests;
 
 use crate::admission::pools;
 use crate::command::{Command, Omitted, Stamped};

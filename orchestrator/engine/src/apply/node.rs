@@ -60,6 +60,7 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         refill_at: super::failover::auto_refill(state),
         leases_renewed: Time(0),
         engine_down_since: None,
+        withdrawn_at: None,
     };
     state.record(EventSubject::cluster(&info.hostname), "node-registered", format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));

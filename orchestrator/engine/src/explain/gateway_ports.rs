@@ -9,7 +9,7 @@ use proto_model::id::ServiceKey;
 use proto_model::route::{ChallengeKind, LabelRoutes, Route, is_label_proxy, wildcard_of};
 use proto_model::spec::ProjectSpec;
 
-use crate::certificates::directory;
+use crate::certificates::{covers_hosts, directory};
 use crate::routes::{Obstacles, ShownService, publishes};
 use crate::state::State;
 
@@ -25,7 +25,7 @@ pub(super) fn remedy(service: ShownService<'_>) -> &'static str {
 pub(super) fn needs_http(state: &State, name: &str) -> bool {
     let gateway = state.gateway();
     let is_issued = |name: &str| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
-    let is_covered = !is_issued(name) && wildcard_of(name).is_some_and(|wildcard| is_issued(&wildcard));
+    let is_covered = !is_issued(name) && wildcard_of(name).is_some_and(|wildcard| covers_hosts(gateway, &wildcard));
     gateway.settings.acme.challenge == ChallengeKind::Http
         && directory(&gateway.settings.acme, name).is_some()
         && !name.starts_with('*')

@@ -52,6 +52,9 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
         return Summary::new(NodeState::Degraded, problem);
     }
     match node.draining.then(|| moves::active_on(state, id).count()) {
+        Some(0) if crate::zone::cached_for_ms(state, node, wall) > 0 => {
+            Summary::new(NodeState::Draining, "resolvers may still have its address from the cluster's DNS zone")
+        }
         Some(0) => Summary::new(NodeState::Drained, ""),
         Some(left) => Summary::new(NodeState::Draining, format!("tasks left: {left}")),
         None if conditions.network_problem.is_empty() => {

@@ -5,6 +5,7 @@ use proto_model::compat::causes::GatewaySubject;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, wildcard_of};
+use proto_model::zone::is_in_zone;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gateway_ports::{blocked_challenge, needs_http, remedy};
@@ -13,6 +14,7 @@ use crate::model::gateway::ManagedCertificate;
 use crate::routes::{Obstacle, Obstacles, ShownService, routes};
 use crate::state::State;
 use crate::words::span;
+use crate::zone::is_undelegated;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteVerdict {
@@ -254,6 +256,9 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
     };
     let cause = format!("ordering the certificate for {name} failed: {}", failure.message);
     let wait = span(failure.retry_at.0.saturating_sub(now.0));
-    let next = format!("the certificate is requested again in {wait}; to retry now, run `ctl gateway retry`");
+    let mut next = format!("the certificate is requested again in {wait}; to retry now, run `ctl gateway retry`");
+    if state.gateway().settings.zone.as_ref().is_some_and(|zone| is_in_zone(name, zone)) && is_undelegated(state) {
+        next = format!("the zone is not delegated yet, so {}. Otherwise, {next}", super::zone::CREATE_RECORDS);
+    }
     Some(verdict(if is_renewal { "degraded" } else { "pending" }, &cause, &next))
 }

@@ -1,16 +1,27 @@
 //! The gateway's part of State. Keys are secrets among the blobs, and are sealed and rotated with them.
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use proto_model::command;
 use proto_model::id::{BlobDigest, ServiceKey};
 use proto_model::revision::Wall;
-use proto_model::route::{AcmeChallenge, Expansion, GatewaySettings, IMPORT_MIDDLEWARES, Middleware, Route, unmarked};
+use proto_model::route::{
+    AcmeChallenge, Expansion, GatewaySettings, IMPORT_MIDDLEWARES, Middleware, Route, SETTINGS_SINCE_STATE_12, unmarked,
+};
+use proto_model::zone::TxtRecord;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::console::PublishedConsole;
+
+/// Of a delegation. Registries allow 13.
+pub const NAME_SERVERS_MAX: usize = 16;
+/// Of one name server.
+pub const NAME_SERVER_ADDRESSES_MAX: usize = 8;
+/// Records pile up only while Cloudflare refuses to delete them. A forgotten one does no harm.
+pub const CLOUDFLARE_RECORDS_KEPT: usize = 256;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +41,20 @@ pub struct GatewayState {
     /// Since State version 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub console: Option<Arc<PublishedConsole>>,
+    /// What the parent of the zone in `settings` said last; `None` until the leader could ask. Since State version 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delegation: Option<Vec<DelegatedServer>>,
+    /// The challenge records that may exist at Cloudflare. They outlast their orders. Since State version 12.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub cloudflare_records: OrdSet<TxtRecord>,
+}
+
+/// An NS record in the parent zone, with the addresses of its name.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct DelegatedServer {
+    pub name: String,
+    pub addresses: Vec<Ipv4Addr>,
 }
 
 /// A middleware that an admin has defined for the routes of all projects.
@@ -78,6 +103,17 @@ pub struct AcmeOrder {
     pub url: String,
     pub key: BlobDigest,
     pub challenge: Option<AcmeChallenge>,
+    /// Since State version 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub record: Option<ChallengeRecord>,
+}
+
+/// The answer to a DNS challenge, by where it is published.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum ChallengeRecord {
+    Zone(TxtRecord),
+    Cloudflare(TxtRecord),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,9 +150,55 @@ pub enum GatewayChange {
         replace: bool,
     },
     RemoveMiddlewares(BTreeSet<String>),
+    /// Does nothing if another zone has been set meanwhile.
+    SetDelegation {
+        zone: String,
+        name_servers: Vec<DelegatedServer>,
+    },
+    /// It was deleted at Cloudflare. Does nothing if an order needs it again.
+    ForgetRecord(TxtRecord),
+}
+
+impl GatewayChange {
+    pub(crate) fn needs_state_12(&self) -> bool {
+        match self {
+            GatewayChange::Configure(set) => SETTINGS_SINCE_STATE_12.iter().any(|name| set.contains_key(*name)),
+            GatewayChange::SetCertificate { certificate, .. } => {
+                certificate.as_ref().is_some_and(|certificate| certificate.challenge_record().is_some())
+            }
+            GatewayChange::SetDelegation { .. } | GatewayChange::ForgetRecord(_) => true,
+            GatewayChange::SetImagePort { .. }
+            | GatewayChange::FoundAuthority(_)
+            | GatewayChange::SetAccount { .. }
+            | GatewayChange::PutMiddlewares { .. }
+            | GatewayChange::RemoveMiddlewares(_) => false,
+        }
+    }
+}
+
+impl ManagedCertificate {
+    pub fn challenge_record(&self) -> Option<&ChallengeRecord> {
+        self.order.as_ref()?.record.as_ref()
+    }
 }
 
 impl GatewayState {
+    /// `*.ZONE`, if a zone is set.
+    pub fn zone_wildcard(&self) -> Option<String> {
+        self.settings.zone.as_ref().map(|zone| format!("*.{zone}"))
+    }
+
+    /// The records at Cloudflare that no order needs any more.
+    pub fn leftover_records(&self) -> Vec<&TxtRecord> {
+        let mut left = Vec::from_iter(&self.cloudflare_records);
+        if !left.is_empty() {
+            for needed in self.certificates.values().filter_map(ManagedCertificate::challenge_record) {
+                left.retain(|record| !matches!(needed, ChallengeRecord::Cloudflare(own) if own == *record));
+            }
+        }
+        left
+    }
+
     /// Whether the published console's route is listed under this name.
     pub fn is_console(&self, key: &ServiceKey) -> bool {
         self.console.as_ref().is_some_and(|console| console.service == *key)
@@ -167,6 +249,7 @@ impl GatewayState {
         let ordered = self.certificates.values().filter_map(|certificate| Some(&certificate.order.as_ref()?.key));
         let digests = pairs.flat_map(|pair| [&pair.key, &pair.chain]).chain(ordered).chain(&self.acme_account);
         let client_secret = self.console.iter().filter_map(|console| console.provider.as_ref()?.client_secret.as_ref());
-        digests.chain(client_secret).map(|digest| digest.0.as_str()).chain(self.settings.acme.eab_key.as_deref())
+        let of_settings = self.settings.acme.eab_key.iter().chain(&self.settings.acme.cloudflare_token);
+        digests.chain(client_secret).map(|digest| &digest.0).chain(of_settings).map(String::as_str)
     }
 }

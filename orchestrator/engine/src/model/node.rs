@@ -52,6 +52,9 @@ pub struct Node {
     /// Since when its Docker Engine cannot be used. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub engine_down_since: Option<Time>,
+    /// When a drain withdrew its address from the cluster's DNS zone. Since State version 12.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub withdrawn_at: Option<Wall>,
 }
 
 /// Whether the replacement of a lost node's tasks is held back, because most nodes fell silent with it.

@@ -9,8 +9,8 @@ use proto_model::route::{
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::console;
 use super::local_hosts::local_hosts;
+use super::{console, zone};
 use crate::model::{Service, Task};
 use crate::networks::{self, aliases};
 use crate::routes::{Obstacles, publishes, routes};
@@ -19,9 +19,9 @@ use crate::state::State;
 pub fn table(state: &State) -> GatewayTable {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
     let ours = Vec::from_iter(routes(state).filter(|(_, route)| !route.from_labels || obstacles.labels.is_none()));
-    let health_port = gateway.settings.health_port.unwrap_or(0);
+    let (health_port, zone) = (gateway.settings.health_port.unwrap_or(0), zone::public_zone(state));
     if ours.iter().all(|(_, route)| obstacles.to(route).is_some()) {
-        return GatewayTable { health_port, ..GatewayTable::default() };
+        return GatewayTable { health_port, zone, ..GatewayTable::default() };
     }
     let needs_tls =
         ours.iter().any(|(_, route)| route.on_ports(&gateway.settings.entrypoints).scheme != RouteScheme::Http);
@@ -48,12 +48,14 @@ pub fn table(state: &State) -> GatewayTable {
             http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
             https_port: gateway.settings.https_port.filter(|_| obstacles.https.is_none() && needs_tls),
             health_port: None,
+            zone: None,
             acme: AcmeSettings::default(),
             local_dns: LocalDns::default(),
             entrypoints: Entrypoints::default(),
             ..gateway.settings.clone()
         },
         health_port,
+        zone,
         routes: served,
         certificates: certificates.into_iter().map(|(name, blobs)| CertificateSource { name, blobs }).collect(),
         challenges: gateway.certificates.values().filter_map(|c| c.order.as_ref()?.challenge.clone()).collect(),
@@ -69,6 +71,7 @@ pub fn may_differ(before: &State, after: &State) -> bool {
         (routes, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
     };
     before.gateway() != after.gateway()
+        || zone::nodes_may_differ(before, after)
         || after.gateway().console.is_some() && !before.servers().eq(after.servers())
         || State::services_changed(before, after).any(|[old, new]| share(old) != share(new))
 }

@@ -13,3 +13,4 @@ pub mod exports;
 pub mod gateway;
 mod local_hosts;
 pub mod overlay;
+mod zone;

@@ -28,8 +28,19 @@ pub fn violations(state: &State) -> Vec<String> {
     removed_members_are_absent(state, &mut found);
     jobs_have_records(state, &mut found);
     only_last_incidents_are_open(state, &mut found);
+    dns_records_have_settings(state, &mut found);
     found.extend(state.audit.violations());
     found
+}
+
+fn dns_records_have_settings(state: &State, found: &mut Vec<String>) {
+    let gateway = state.gateway();
+    if gateway.delegation.is_some() && gateway.settings.zone.is_none() {
+        found.push("a delegation is recorded without a zone".to_owned());
+    }
+    if !gateway.cloudflare_records.is_empty() && gateway.settings.acme.cloudflare_token.is_none() {
+        found.push("records at Cloudflare are kept without a token that could delete them".to_owned());
+    }
 }
 
 fn jobs_have_records(state: &State, found: &mut Vec<String>) {

@@ -21,6 +21,7 @@ mod sample_schedules;
 mod sample_shipping;
 mod sample_sources;
 mod sample_variables;
+mod sample_zone;
 
 use std::path::Path;
 use std::time::Duration;

@@ -47,7 +47,12 @@ fn certificate() -> GatewayChange {
         directory: Some("https://acme.test/dir".into()),
         expires_at: Wall(9_000),
         renew_at: Wall(6_000),
-        order: Some(AcmeOrder { url: "https://acme.test/1".into(), key: blob, challenge: Some(challenge) }),
+        order: Some(AcmeOrder {
+            url: "https://acme.test/1".into(),
+            key: blob,
+            challenge: Some(challenge),
+            record: None,
+        }),
         failure: Some(OrderFailure { message: "refused".into(), in_a_row: 1, retry_at: Wall(7_000) }),
     };
     GatewayChange::SetCertificate { name, certificate: Some(Box::new(certificate)) }

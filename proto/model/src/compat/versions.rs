@@ -104,3 +104,5 @@ pub const OTHER_COMMANDS: u32 = 12;
 /// A volume's content has an identity, which its copies record. Nodes report their standby copies, and rollbacks bring
 /// the settings of copies back.
 pub const CONTENTS: u32 = 12;
+/// The nodes can answer for a delegated DNS zone, and challenges can be published at Cloudflare.
+pub const DNS_ZONE: u32 = 12;

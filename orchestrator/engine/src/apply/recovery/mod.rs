@@ -149,6 +149,9 @@ fn drop_receivers(state: &mut State) {
     state.alerts.channels.clear();
     state.alerts.tracked.clear();
     state.exports.clear();
+    let gateway = Arc::make_mut(&mut state.gateway);
+    gateway.settings.acme.cloudflare_token = None;
+    gateway.cloudflare_records.clear();
 }
 
 /// Forgets the secrets, the CA, and everybody whom it certified. The nodes may enrol again.

@@ -3,6 +3,7 @@
 use proto_model::command;
 use proto_model::id::ProjectName;
 use proto_model::revision::Wall;
+use proto_model::route::wildcard_of;
 use proto_model::states::AlertKind::Certificate;
 use proto_model::states::Severity::{Critical, Warning};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,6 +31,10 @@ pub(super) fn find(state: &State, now: Wall, found: &mut Conditions) {
             .into_iter()
             .for_each(|name| _ = projects.entry(name).or_default().insert(&key.project));
     }
+    // The zone's wildcard belongs to no project. It matters once a host has no other certificate.
+    let shared = state.gateway().zone_wildcard().filter(|wildcard| {
+        projects.keys().any(|name| !all.contains_key(name) && wildcard_of(name).as_ref() == Some(wildcard))
+    });
     for name in wanted(state) {
         let Some((certificate, failure)) = all.get(&name).and_then(|c| Some((c, c.failure.as_ref()?))) else {
             continue;
@@ -46,13 +51,21 @@ pub(super) fn find(state: &State, now: Wall, found: &mut Conditions) {
                 ),
             ),
         };
-        let Some(project) = projects.get(&name).and_then(|projects| projects.first()) else { continue };
         let words = Words {
             summary,
             cause: format!("the certificate order failed: {}", failure.message),
             next: "the certificate is requested again later; to retry now, run `ctl gateway retry`".to_owned(),
-            command: command!("ctl get routes -p {}", project).into(),
+            command: "ctl get routes".to_owned(),
         };
+        if shared.as_ref() == Some(&name) {
+            found.insert(
+                "certificates".to_owned(),
+                Condition::new((Certificate, severity, DELAY_MS), name, None, words),
+            );
+            continue;
+        }
+        let Some(project) = projects.get(&name).and_then(|projects| projects.first()) else { continue };
+        let words = Words { command: command!("ctl get routes -p {}", project).into(), ..words };
         let condition = Condition::new((Certificate, severity, DELAY_MS), name, Some(project), words);
         let first = found.entry(format!("certificates/{project}"));
         first.and_modify(|first| first.absorb(project, &condition)).or_insert(condition);

@@ -9,6 +9,7 @@ mod hosts;
 mod schedules;
 mod services;
 mod timing;
+mod zone;
 
 use proto_model::id::{ProjectName, ServerId};
 use proto_model::revision::{Time, Wall};
@@ -64,6 +65,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     schedules::find(state, moment, &mut found);
     exports::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
+    zone::find(state, &mut found);
     grouping::group(state, moment, &mut found);
     for lines in found.values_mut().flat_map(|condition| condition.alert.affected.values_mut()) {
         if lines.len() > AFFECTED_MAX {

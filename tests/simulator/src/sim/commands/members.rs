@@ -10,6 +10,7 @@ use proto::needs::{Ability, Permission};
 use proto::node::{self, NodeInfo};
 use proto::revision::Wall;
 use proto::roles::ScopedRole;
+use proto::zone::PUBLIC_IP_LABEL;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -30,6 +31,7 @@ pub fn capable_node(id: NodeId) -> NodeInfo {
         node::FEATURE_LOAD,
         node::FEATURE_EXPORT,
         node::FEATURE_DISCOVERY,
+        node::FEATURE_ZONE,
         Ability::ContainerKeys.feature(),
         Ability::LaterContainerKeys.feature(),
         Ability::Artifacts.feature(),
@@ -71,11 +73,13 @@ pub(super) fn node(draw: &Draw<'_>) -> Command {
             auto_rebalance: draw.maybe(500, || draw.flip()),
         },
         _ => {
-            let (key, sets) = (if draw.is_odd() { draw.text() } else { "zone".to_owned() }, draw.chance(700));
+            let (key, values) =
+                draw.one(&[("zone", ["a", "b"]), ("zone", ["a", "b"]), (PUBLIC_IP_LABEL, ["off", "192.0.2.9"])]);
+            let (key, sets) = (if draw.is_odd() { draw.text() } else { key.to_owned() }, draw.chance(700));
             let labelled = draw.state.node(node).map(|known| known.labelled).unwrap_or_default();
             Command::LabelNode {
                 node,
-                set: BTreeMap::from_iter(sets.then(|| (key.clone(), draw.word(&["a", "b"])))),
+                set: BTreeMap::from_iter(sets.then(|| (key.clone(), draw.word(&values)))),
                 remove: (!sets).then_some(key).into_iter().collect(),
                 expected: draw.maybe(300, || draw.revision(labelled)),
             }

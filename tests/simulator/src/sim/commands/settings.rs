@@ -1,7 +1,9 @@
 //! Makes up commands about what is configured beside the projects: their settings, the gateway, alerts and exports.
 
 use orchestrator::engine::model::export::{EventProgress, ExportChange};
-use orchestrator::engine::model::gateway::{AcmeOrder, GatewayChange, ImagePort, KeyAndChain, ManagedCertificate};
+use orchestrator::engine::model::gateway::{
+    AcmeOrder, ChallengeRecord, DelegatedServer, GatewayChange, ImagePort, KeyAndChain, ManagedCertificate,
+};
 use orchestrator::engine::model::{
     Alert, AlertChange, AlertChannel, AlertStep, Quota, SettingsChange, StoredLogin, VariablesChange,
 };
@@ -11,9 +13,10 @@ use proto::id::{BlobDigest, ProjectName};
 use proto::needs::Permission;
 use proto::pool::Pool;
 use proto::revision::Wall;
-use proto::route::Middleware;
+use proto::route::{CLOUDFLARE_TOKEN, Middleware};
 use proto::states::{AlertKind, ChannelType, Severity};
 use proto::variable::StoredValue;
+use proto::zone::TxtRecord;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -63,7 +66,8 @@ pub(super) fn of_project(draw: &Draw<'_>) -> Command {
 pub(super) fn gateway(draw: &Draw<'_>) -> Command {
     let pair = || KeyAndChain { key: draw.blob(), chain: draw.blob() };
     let middleware = || draw.word(&["small", "small", "chain"]);
-    let change = match draw.range(0, 9) {
+    let change = match draw.range(0, 13) {
+        10.. => of_zone(draw),
         0..3 => {
             let settings =
                 [("acme", ACME), ("acme", ACME), ("acme", "off"), ("labels", "off"), ("health-port", "8080")];
@@ -86,7 +90,12 @@ pub(super) fn gateway(draw: &Draw<'_>) -> Command {
                 directory: draw.maybe(500, || ACME.to_owned()),
                 expires_at,
                 renew_at: certificates::renewal_time(draw.wall, expires_at),
-                order: draw.maybe(300, || AcmeOrder { url: ACME.to_owned(), key: draw.blob(), challenge: None }),
+                order: draw.maybe(300, || AcmeOrder {
+                    url: ACME.to_owned(),
+                    key: draw.blob(),
+                    challenge: None,
+                    record: None,
+                }),
                 failure: draw
                     .maybe(300, || certificates::failure(None, &draw.text(), Some(draw.number(600)), draw.wall)),
             };
@@ -108,6 +117,42 @@ pub(super) fn gateway(draw: &Draw<'_>) -> Command {
         _ => GatewayChange::RemoveMiddlewares([middleware()].into()),
     };
     Command::ChangeGateway { change }
+}
+
+/// The delegated zone, and the records of DNS challenges.
+fn of_zone(draw: &Draw<'_>) -> GatewayChange {
+    let gateway = draw.state.gateway();
+    let set = |pairs: &[(&str, &str)]| {
+        GatewayChange::Configure(pairs.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect())
+    };
+    let leftover = draw.known(gateway.leftover_records().into_iter().cloned());
+    match (draw.range(0, 9), gateway.settings.zone.clone(), leftover) {
+        (_, None, _) => set(&[("zone", "shop.example.com"), (CLOUDFLARE_TOKEN, &draw.blob().0)]),
+        (0, ..) => set(&[draw.one(&[("zone", "off"), ("zone", "apps.example.com"), (CLOUDFLARE_TOKEN, "off")])]),
+        (1..4, Some(zone), _) => {
+            let server = |number| DelegatedServer {
+                name: if draw.is_odd() { draw.text() } else { format!("ns{number}-{zone}") },
+                addresses: (0..draw.range(0, 2)).map(|_| [192, 0, 2, draw.range(1, 9) as u8].into()).collect(),
+            };
+            GatewayChange::SetDelegation { name_servers: (0..draw.range(0, 3)).map(server).collect(), zone }
+        }
+        (4..7, _, Some(record)) => GatewayChange::ForgetRecord(record),
+        (_, Some(zone), _) => {
+            let record = TxtRecord { name: format!("_acme-challenge.{zone}"), value: draw.hex() };
+            let place = if draw.chance(700) { ChallengeRecord::Cloudflare } else { ChallengeRecord::Zone };
+            let order =
+                AcmeOrder { url: ACME.to_owned(), key: draw.blob(), challenge: None, record: Some(place(record)) };
+            let certificate = ManagedCertificate {
+                content: KeyAndChain { key: draw.blob(), chain: draw.blob() },
+                directory: None,
+                expires_at: Wall(draw.wall.0 + 86_400_000),
+                renew_at: draw.wall,
+                order: Some(order),
+                failure: draw.maybe(300, || certificates::failure(None, &draw.text(), None, draw.wall)),
+            };
+            GatewayChange::SetCertificate { name: format!("*.{zone}"), certificate: Some(Box::new(certificate)) }
+        }
+    }
 }
 
 /// A channel that has been told nothing yet.

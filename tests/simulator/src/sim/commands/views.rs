@@ -49,6 +49,8 @@ impl Views {
             explain::drain::forecast(state, node);
             explain::lost_data::removal_warnings(state, node);
             explain::lost_data::restorable_after_removal(state, node);
+            explain::zone::removal_warnings(state, node);
+            explain::zone::drain_warning(state, node);
             shutdown::tasks_to_hand_over(state, node);
         }
         services(state, observer, now, wall);
@@ -113,6 +115,9 @@ fn cluster(state: &State, now: Time, wall: Wall) {
     for (key, route) in routes::routes(state) {
         route_verdict(state, &all, key, route, wall);
     }
+    explain::zone::of_entries(state);
+    explain::zone::of_delegation(state);
+    explain::dns::verdict(state, "web.shop.example.com", &[1, 2].map(|last| [192, 0, 2, last].into()).into());
     for name in certificates::wanted(state) {
         certificates::next_step(state.gateway(), &name, true, wall);
     }
