@@ -1,13 +1,15 @@
 //! Hands this node's tasks over to other nodes when the host shuts down. A restart of the agent alone does not.
 //!
 //! The agent reports the condition `shutting_down` and keeps working. The leader moves what can move, and says in each
-//! answer to a heartbeat how many tasks are left. systemd stops Docker only after the agent has exited.
+//! answer to a heartbeat how many tasks are left. systemd stops Docker and the data plane only after the agent has
+//! exited, so an entry node of the delegated zone also waits until resolvers have forgotten its address.
 
 use std::process::Stdio;
 use std::time::Duration;
 
+use proto::zone::WITHDRAWAL_MS;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The longest that a shutdown is delayed.
 pub const HAND_OVER_WITHIN: Duration = Duration::from_secs(60);
@@ -15,6 +17,7 @@ pub const HAND_OVER_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// For other nodes to load the last endpoint table, and for requests under way to tasks that stay.
 const LINGER: Duration = Duration::from_secs(3);
+const WITHDRAWAL: Duration = Duration::from_millis(WITHDRAWAL_MS);
 const SYSTEMD_ANSWERS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Shared by the program, which begins a shutdown, and the node, which reports it.
@@ -23,13 +26,46 @@ pub struct Shutdown {
     pub(crate) begun: watch::Sender<bool>,
     /// The leader's last count; `None` until it has recorded the shutdown.
     pub(crate) tasks_left: watch::Sender<Option<u32>>,
+    listing: watch::Sender<Listing>,
+}
+
+/// Whether the delegated zone sends visitors to this node, while it has another for them.
+#[derive(Debug, Clone, Copy, Default)]
+enum Listing {
+    #[default]
+    Never,
+    Now,
+    Until(Instant),
 }
 
 impl Shutdown {
+    pub(crate) fn note_visitors(&self, has_visitors: bool) {
+        self.listing.send_modify(|listing| match listing {
+            _ if has_visitors => *listing = Listing::Now,
+            Listing::Now => *listing = Listing::Until(Instant::now()),
+            Listing::Never | Listing::Until(_) => {}
+        });
+    }
+
     /// Returns when the agent may exit.
     pub async fn hand_over(&self) {
         tracing::info!("the host is shutting down; moving its tasks to other nodes");
+        let cached_for = match *self.listing.borrow() {
+            Listing::Never => Duration::ZERO,
+            Listing::Now => WITHDRAWAL,
+            Listing::Until(withdrawn) => WITHDRAWAL.saturating_sub(withdrawn.elapsed()),
+        };
         self.begun.send_replace(true);
+        let withdrawal = async {
+            if !cached_for.is_zero() {
+                tracing::info!("waiting until resolvers have dropped this host's address from the cluster's DNS zone");
+                sleep(cached_for).await;
+            }
+        };
+        tokio::join!(self.move_tasks(), withdrawal);
+    }
+
+    async fn move_tasks(&self) {
         let mut left = self.tasks_left.subscribe();
         if timeout(ANSWER_WITHIN, left.wait_for(Option::is_some)).await.is_err() {
             return tracing::warn!("no server has confirmed the shutdown; the cluster will treat this node as lost");
@@ -67,7 +103,6 @@ pub async fn is_host_stopping() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::time::Instant;
 
     /// How many seconds a hand-over takes if the leader says these counts, one a second.
     async fn seconds(counts: &'static [u32]) -> u64 {
@@ -89,5 +124,16 @@ mod tests {
         assert_eq!(seconds(&[0]).await, 3);
         assert_eq!(seconds(&[1, 0, 1, 1, 1, 1, 0]).await, 9, "a replacement is created after the old task has gone");
         assert_eq!(seconds(&[2, 1]).await, 60, "a replacement never gets ready");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_entry_node_waits_for_resolvers_even_without_a_leader() {
+        for drained_for in [Duration::ZERO, WITHDRAWAL / 2] {
+            let (shutdown, begun) = (Shutdown::default(), Instant::now());
+            [true, drained_for.is_zero()].into_iter().for_each(|has_visitors| shutdown.note_visitors(has_visitors));
+            sleep(drained_for).await;
+            shutdown.hand_over().await;
+            assert_eq!(begun.elapsed(), WITHDRAWAL);
+        }
     }
 }

@@ -26,7 +26,14 @@ const CONNECTIONS_MAX: usize = 256;
 const ERROR_PAUSE: Duration = Duration::from_millis(50);
 
 /// Why the node should get no clients; `None` if it should.
-type Verdict = Option<&'static str>;
+pub type Verdict = Option<&'static str>;
+
+/// `is_broken`: the node lacks its rules, or a port of the gateway.
+pub fn verdict(plan: &NetworkPlan, is_broken: bool) -> Verdict {
+    let is_draining = plan.table.nodes.iter().any(|node| node.id == plan.node && node.draining);
+    let causes = [(plan.shutting_down, "shutting down"), (is_draining, "draining"), (is_broken, "cannot serve")];
+    causes.into_iter().find_map(|(holds, cause)| holds.then_some(cause))
+}
 
 #[derive(Debug)]
 pub struct HealthUrl {
@@ -40,16 +47,14 @@ impl HealthUrl {
         HealthUrl { sockets, verdict: watch::Sender::default(), open: None }
     }
 
-    /// Opens or closes the port as the plan says. `is_broken`: the node lacks its rules, or a port of the gateway.
-    pub fn follow(&mut self, plan: &NetworkPlan, is_broken: bool) -> Result<(), String> {
+    /// Opens or closes the port as the plan says.
+    pub fn follow(&mut self, plan: &NetworkPlan, verdict: Verdict) -> Result<(), String> {
         let port = plan.table.gateway.health_port;
         self.open.take_if(|(open, ..)| *open != port);
         if port == 0 {
             return Ok(());
         }
-        let is_draining = plan.table.nodes.iter().any(|node| node.id == plan.node && node.draining);
-        let causes = [(plan.shutting_down, "shutting down"), (is_draining, "draining"), (is_broken, "cannot serve")];
-        publish(&self.verdict, causes.into_iter().find_map(|(holds, cause)| holds.then_some(cause)));
+        publish(&self.verdict, verdict);
         if self.open.is_none() {
             let failed = |error| {
                 format!(

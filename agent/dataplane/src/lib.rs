@@ -2,7 +2,7 @@
 //! keeps the kernel's network rules. It goes on while the agent is stopped, killed or upgraded.
 //!
 //! The agent sends it a `NetworkPlan` through `client` and `protocol`. In the process, `program` and `handover` surround
-//! `server`, which makes `resolver`, `network`, `ingress` and `discovery` follow the plan. `fence` runs in both
+//! `server`, which makes `resolver`, `network`, `ingress`, `public_dns` and `discovery` follow the plan. `fence` runs in both
 //! processes. This crate knows neither Docker nor the servers.
 
 pub mod client;
@@ -18,6 +18,7 @@ pub mod network;
 pub mod process;
 pub mod program;
 pub mod protocol;
+pub mod public_dns;
 pub mod publish;
 mod resolver;
 pub mod server;

@@ -11,13 +11,15 @@ use tokio_util::sync::CancellationToken;
 
 use crate::discovery::Discovery;
 use crate::dns::zone::Zone;
-use crate::health::HealthUrl;
+use crate::health::{self, HealthUrl};
 use crate::ingress::Ingress;
+use crate::network::beacon::Beacon;
 use crate::network::dial_log::DialLog;
 use crate::network::forwarder::{Dialer, Forwarder, ReturnPath};
 use crate::network::kernel::{self, Kernel};
 use crate::network::plan::NetworkPlan;
 use crate::protocol::DataplaneStatus;
+use crate::public_dns::{PeerBeacons, PublicDns};
 use crate::publish::publish;
 use crate::resolver::Resolver;
 use crate::sockets::Sockets;
@@ -50,9 +52,8 @@ pub async fn serve(
         stop.clone(),
     );
     let kernel = kernel.map(|kernel| Arc::new(Mutex::new(kernel)));
-    let mut rules =
-        Rules { kernel, return_path, status: DataplaneStatus::default(), repairs: 0, overlaps_at: None, overlap: None };
-    let mut health = HealthUrl::new(sockets.clone());
+    let mut rules = Rules::new(kernel, return_path);
+    let (mut health, mut public_dns) = (HealthUrl::new(sockets.clone()), PublicDns::new(sockets.clone()));
     let mut discovery = dir.as_deref().map(Discovery::new);
     let mut current: Option<Arc<NetworkPlan>> = None;
     loop {
@@ -89,7 +90,11 @@ pub async fn serve(
                 zone.send_modify(|zone| Arc::make_mut(zone).gateway = gateway);
             }
             let is_broken = !now.failure.is_empty() || ingress.as_ref().is_some_and(Ingress::lacks_port);
-            if let Some(problem) = health.follow(&plan, is_broken).err().or(discovery_problem) {
+            let verdict = health::verdict(&plan, is_broken);
+            rules.is_withdrawn = verdict.is_some() || plan.lacks_keys();
+            let zone_problem =
+                ingress.as_ref().and_then(|_| public_dns.follow(&plan, rules.beacon(&plan), &rules.peers));
+            if let Some(problem) = health.follow(&plan, verdict).err().or(zone_problem).or(discovery_problem) {
                 now.warning = problem;
             }
             sockets.close_unclaimed();
@@ -103,7 +108,7 @@ pub async fn serve(
             () = tokio::time::sleep(CHECK_EVERY) => {}
         }
     }
-    drop((health, dial_log));
+    drop((health, public_dns, dial_log));
     let requests = async { stop.run_until_cancelled(ingress?.close()).await };
     tokio::join!(resolver.close(), forwarder.close(), requests, OptionFuture::from(discovery.map(Discovery::close)));
 }
@@ -116,14 +121,28 @@ struct Rules {
     repairs: u64,
     overlaps_at: Option<Instant>,
     overlap: Option<String>,
+    /// What the pings tell the peers, and what theirs have told.
+    is_withdrawn: bool,
+    peers: PeerBeacons,
 }
 
 impl Rules {
+    fn new(kernel: Option<Arc<Mutex<Kernel>>>, return_path: watch::Sender<Option<ReturnPath>>) -> Rules {
+        let (status, peers) = Default::default();
+        Rules { kernel, return_path, status, repairs: 0, overlaps_at: None, overlap: None, is_withdrawn: false, peers }
+    }
+
+    fn beacon(&self, plan: &NetworkPlan) -> Beacon {
+        Beacon { is_withdrawn: self.is_withdrawn, table: (plan.table.epoch, plan.table.revision) }
+    }
+
     async fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: Arc<Zone>) -> DataplaneStatus {
         let Some(kernel) = self.kernel.clone() else {
             return DataplaneStatus { endpoints: plan.table.revision, ..DataplaneStatus::default() };
         };
         let (mut kernel, wanted) = (kernel.lock_owned().await, Arc::clone(plan));
+        kernel.set_beacon(plan.table.gateway.zone.is_some().then(|| self.beacon(plan)));
+        self.peers.clear();
         let work = tokio::task::spawn_blocking(move || kernel.reconcile(&wanted, &zone));
         let outcome = work.await.unwrap_or_else(|panic| Err(panic.into()));
         if outcome.is_ok() {
@@ -148,6 +167,7 @@ impl Rules {
         let known = plan.tasks.iter().filter(|(_, task)| plan.table.services.contains_key(&task.service));
         self.status.tasks = known.map(|(id, _)| *id).collect();
         self.status.paused.clone_from(&plan.paused);
+        self.peers.clone_from(&done.peer_beacons);
         self.status.failure.clear();
         self.status.tunnelled = plan.table.ranges.zip(done.tunnel_mtu);
         if !done.repaired.is_empty() {

@@ -14,6 +14,7 @@ use proto::id::{NodeId, TaskId};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::shutdown::Shutdown;
 use crate::view::View;
 
 /// How long after its start an updated or autoscaled task may refuse connections without its clients noticing.
@@ -29,10 +30,10 @@ pub async fn run(
     mut views: watch::Receiver<View>,
     mut interfaces: watch::Receiver<Option<BTreeMap<Ipv4Addr, Interface>>>,
     mut certificates: watch::Receiver<Certificates>,
-    mut shutting_down: watch::Receiver<bool>,
+    shutdown: Shutdown,
     plans: watch::Sender<Option<Arc<NetworkPlan>>>,
 ) {
-    let mut updates = Updates::default();
+    let (mut updates, mut shutting_down) = (Updates::default(), shutdown.begun.subscribe());
     let mut table = Arc::clone(&tables.borrow());
     // Tasks from before this agent started have had their time.
     updates.warm_at.extend(accepted.borrow().iter().flat_map(|set| set.tasks.keys()).map(|id| (*id, Instant::now())));
@@ -43,7 +44,11 @@ pub async fn run(
             let newest = Arc::clone(&tables.borrow_and_update());
             if !counts_as_lost(&newest, set.node) {
                 table = newest;
+            } else if newest.gateway.zone.is_none() && table.gateway.zone.is_some() {
+                // A removed node gets no further table.
+                Arc::make_mut(&mut Arc::make_mut(&mut table).gateway).zone = None;
             }
+            shutdown.note_visitors(has_visitors(&table, set.node));
             let (changing, paused) = updates.changing_and_paused(&set, &table, &view, now);
             let plan = NetworkPlan {
                 cluster: set.cluster,
@@ -80,6 +85,13 @@ pub async fn run(
 /// of the node's own tasks are ready, so following it would send clients to tasks that do not listen.
 fn counts_as_lost(table: &EndpointTable, node: NodeId) -> bool {
     table.nodes.iter().any(|known| known.id == node && !known.up)
+}
+
+/// Whether the delegated zone lists the node, and would list another in its place.
+fn has_visitors(table: &EndpointTable, node: NodeId) -> bool {
+    let Some(zone) = &table.gateway.zone else { return false };
+    let listed = || table.nodes.iter().filter(|one| one.up && !one.draining && zone.is_entry(one.id));
+    listed().any(|one| one.id == node) && listed().any(|one| one.id != node)
 }
 
 /// A task's `dns:` may name the fixed address of a service. The node forwards queries from the host, where only the

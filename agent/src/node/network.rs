@@ -48,10 +48,9 @@ pub(super) fn start(node: &Node, config: &Config, tasks: &mut Tasks) -> Result<N
     let (reports, load) = mpsc::channel(REPORTS_WAITING);
     let (connections, mut gate) = (Connections::default(), NetworkGate::default());
 
-    let shutting_down = config.shutdown.begun.subscribe();
     tasks.spawn(
         "network planner",
-        planner::run(sets(), endpoints(), views(), interfaces, pems, shutting_down, plans_tx),
+        planner::run(sets(), endpoints(), views(), interfaces, pems, config.shutdown.clone(), plans_tx),
     );
     if node.mode == Mode::Embedded {
         tasks.spawn_graceful("data plane", |stop| {

@@ -222,11 +222,16 @@ impl Session {
         }
     }
 
-    /// Handles this node's removal from the cluster: stops all tasks and keeps their volumes. Ignored if `at` is older
-    /// than our assignments, because a lagging server may not know that the node has rejoined.
+    /// Handles this node's removal from the cluster: stops all tasks and keeps their volumes, and stops answering for
+    /// the DNS zone. Ignored if `at` is older than our assignments, because a lagging server may not know that the node
+    /// has rejoined.
     fn dismiss(&self, intake: &Intake, cause: &str, at: (Epoch, Revision)) {
         let Some(current) = intake.newest() else { return tracing::error!(remedy = self.join_again(), "{cause}") };
         let nothing = nothing_of(&current);
+        // Without peers it would list only itself. A name server that is silent does less harm.
+        if at >= (current.epoch, current.revision) && self.endpoints.borrow().gateway.zone.is_some() {
+            self.endpoints.send_modify(|table| Arc::make_mut(&mut Arc::make_mut(table).gateway).zone = None);
+        }
         if *current != nothing && at >= (current.epoch, current.revision) {
             tracing::error!(
                 remedy = self.join_again(),

@@ -2,13 +2,16 @@
 //!
 //! All calls block. What is set up here stays when the process ends; only `remove` takes it away.
 
+use std::collections::BTreeMap;
 use std::io;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, LazyLock};
 
 use netlink_packet_route::AddressFamily;
 use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
 
+use super::beacon::Beacon;
 use super::conntrack;
 use super::entry_zones::EntryZones;
 use super::nftables::{self, Table};
@@ -59,6 +62,8 @@ pub struct Reconciled {
     pub repaired: Vec<&'static str>,
     pub overlay_problem: Option<String>,
     pub tunnel_mtu: Option<u32>,
+    /// By the address of each peer's bridge. Empty without a delegated zone.
+    pub peer_beacons: BTreeMap<Ipv4Addr, Beacon>,
 }
 
 impl Kernel {
@@ -72,6 +77,11 @@ impl Kernel {
             overlay_failure: None,
             verified: 0,
         }
+    }
+
+    /// The next pings tell the peers.
+    pub fn set_beacon(&mut self, beacon: Option<Beacon>) {
+        self.overlay.beacon = beacon;
     }
 
     /// Returns `None` while the bridge does not exist. Runs no program unless the plan or the host's ruleset changed.
@@ -105,6 +115,7 @@ impl Kernel {
             repaired,
             overlay_problem,
             tunnel_mtu: smallest_mtu(&self.overlay.tunnels),
+            peer_beacons: plan.table.gateway.zone.as_ref().map(|_| self.overlay.peer_beacons()).unwrap_or_default(),
         }))
     }
 

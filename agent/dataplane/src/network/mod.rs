@@ -4,6 +4,7 @@
 //! `overlay` connects the nodes, through `vxlan` and `wireguard`; `peer_probe` tests the tunnels, `tunnel_problem` words it.
 //! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
+pub mod beacon;
 pub mod connections;
 mod conntrack;
 pub mod dial_log;

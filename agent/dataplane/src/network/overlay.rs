@@ -14,6 +14,7 @@ use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
 use proto::overlay::{OverlayNode, Transport};
 
+use super::beacon::Beacon;
 use super::peer_probe::{PeerProbe, TunnelHealth};
 use super::plan::NetworkPlan;
 use super::routes::{self, NetDevice};
@@ -55,6 +56,8 @@ pub(super) struct Overlay {
     encryption: Option<Result<u32, String>>,
     /// Which `REWRITTEN` tunnels are next.
     turn: usize,
+    /// What the pings tell the peers.
+    pub(super) beacon: Option<Beacon>,
 }
 
 #[derive(Debug)]
@@ -89,6 +92,7 @@ impl Overlay {
             wireguard,
             encryption: None,
             turn: 0,
+            beacon: None,
         }
     }
 
@@ -161,7 +165,7 @@ impl Overlay {
         repaired |=
             route_back_to_entry(device.vxlan, plan.network.gateway, bridge, placeholder, mtu)? && !written.is_empty();
         if device.probed_at.is_none_or(|at| at.elapsed() >= PROBE_EVERY / 2) {
-            device.probe.send(self.tunnels.iter().map(|tunnel| (tunnel.network.gateway, tunnel.mtu)));
+            device.probe.send(self.tunnels.iter().map(|tunnel| (tunnel.network.gateway, tunnel.mtu)), self.beacon);
             device.probed_at = Some(Instant::now());
         }
         self.written = Some(self.tunnels.clone());
@@ -204,6 +208,10 @@ impl Overlay {
     /// chooses. Source NAT is no way out: it spoils the checksum of a packet that has another inside.
     fn local_address(&self, plan: &NetworkPlan) -> Option<Ipv4Addr> {
         if self.encryption.is_some() { Some(Ipv4Addr::UNSPECIFIED) } else { own_node(plan)?.address }
+    }
+
+    pub(super) fn peer_beacons(&self) -> BTreeMap<Ipv4Addr, Beacon> {
+        self.device.iter().flat_map(|device| device.probe.beacons()).collect()
     }
 
     /// What keeps this node from another that is up, and the remedy.

@@ -3,7 +3,8 @@
 //! Pings are never left to the network card for their checksum, as TCP and UDP are. So a new tunnel also gets two
 //! datagrams to closed ports, one with offload and one without.
 //!
-//! The other kernel answers, so a node passes while its agent and its data plane are away. Never blocks.
+//! The other kernel answers, so a node passes while its agent and its data plane are away. But its own pings come from
+//! its data plane, and the small one carries a `Beacon`, which is what the delegated zone goes by. Never blocks.
 
 use std::collections::BTreeMap;
 use std::io::{self, Read};
@@ -11,6 +12,8 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use rustix::net::SendFlags;
 use socket2::{Domain, Protocol, Socket, Type};
+
+use super::beacon::Beacon;
 
 /// Unanswered pings in a row after which a size counts as not passing.
 const MISSES_MAX: u32 = 3;
@@ -54,6 +57,8 @@ struct Rounds {
     unheard: u32,
     /// Since the peer's pings began to arrive. Those of a host that returns can come before its first answer.
     heard: u32,
+    /// What the peer's last small ping said.
+    beacon: Option<Beacon>,
     /// Since the tunnel began to answer.
     answering: u32,
     /// Datagrams without offload that arrived since the last one with it.
@@ -80,12 +85,13 @@ impl PeerProbe {
     }
 
     /// Sends one round to each gateway; the number is its tunnel's MTU. What cannot be sent gets no answer.
-    pub(super) fn send(&mut self, peers: impl Iterator<Item = (Ipv4Addr, u32)>) {
+    pub(super) fn send(&mut self, peers: impl Iterator<Item = (Ipv4Addr, u32)>, beacon: Option<Beacon>) {
+        let small = [&ECHO_REQUEST[..], &beacon.map(Beacon::to_bytes).unwrap_or_default()].concat();
         let mut before = std::mem::take(&mut self.peers);
         for (gateway, mtu) in peers {
             let mut large = ECHO_REQUEST.to_vec();
             large.resize(mtu as usize - IP_HEADER_BYTES, 0);
-            for packet in [&ECHO_REQUEST[..], &large] {
+            for packet in [&small, &large] {
                 let _ = self.icmp.send_to(packet, &SocketAddrV4::new(gateway, 0).into());
             }
             let mut rounds = before.remove(&gateway).unwrap_or_default();
@@ -123,12 +129,29 @@ impl PeerProbe {
             let port = u16::from_be_bytes([icmp[30], icmp[31]]);
             match [icmp[0], icmp[1]] {
                 ECHO_REPLY if is_probe => rounds.unanswered[usize::from(length == packet.len())] = 0,
-                ECHO if is_probe => rounds.unheard = 0,
+                ECHO if is_probe => {
+                    rounds.unheard = 0;
+                    if length < packet.len() {
+                        let payload = packet.get(IP_HEADER_BYTES + ECHO_REQUEST.len()..length).unwrap_or_default();
+                        rounds.beacon = Some(Beacon::from_bytes(payload));
+                    }
+                }
                 PORT_UNREACHABLE if port == CLOSED_PORTS[0] => rounds.only_without_offload = 0,
                 PORT_UNREACHABLE if port == CLOSED_PORTS[1] => rounds.only_without_offload += 1,
                 _ => {}
             }
         }
+    }
+
+    /// What each peer has said, unless it is too early to tell. One that is silent either way counts as withdrawn.
+    pub(super) fn beacons(&self) -> impl Iterator<Item = (Ipv4Addr, Beacon)> {
+        self.peers.iter().filter_map(|(gateway, rounds)| {
+            let is_silent = rounds.unanswered[0].max(rounds.unheard) > MISSES_MAX;
+            Some((
+                *gateway,
+                if is_silent { Beacon { is_withdrawn: true, ..Beacon::default() } } else { rounds.beacon? },
+            ))
+        })
     }
 
     pub(super) fn health(&self, gateway: Ipv4Addr) -> TunnelHealth {

@@ -37,7 +37,7 @@ pub struct NetworkPlan {
     /// The gateway's, with their keys. Left out of the saved plan.
     #[serde(default)]
     pub certificates: Certificates,
-    /// The host is shutting down, so its health URL fails.
+    /// The host is shutting down, so its health URL fails, and the delegated zone leaves it out.
     #[serde(default)]
     pub shutting_down: bool,
 }
@@ -98,6 +98,11 @@ impl NetworkPlan {
             self.certificates.entry(name.clone()).or_insert_with(|| pem.clone());
         }
         self
+    }
+
+    /// Whether HTTPS is served and no key is at hand, as after a reboot until a server answers.
+    pub fn lacks_keys(&self) -> bool {
+        self.certificates.is_empty() && !self.table.gateway.certificates.is_empty()
     }
 
     /// The range of all containers in the cluster, as far as it is known.

@@ -37,26 +37,32 @@ pub struct Packets {
 
 impl Packets {
     pub fn new() -> Packets {
-        let types = [
-            RecordType::A,
-            RecordType::AAAA,
-            RecordType::SRV,
-            RecordType::PTR,
-            RecordType::ANY,
-            RecordType::TXT,
-            RecordType::SOA,
-            RecordType::AXFR,
-        ];
-        let mut sound = Vec::new();
-        for name in NAMES {
-            for record_type in types {
-                for edns in [None, Some(0), Some(512), Some(4_096)] {
-                    sound.push(query(name, record_type, edns));
-                }
+        Packets { zone: Zone::new(&table(), NodeId(1), &OwnView::default()), sound: queries(&NAMES) }
+    }
+}
+
+/// Sound queries of many kinds for each name.
+pub(super) fn queries(names: &[&str]) -> Vec<Vec<u8>> {
+    let types = [
+        RecordType::A,
+        RecordType::AAAA,
+        RecordType::SRV,
+        RecordType::PTR,
+        RecordType::ANY,
+        RecordType::TXT,
+        RecordType::SOA,
+        RecordType::NS,
+        RecordType::AXFR,
+    ];
+    let mut sound = Vec::new();
+    for name in names {
+        for record_type in types {
+            for edns in [None, Some(0), Some(512), Some(4_096)] {
+                sound.push(query(name, record_type, edns));
             }
         }
-        Packets { zone: Zone::new(&table(), NodeId(1), &OwnView::default()), sound }
     }
+    sound
 }
 
 fn query(name: &str, record_type: RecordType, edns: Option<u16>) -> Vec<u8> {
@@ -94,26 +100,30 @@ fn table() -> EndpointTable {
     EndpointTable { services, ..EndpointTable::default() }
 }
 
+pub(super) fn mutated(rng: &mut Rng, sound: &[Vec<u8>]) -> Vec<u8> {
+    const WORDS: [&[u8]; 9] = [
+        b"\x03web",
+        b"\x04shop",
+        b"\x03svc\x07cluster\x05local\x00",
+        b"\xc0\x0c",
+        b"\xc0\x00",
+        b"\x00\x00\x29\x10\x00\x00\x00\x00\x00\x00\x00",
+        b"\x00\x00\xff\x00\xff",
+        b"\x3f",
+        b"\x00\x01\x00\x00\x00\x00\x00\x00",
+    ];
+    let mut packet = mutate::bytes(rng, sound, &WORDS);
+    // Most must get past the header to say anything.
+    if rng.chance(700) && packet.len() > 10 {
+        packet[2] &= 0x01;
+        packet[4..10].copy_from_slice(&[0, 1, 0, 0, 0, 0]);
+    }
+    packet
+}
+
 impl Target for Packets {
     fn input(&self, rng: &mut Rng) -> Vec<u8> {
-        const WORDS: [&[u8]; 9] = [
-            b"\x03web",
-            b"\x04shop",
-            b"\x03svc\x07cluster\x05local\x00",
-            b"\xc0\x0c",
-            b"\xc0\x00",
-            b"\x00\x00\x29\x10\x00\x00\x00\x00\x00\x00\x00",
-            b"\x00\x00\xff\x00\xff",
-            b"\x3f",
-            b"\x00\x01\x00\x00\x00\x00\x00\x00",
-        ];
-        let mut packet = mutate::bytes(rng, &self.sound, &WORDS);
-        // Most must get past the header to say anything.
-        if rng.chance(700) && packet.len() > 10 {
-            packet[2] &= 0x01;
-            packet[4..10].copy_from_slice(&[0, 1, 0, 0, 0, 0]);
-        }
-        packet
+        mutated(rng, &self.sound)
     }
 
     fn run(&self, packet: &[u8]) {

@@ -12,6 +12,7 @@ mod message;
 mod mutate;
 mod run;
 mod token;
+mod zone;
 
 use run::fuzz;
 
@@ -33,6 +34,11 @@ fn grpc() {
 #[test]
 fn dns() {
     fuzz("dns", 50_000, &dns::Packets::new());
+}
+
+#[test]
+fn zone() {
+    fuzz("zone", 50_000, &zone::Packets::new());
 }
 
 #[test]

@@ -4,7 +4,7 @@
 
 use std::net::IpAddr;
 
-use hickory_proto::op::{Edns, Message, OpCode, ResponseCode};
+use hickory_proto::op::{Edns, Message, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{DNSClass, RecordType};
 use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
@@ -52,6 +52,27 @@ pub(super) fn respond_generally(
     seed: u32,
     out: &mut Vec<u8>,
 ) -> Step {
+    respond_with(packet, transport, out, |question| match zone.answer(client, question, seed) {
+        Some(answer) => Lookup::Found(Box::new(answer)),
+        None => Lookup::Forward,
+    })
+}
+
+/// What a server knows about a question that is well-formed.
+#[derive(Debug)]
+pub(crate) enum Lookup {
+    Found(Box<Answer>),
+    Forward,
+    Refused,
+}
+
+/// Decodes the query, refuses transfers and other classes, and encodes what `look_up` finds.
+pub(crate) fn respond_with(
+    packet: &[u8],
+    transport: Transport,
+    out: &mut Vec<u8>,
+    look_up: impl FnOnce(&Query) -> Lookup,
+) -> Step {
     out.clear();
     let Some(header) = packet.first_chunk::<HEADER_BYTES>() else { return Step::Drop };
     if header[2] & 0x80 != 0 {
@@ -73,9 +94,12 @@ pub(super) fn respond_generally(
     if question.query_class != DNSClass::IN || transfer {
         return encode(&query, ResponseCode::Refused, None, limit, out);
     }
-    match zone.answer(client, question, seed) {
-        Some(answer) => encode(&query, answer.rcode, Some(answer), limit, out),
-        None => Step::Forward { limit: forward_limit(transport, query.edns.as_ref().map(Edns::max_payload)) },
+    match look_up(question) {
+        Lookup::Found(answer) => encode(&query, answer.rcode, Some(*answer), limit, out),
+        Lookup::Refused => encode(&query, ResponseCode::Refused, None, limit, out),
+        Lookup::Forward => {
+            Step::Forward { limit: forward_limit(transport, query.edns.as_ref().map(Edns::max_payload)) }
+        }
     }
 }
 
