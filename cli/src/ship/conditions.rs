@@ -4,6 +4,7 @@ use compose::Loaded;
 use proto::needs::{self, Grants};
 use proto::route::{Entrypoints, IMPORT_MIDDLEWARES};
 use proto::spec::MountSource;
+use proto::zone::{AUTOMATIC_HOST, is_automatic};
 use serde::Serialize;
 use std::collections::BTreeSet;
 
@@ -62,8 +63,17 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
     let ports = services().flat_map(|service| &service.ports).filter(|port| port.published != 0);
     let ports: BTreeSet<String> = ports.map(|port| port.published.to_string()).take(20).collect();
     add("ports", "these ports must not be published by another project: ", ports, "");
-    let hosts = services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
+    let mut hosts: BTreeSet<String> =
+        services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
+    hosts.remove(AUTOMATIC_HOST);
     add("routes", "other projects must not have routes for ", hosts, "");
+    let unnamed = spec.services.iter().filter(|(_, service)| service.routes.iter().any(is_automatic));
+    add(
+        "zone",
+        "the cluster needs a `zone` for the routes without a `host` of ",
+        unnamed.map(|(name, _)| name.to_string()).collect(),
+        "",
+    );
     let routes = || services().flat_map(|service| &service.routes);
     add(
         "middlewares",

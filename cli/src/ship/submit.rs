@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::{CONTENTS, LAST_DAY, RELEASE_SOURCES};
+use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, RELEASE_SOURCES};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::release_source::ReleaseSource;
@@ -223,7 +223,9 @@ async fn check_fields_are_known(
     let has_error_keys = spec.services.values().any(|service| {
         service.update.rollback_on_errors || service.routes.iter().any(|route| route.error_percent.is_some())
     });
+    let lacks_host = spec.services.values().flat_map(|service| &service.routes).any(proto::zone::is_automatic);
     let what = match spec.version() {
+        _ if lacks_host && cluster.state_version < DNS_ZONE => "routes without a `host`",
         Some(needed) if has_error_keys && cluster.state_version < needed => "`error_threshold` and `on_errors`",
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",
         _ if partial && cluster.state_version < RELEASE_SOURCES => "applying only some services",

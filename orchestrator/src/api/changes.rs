@@ -61,7 +61,7 @@ impl Api {
                 "omit this field; to grant permissions, call `Projects.SetPermissions`",
             ));
         }
-        let (command, mut notices) = spec::admit(request, &self.present(), call)?;
+        let (command, mut notices) = spec::admit(request, &self.present(), call, self.place.dev)?;
         notices.extend(spec::advice(&command, &self.present(), self.place.dev));
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);

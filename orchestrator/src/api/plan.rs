@@ -43,7 +43,7 @@ impl Api {
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
-        let (command, mut notices) = spec::admit(request, &state, call)?;
+        let (command, mut notices) = spec::admit(request, &state, call, self.place.dev)?;
         notices.extend(spec::advice(&command, &state, self.place.dev));
         let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = &command else {
             return Err(errors::unexpected(&"not a project"));

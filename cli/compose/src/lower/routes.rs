@@ -8,6 +8,7 @@ use proto_model::route::{
     middleware_name,
 };
 use proto_model::spec::{BlobKind, Protocol, ServiceSpec};
+use proto_model::zone::AUTOMATIC_HOST;
 
 use super::super::tree::Value;
 use super::super::words;
@@ -88,12 +89,11 @@ pub fn sticky_cookie(of: &str) -> String {
 
 /// The rule and its priority: the longer path wins, then more conditions, then a host over a wildcard.
 fn condition(cx: &mut Context<'_>, keys: &mut Fields<'_>, prefix: &str) -> (String, i64) {
-    if !keys.has("host") {
-        cx.problem(keys.at, format!("`{}` has no `host`", keys.path), "write `host: shop.example.com`");
-    }
+    let is_automatic = !keys.has("host");
     let hosts = keys.take("host").map(|f| one_or_more(cx, &f)).unwrap_or_default();
-    let hosts =
+    let mut hosts =
         Vec::from_iter(hosts.iter().filter_map(|f| cx.word(f, "a host name", |scalar| host_name(&scalar.text))));
+    hosts.extend(is_automatic.then(|| AUTOMATIC_HOST.to_owned()));
     let mut parts = vec![matcher("Host", &hosts)];
     parts.extend((!prefix.is_empty()).then(|| format!("(Path(`{prefix}`) || PathPrefix(`{prefix}/`))")));
     let mut conditions = Vec::from_iter(keys.take("method").map(|f| matcher("Method", &texts(cx, &f))));

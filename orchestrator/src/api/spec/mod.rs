@@ -2,6 +2,7 @@
 //!
 //! Pure. These rules run before the log, so they may become stricter; the engine's `admission` is replayed and may not.
 
+mod automatic_hosts;
 mod defaults;
 mod discovery;
 mod routes;
@@ -42,6 +43,7 @@ pub(super) fn admit(
     request: v1::ApplyProjectRequest,
     state: &State,
     call: &CallContext,
+    is_dev: bool,
 ) -> Result<(Command, Vec<String>), Status> {
     let caller = call.caller();
     let knows_variables = request.knows_variables;
@@ -53,7 +55,7 @@ pub(super) fn admit(
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
     let mut notices = fill_defaults(&mut wire);
     let mut problems = values::check(&wire);
-    let spec = required("project", Some(wire.clone())).or_else(|error| {
+    let mut spec: ProjectSpec = required("project", Some(wire.clone())).or_else(|error| {
         problems.extend(unreadable(error));
         readable_part(wire).ok_or_else(|| errors::invalid(problems.clone()))
     })?;
@@ -62,6 +64,12 @@ pub(super) fn admit(
             "the project has stored variables, which this client would ignore; upgrade ctl, or set `knows_variables` \
              in your own request",
         ));
+    }
+    let unnamed = automatic_hosts::fill(&mut spec, state, is_dev);
+    if !unnamed.is_empty() {
+        // Alone, because the engine would add that these routes have the same host.
+        problems.extend(field_paths::located(&unnamed, field_paths::APPLY));
+        return Err(errors::invalid(problems));
     }
     problems.extend(check_project(&spec, state, prune));
     if problems.is_empty() {
