@@ -89,6 +89,12 @@ SETTINGS
   acme-eab-kid       the key id of an external account binding, or off
   acme-eab-key       @FILE with the HMAC key of the external account binding (@-
                      for standard input), or off
+  acme-cloudflare-token
+                     @FILE with a Cloudflare API token for DNS challenges, or
+                     off
+  zone               a subdomain that you delegate to the nodes, or off; its
+                     names lead to the nodes that can serve, and routes without
+                     a host get one of them
   http-port          a port, or off
   https-port         a port, or off
   http-entrypoints   extra Traefik entrypoint names to treat as HTTP, or off
@@ -112,4 +118,5 @@ SETTINGS
 EXAMPLES
   ctl gateway settings
   ctl gateway settings acme=letsencrypt acme-email=ops@example.com
+  ctl gateway settings zone=apps.example.com
   ctl gateway settings http-port=8080 https-port=8443";

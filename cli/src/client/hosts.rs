@@ -14,9 +14,9 @@ const PROBE_WITHIN: Duration = Duration::from_millis(1_500);
 
 impl Client {
     /// What a drain of the node would do from now on.
-    pub async fn drain_plan(&self, node: &str) -> Result<Vec<v1::TaskMove>, CallError> {
+    pub async fn drain_plan(&self, node: &str) -> Result<v1::MovesResponse, CallError> {
         let request = v1::DrainNodeRequest { node: node.to_owned(), dry_run: true, ..Default::default() };
-        Ok(self.read("planning the drain", request, async |mut c, r| c.drain_node(r).await).await?.moves)
+        self.read("planning the drain", request, async |mut c, r| c.drain_node(r).await).await
     }
 
     pub async fn set_draining(&self, node: &str, draining: bool) -> Result<Vec<v1::TaskMove>, CallError> {

@@ -107,6 +107,10 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     }
     let v1::CheckHostsResponse { hosts: checks, findings } = client.check_hosts().await?.unwrap_or_default();
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
+    // An older server has no zone.
+    if let Ok(gateway) = client.gateway("", "").await {
+        report.cluster.extend(Box::pin(super::gateway::zone::probe(&gateway, &snapshot.nodes)).await);
+    }
     let mut checks: BTreeMap<String, v1::HostCheck> =
         checks.into_iter().map(|check| (check.node.clone(), check)).collect();
     for node in &snapshot.nodes {

@@ -1,11 +1,13 @@
 //! `ctl gateway`: the settings, the local authority's certificate, and another try at failed orders. Named middlewares
-//! are in `middleware`.
+//! are in `middleware`, and the DNS zone is in `zone`.
 
 mod middleware;
+pub mod zone;
 
 use std::collections::BTreeMap;
 
-use proto::route::EAB_KEY;
+use proto::route::{SECRET_SETTINGS, ZONE};
+use proto::v1;
 
 use crate::args::{DataOutput, GatewayCommand};
 use crate::exit::{Exit, Failure, cannot};
@@ -46,33 +48,50 @@ async fn settings(session: &mut Session, changes: &[(String, String)], output: D
         *roots =
             std::fs::read_to_string(path).map_err(|error| Failure::usage(format!("cannot read {path}: {error}")))?;
     }
-    if let Some(key) = changes.get_mut(EAB_KEY).filter(|key| *key != "off") {
-        *key = read_key(session, key)?;
+    for (name, value) in
+        changes.iter_mut().filter(|(name, value)| SECRET_SETTINGS.contains(&name.as_str()) && *value != "off")
+    {
+        *value = read_secret(session, name, value)?;
     }
     let client = session.client().await?;
+    let before = if changes.contains_key(ZONE) { client.gateway("", "").await? } else { Default::default() };
     if !changes.is_empty() {
         client.configure_gateway(changes).await?;
     }
-    let settings = client.gateway("", "").await?.settings;
-    if let Some(format) = output.format {
-        return Ok(session
-            .terminal
-            .print(&format.render(&serde_json::json!({"kind": "GatewaySettings", "settings": settings})))?);
+    let gateway = client.gateway("", "").await?;
+    show_settings(session, &gateway, output)?;
+    session.terminal.notes(zone::notes_on_leaving(&before, &gateway));
+    session.terminal.server_notes(gateway.zone.iter().flat_map(|zone| &zone.warnings));
+    if gateway.zone.iter().flat_map(|zone| &zone.name_servers).any(|server| !server.delegated) {
+        session.terminal.say(
+            "create the records that were not found at your DNS provider, and open port 53 for UDP and TCP on those \
+             nodes. Then check them with `ctl doctor`",
+        );
     }
-    let mut table = Table::new(&["SETTING", "VALUE"]);
-    for (name, value) in settings {
-        table.row(vec![name.into(), if value.contains('\n') { "(PEM)".into() } else { value.into() }]);
-    }
-    Ok(session.terminal.print(&table.render(None))?)
+    Ok(())
 }
 
-/// A command line can be seen by all users of the machine, so the key itself is not taken there.
-fn read_key(session: &Session, given: &str) -> Result<String, Failure> {
+fn show_settings(session: &mut Session, gateway: &v1::GetGatewayResponse, output: DataOutput) -> Result<(), Failure> {
+    if let Some(format) = output.format {
+        let mut all = serde_json::json!({"kind": "GatewaySettings", "settings": gateway.settings});
+        gateway.zone.iter().for_each(|status| all["zone"] = zone::to_json(status));
+        return Ok(session.terminal.print(&format.render(&all))?);
+    }
+    let mut table = Table::new(&["SETTING", "VALUE"]);
+    for (name, value) in gateway.settings.clone() {
+        table.row(vec![name.into(), if value.contains('\n') { "(PEM)".into() } else { value.into() }]);
+    }
+    let records = gateway.zone.iter().filter(|status| !status.name_servers.is_empty()).map(zone::records);
+    Ok(session.terminal.print(&Vec::from_iter([table.render(None)].into_iter().chain(records)).join("\n"))?)
+}
+
+/// A command line can be seen by all users of the machine, so the secret itself is not taken there.
+fn read_secret(session: &Session, setting: &str, given: &str) -> Result<String, Failure> {
     const KEY_MAX_BYTES: usize = 4_096;
     let bytes = match given.strip_prefix('@') {
         None => {
-            let hint = format!("write {EAB_KEY}=@FILE, or {EAB_KEY}=@- for standard input");
-            return Err(Failure::usage(format!("`{EAB_KEY}` is a secret, so it must be read from a file")).hint(hint));
+            let hint = format!("write {setting}=@FILE, or {setting}=@- for standard input");
+            return Err(Failure::usage(format!("`{setting}` is a secret, so it must be read from a file")).hint(hint));
         }
         Some("-") => stored::read(std::io::stdin().lock(), KEY_MAX_BYTES, "standard input")?,
         Some(name) => {

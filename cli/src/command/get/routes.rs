@@ -1,9 +1,9 @@
 //! Routes on the screen: `ctl get routes`, `ctl why HOST`, and the addresses at the end of `ctl apply`.
 
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::time::Duration;
 
-use proto::route::rule::{Rule, RuleInput};
+use proto::route::rule::{Rule, RuleInput, host_name, is_one_host};
 use proto::route::{FALLBACK_CERTIFICATE, wildcard_of};
 use proto::spec::ProjectSpec;
 use proto::v1::{self, RouteStatus};
@@ -20,6 +20,7 @@ use crate::session::Session;
 use crate::time::rfc3339;
 
 const WATCH_EVERY: Duration = Duration::from_secs(1);
+const RESOLVED_WITHIN: Duration = Duration::from_secs(5);
 
 fn service(route: &RouteStatus) -> String {
     route.service.as_ref().map(full).unwrap_or_default()
@@ -34,7 +35,7 @@ fn target(route: &RouteStatus) -> String {
 }
 
 /// The host of a URL, or the text itself.
-fn host_of(text: &str) -> &str {
+pub fn host_of(text: &str) -> &str {
     let rest = text.split_once("://").map_or(text, |(_, rest)| rest);
     rest.split(['/', ':']).next().unwrap_or(rest).trim_end_matches('.')
 }
@@ -51,9 +52,13 @@ pub fn is_route(text: &str) -> bool {
     is_host(text) || text.matches('/').count() == 2
 }
 
+fn is_full_name(asked: &str) -> bool {
+    asked.contains('/') && !asked.contains("://") && !is_host(asked)
+}
+
 /// The routes of a host or URL, or the one with this full name.
 async fn select(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::GetGatewayResponse, Failure> {
-    let is_name = asked.contains('/') && !asked.contains("://") && !is_host(asked);
+    let is_name = is_full_name(asked);
     let mut answer = client.gateway(project.unwrap_or_default(), if is_name { "" } else { host_of(asked) }).await?;
     answer.routes.retain(|route| !is_name || name(route) == asked || service(route) == asked);
     if answer.routes.is_empty() && !asked.is_empty() {
@@ -136,6 +141,7 @@ fn item(route: &RouteStatus) -> Value {
 /// Explains the first route that is not ready, and lists all.
 pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::WhyResponse, Failure> {
     let routes = select(client, project, asked).await?.routes;
+    let dns = if is_full_name(asked) { None } else { Box::pin(dns_status(client, project, host_of(asked))).await? };
     let worst = routes.iter().min_by_key(|route| route.state == "ready").cloned().unwrap_or_default();
     let all =
         routes.iter().map(|r| format!("{} -> {}: {}, ready tasks: {}", r.rule, target(r), r.state, r.ready_tasks));
@@ -143,11 +149,35 @@ pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<
         .certificates
         .iter()
         .filter_map(|c| Some(format!("certificate {} ({}) expires {}", c.name, c.issuer, expiry(c)?)));
-    let (now, detail) =
-        (format!("the route to {} is {}", target(&worst), worst.state), all.chain(certificates).collect());
-    let (cause, next) =
-        url_problem(asked, &routes).filter(|_| worst.state == "ready").unwrap_or((worst.cause, worst.next));
+    let now = format!("the route to {} is {}", target(&worst), worst.state);
+    let mut detail =
+        Vec::from_iter(all.chain(certificates).chain(dns.iter().map(|dns| format!("DNS: {}", dns.summary))));
+    let of_dns = dns.map(|dns| (dns.cause, dns.next)).filter(|(cause, _)| !cause.is_empty());
+    let of_route = url_problem(asked, &routes).filter(|_| worst.state == "ready");
+    let (cause, next) = match (of_route.unwrap_or((worst.cause, worst.next)), of_dns) {
+        ((cause, _), Some(of_dns)) if cause.is_empty() => of_dns,
+        (of_route, of_dns) => {
+            detail.extend(of_dns.map(|(cause, next)| format!("DNS: {cause}; {next}")));
+            of_route
+        }
+    };
     Ok(v1::WhyResponse { now, cause, next, detail })
+}
+
+/// Resolves the host as a visitor on this machine would, and asks the cluster whose addresses those are.
+async fn dns_status(client: &Client, project: Option<&str>, host: &str) -> Result<Option<v1::DnsStatus>, Failure> {
+    let is_name =
+        |host: &String| is_one_host(host) && !host.ends_with(".localhost") && host.parse::<Ipv4Addr>().is_err();
+    let Some(host) = host_name(host).ok().filter(is_name) else { return Ok(None) };
+    // On a thread of its own, because the runtime would wait for a lookup that hangs before ctl exits.
+    let (sender, found) = tokio::sync::oneshot::channel();
+    let name = host.clone();
+    std::thread::spawn(move || sender.send((name.as_str(), 0).to_socket_addrs().map(Vec::from_iter)));
+    // Resolvers keep trying name servers that are dead, and a visitor would give up too.
+    let found = tokio::time::timeout(RESOLVED_WITHIN, found).await.ok().and_then(|found| found.ok()?.ok());
+    let resolved = Some(v1::StringList { items: found.iter().flatten().map(|at| at.ip().to_string()).collect() });
+    let project = project.unwrap_or_default().to_owned();
+    Ok(client.gateway_with(v1::GetGatewayRequest { project, host, resolved }).await?.dns)
 }
 
 /// Why a URL fails although its host's routes are ready: the cause, and what happens next.

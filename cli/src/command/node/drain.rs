@@ -24,11 +24,12 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     let (client, ctl) = (session.client().await?, session.ctl());
     let snapshot = client.snapshot("", 0).await?;
     let v1::NodeInfo { id, hostname, .. } = object::node(&args.node, &snapshot)?.info.clone().unwrap_or_default();
-    let mut plan = client.drain_plan(&id).await?;
+    let v1::MovesResponse { moves: mut plan, warnings, .. } = client.drain_plan(&id).await?;
     if args.move_volumes {
         plan_with_volumes(session, &mut plan, &snapshot, &id)?;
     }
     show(session, &plan)?;
+    session.terminal.server_notes(&warnings);
     if !args.partial {
         let hint = "nothing was changed. To move only the other tasks, add --partial";
         let has_volumes = snapshot.volumes.iter().any(|volume| volume.node == id && volume.mounted);
@@ -51,12 +52,20 @@ pub async fn run(session: &mut Session, args: &NodeDrainArgs) -> Result<Exit, Fa
     }
     pending.retain(|one| !one.stays);
     let drained = async {
+        let mut is_waiting_for_dns = false;
         loop {
             report(session, &client, &mut pending).await?;
-            let left = client.drain_plan(&id).await?;
+            let v1::MovesResponse { moves: left, cached_for_ms, .. } = client.drain_plan(&id).await?;
             let is_stuck = |one: &v1::TaskMove| left.iter().any(|other| other.task == one.task && other.stays);
             if left.iter().all(|one| one.stays) && pending.iter().all(is_stuck) {
-                return Ok(left);
+                if cached_for_ms == 0 {
+                    return Ok(left);
+                } else if !std::mem::replace(&mut is_waiting_for_dns, true) {
+                    let seconds = cached_for_ms.div_ceil(1_000);
+                    session
+                        .terminal
+                        .say(&format!("waiting {seconds} s until resolvers have dropped {hostname}'s address"));
+                }
             }
             sleep(LOOK_EVERY).await;
         }
@@ -124,7 +133,7 @@ async fn move_volumes(
         return Ok(());
     }
     let hint = "the drain was not started; --partial moves the tasks that can move and leaves the rest on the node";
-    let plan = client.drain_plan(node).await?;
+    let plan = client.drain_plan(node).await?.moves;
     if let Err(failure) = all_can_leave(&plan, hostname) {
         show(session, &plan)?;
         return Err(failure.hint(hint));

@@ -7,10 +7,12 @@ use std::net::SocketAddr;
 
 use proto::hint::CommandLine;
 use proto::states::{NodeState, ServerState, TaskState, VolumeState};
+use proto::zone::PUBLIC_IP_LABEL;
 use proto::{command, v1};
 use serde::Serialize;
 
 use super::delete::confirm;
+use super::gateway::zone;
 use crate::args::{Format, NodeLabelArgs, NodeRemoveArgs};
 use crate::exit::{Exit, Failure};
 use crate::name::{object, plural};
@@ -24,6 +26,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     let snapshot = client.snapshot("", 0).await?;
     let info = object::node(name, &snapshot)?.info.clone().unwrap_or_default();
     client.revoke_identity("agent", &info.id).await?;
+    zone::say_entries(session, &client).await;
     if snapshot.servers.iter().any(|server| server.hostname == info.hostname) {
         let (ctl, host) = (session.ctl(), &info.hostname);
         session.terminal.say(&format!(
@@ -157,6 +160,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         Format::Name => format!("{}\n", info.hostname),
         Format::Table | Format::Wide => format!("node {} ({}) removed\n", info.hostname, info.id),
     })?;
+    session.terminal.server_notes(&gone.warnings);
     if gone.tasks > 0 {
         session.terminal.say(&format!("the node had {} task{}", gone.tasks, plural(gone.tasks)));
     }
@@ -229,6 +233,9 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
         for line in asked.told(node) {
             session.terminal.line(&format!("{} {}", info.hostname, one_line(&line)))?;
         }
+    }
+    if asked.set.contains_key(PUBLIC_IP_LABEL) || asked.remove.contains(PUBLIC_IP_LABEL) {
+        zone::say_entries(session, &client).await;
     }
     let ctl = session.ctl();
     session.terminal.say(&format!("{} {}", paint(DIM, "next:"), command!("{} describe node {}", ctl, args.node)));
