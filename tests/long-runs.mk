@@ -39,7 +39,7 @@ network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 
 
 gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
-	  tests/scripts/test --profile long -E 'binary(docker) & test(/^gateway::/)'
+	  tests/scripts/test --profile long -E 'binary(docker) & test(/^(gateway|zone)::/)'
 	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root

@@ -47,3 +47,4 @@ mod update_load;
 mod upgrade;
 mod verbs;
 mod week;
+mod zone;

@@ -24,6 +24,11 @@ pub struct Pebble {
 
 impl Pebble {
     pub fn start(cluster: &Cluster) -> Pebble {
+        Pebble::with_resolver(cluster, "127.0.0.1:8053")
+    }
+
+    /// It looks names up at this address instead.
+    pub fn with_resolver(cluster: &Cluster, resolver: &str) -> Pebble {
         let dir = format!("{}/pebble", cluster.hosts[0].engine.beside().display());
         std::fs::create_dir_all(format!("{dir}/hints")).expect("writable");
         let mut pebble = Pebble { dir, root: String::new(), processes: Vec::new() };
@@ -39,7 +44,9 @@ impl Pebble {
         pebble.write("config", &config.to_string());
         for line in [
             "pebble-challtestsrv -defaultIPv4 10.88.0.2 -defaultIPv6= -http01= -https01= -tlsalpn01=",
-            "env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=1 PEBBLE_AUTHZREUSE=0 pebble -config config -dnsserver 127.0.0.1:8053",
+            &format!(
+                "env PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=1 PEBBLE_AUTHZREUSE=0 pebble -config config -dnsserver {resolver}"
+            ),
             "openssl s_server -quiet -HTTP -accept 14001 -cert tls.pem -key key.pem",
         ] {
             let script = format!("cd {}; exec {line} >>log 2>&1", pebble.dir);
