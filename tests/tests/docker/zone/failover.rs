@@ -13,7 +13,7 @@ use tests::docker::host::Host;
 use tests::docker::quorum::{ctl, eventually, leader, three_servers, until_whole};
 
 use super::internet::{Internet, UNBOUND, addresses, exchange, query};
-use super::visitor::Visitor;
+use super::visitor::{Visitor, request};
 use super::{ZONE, app, beside_knot};
 use crate::gateway::site::assert_has;
 
@@ -190,10 +190,14 @@ impl Lab {
         });
         self.cluster.disconnect(lost);
         let cut = Instant::now();
+        // The visitor need not see a failure: it may only be kept waiting, until the other nodes have noticed the loss.
+        self.cluster.switch.enter(|| request(PUBLIC[lost], SHOP)).expect_err("the host is cut off");
         visitor.until_served_by(&all_but(lost));
-        let failures = visitor.failures();
-        let (last, _) = failures.last().filter(|(at, _)| *at > cut).expect("the cut was noticed");
-        figures::note(&format!("zone: a visitor fails for {:.1?} after the leader's host is cut off", *last - cut));
+        let (failures, served) = (visitor.failures(), visitor.served_since(&all_but(lost)));
+        figures::note(&format!(
+            "zone: a visitor is served again {:.1?} after the leader's host is cut off",
+            served - cut
+        ));
 
         eventually("the wildcard is renewed", || self.internet.certificates_issued() > issued);
         eventually("it is in use", || self.ctl("events").matches(&format!("*.{ZONE}: valid for")).count() == 2);

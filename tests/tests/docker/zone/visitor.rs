@@ -51,6 +51,13 @@ impl Visitor {
         });
     }
 
+    /// When the first of the latest rounds ended in which exactly these addresses were served.
+    pub fn served_since(&self, wanted: &[Ipv4Addr]) -> Instant {
+        let rounds = self.rounds.lock().expect("no panic");
+        let latest = rounds.iter().rev().take_while(|(_, outcome)| outcome.as_deref() == Ok(wanted));
+        latest.last().expect("the last round was served by them").0
+    }
+
     pub fn failures(&self) -> Vec<(Instant, String)> {
         let rounds = self.rounds.lock().expect("no panic");
         rounds.iter().filter_map(|(at, outcome)| Some((*at, outcome.clone().err()?))).collect()
@@ -75,7 +82,7 @@ fn round(host: &str) -> Result<Vec<Ipv4Addr>, String> {
     if found.is_empty() { Err("no address".to_owned()) } else { Ok(found) }
 }
 
-fn request(address: Ipv4Addr, host: &str) -> io::Result<()> {
+pub fn request(address: Ipv4Addr, host: &str) -> io::Result<()> {
     let (mut stream, mut response) =
         (TcpStream::connect_timeout(&(address, 80).into(), CONNECTED_WITHIN)?, String::new());
     stream.set_read_timeout(Some(ANSWERED_WITHIN))?;
