@@ -276,7 +276,10 @@ fn by_tasks(state: &State, service: &Service) -> Summary<ServiceState> {
         return Summary::new(ServiceState::Waiting, describe_unmet_dependencies(state, service));
     }
     if counts.current_satisfied >= wanted {
-        return Summary::new(ServiceState::Running, "");
+        // A lost node may never confirm that the task of an earlier release is gone.
+        let is_rest_lost = state.tasks_of(&service.key).all(|task| task.is_wanted() || lost::is_lost(state, task));
+        let is_complete = wanted > 0 && counts.complete >= wanted && is_rest_lost;
+        return Summary::new(if is_complete { ServiceState::Complete } else { ServiceState::Running }, "");
     }
     match (is_failed, counts.ready) {
         (true, 0) => Summary::new(ServiceState::Failed, text),
