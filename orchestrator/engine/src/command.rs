@@ -19,6 +19,7 @@ use super::model::copies::CopyChange;
 use super::model::export::ExportChange;
 use super::model::gateway::GatewayChange;
 use super::model::job::JobStep;
+use super::model::source::SourceChange;
 use super::model::{
     AlertChange, ArtifactChange, Asker, AuditNote, Authority, Content, Grant, Grantee, LifecycleAction, LoadStep,
     Ranges, RecoveryStep, RunOptions, SealedPart, ServerInfo, SettingsChange, Token, VolumeKey, as_bytes,
@@ -27,7 +28,7 @@ use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
     IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
-    RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, UNDO_TO_SERVED,
+    RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, SOURCES, UNDO_TO_SERVED,
     UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
@@ -237,6 +238,8 @@ pub enum Command {
     StepLoad { steps: Vec<(ServiceKey, LoadStep)> },
     /// Adds or removes an export, or records how far its events were sent.
     ChangeExport { name: String, change: Box<ExportChange> },
+    /// Changes a project's Git source, or records its polls and attempts.
+    ChangeSource { project: ProjectName, change: Box<SourceChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -324,6 +327,7 @@ impl Command {
                 SCALING
             }
             Command::ChangeAlerts { .. } => ALERTS,
+            Command::ChangeSource { .. } => SOURCES,
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,
             Command::ReportConditions { conditions, .. }

@@ -11,7 +11,8 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `lease`, `failover`, `moves`, `rebalance`, `shutdown`,
-//!    `slot_set`, `networks`, `routes`, `zone`, `certificates`, `images`, `dependency`, `jobs`, `copies` and `load`.
+//!    `slot_set`, `networks`, `routes`, `zone`, `certificates`, `images`, `dependency`, `jobs`, `copies`, `load` and
+//!    `sources`.
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `admission`, `isolation`, `artifacts`, `pools` and `adoption`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
@@ -49,6 +50,7 @@ pub mod replaced_data;
 pub mod routes;
 pub mod shutdown;
 pub mod slot_set;
+pub mod sources;
 pub mod state;
 pub mod words;
 pub mod zone;

@@ -49,6 +49,13 @@ pub struct BuildSpec {
     pub secrets: BTreeMap<String, BuildSecret>,
     /// Sockets of SSH agents for `RUN --mount=type=ssh`, by id.
     pub ssh: BTreeMap<String, PathBuf>,
+    /// The cgroup in which `RUN` steps run. No Compose file can set it.
+    #[serde(skip)]
+    pub cgroup_parent: Option<String>,
+    /// The Dockerfile is untrusted. It gets BuildKit's own frontend, whatever it asks for, and Docker fetches neither
+    /// plain HTTP nor other projects' shipped images for it.
+    #[serde(skip)]
+    pub is_confined: bool,
 }
 
 impl BuildSpec {

@@ -36,6 +36,7 @@ pub mod restic;
 pub mod revision;
 pub mod roles;
 mod route_size;
+pub mod source;
 pub mod spec;
 pub mod states;
 pub mod syntax;

@@ -47,6 +47,8 @@ pub const FEATURE_EXPORT: &str = "export";
 pub const FEATURE_DISCOVERY: &str = "discovery";
 /// The node can be a name server of the delegated zone, and tells its peers whether it can serve visitors.
 pub const FEATURE_ZONE: &str = "zone";
+/// The agent polls and deploys Git sources, and can limit the resources of builds.
+pub const FEATURE_SOURCES: &str = "sources";
 
 /// The host's kernel has no memory cgroup, so Docker ignores memory limits.
 pub const FEATURE_NO_MEMORY_CGROUP: &str = "no-memory-cgroup";

@@ -41,8 +41,20 @@ states! {
         JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed", RestoreTestFailed = "restore-test-failed",
         ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
         AlertsDropped = "alerts-dropped", RequestsFailing = "requests-failing", ScaleMetric = "scale-metric-unreadable",
-        ForeignNameServer = "foreign-name-server"
+        ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled"
     }
+    /// Of a project's Git source. `Overridden`: a person has changed the project since its newest commit was seen.
+    SourceState {
+        UpToDate = "up-to-date", Waiting = "waiting", Building = "building", RollingOut = "rolling-out",
+        Failed = "failed", Overridden = "overridden", Unreachable = "unreachable", Paused = "paused"
+    }
+    /// Of one try to deploy a commit. Only an `Interrupted` one is repeated by itself.
+    AttemptState {
+        Building = "building", RollingOut = "rolling-out", Deployed = "deployed", Failed = "failed",
+        Superseded = "superseded", Cancelled = "cancelled", Interrupted = "interrupted"
+    }
+    /// The service that hosts a Git repository. Forgejo has Gitea's API.
+    ForgeKind { GitHub = "github", GitLab = "gitlab", Gitea = "gitea" }
     /// Of one run of a job. `Skipped`: an earlier run was active. `Missed`: no server led at its time. `Lost`: its node
     /// was lost, so its outcome is unknown.
     RunState {

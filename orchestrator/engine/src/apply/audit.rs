@@ -119,6 +119,10 @@ fn what(command: &Command) -> Option<What> {
             let (call, project, detail) = super::exports::describe(change)?;
             about(call, project, format!("export/{name}"), detail)
         }
+        Command::ChangeSource { project, change } => {
+            let (call, detail) = super::source::describe(change)?;
+            about(call, project.as_str(), "source".to_owned(), detail)
+        }
         Command::ChangeConsole { change } => {
             let (call, object, detail) = super::console::describe(change);
             about(call, "", object, detail)

@@ -57,6 +57,7 @@ mod refusal;
 #[cfg(test)]
 mod registration_tests;
 mod release;
+mod release_sources;
 mod request;
 mod restricted;
 mod rollout;
@@ -68,7 +69,9 @@ mod sealing_tests;
 mod server;
 #[cfg(test)]
 mod shipping_tests;
-mod sources;
+mod source;
+#[cfg(test)]
+mod source_tests;
 mod status;
 mod steer;
 mod undo;
@@ -114,14 +117,15 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.revision.0 += 1;
     let services = state.services.clone();
     let release = author::release_of(state, &stamped.command);
-    let outcome =
-        refuse_upload(state, stamped).unwrap_or_else(|| match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
-            Some(project) => restricted::within(state, project, &stamped.command, dispatch),
-            None => dispatch(state, &stamped.command),
-        });
+    let refusal = refuse_upload(state, stamped).or_else(|| source::refuse_outdated(state, stamped));
+    let outcome = refusal.unwrap_or_else(|| match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
+        Some(project) => restricted::within(state, project, &stamped.command, dispatch),
+        None => dispatch(state, &stamped.command),
+    });
     jobs::follow_services(state, &services);
     if let Some(by) = &stamped.by {
         author::record(state, by, &stamped.command, release);
+        source::follow(state, by, &stamped.command, &outcome);
         audit::record(state, by, &stamped.command, &outcome);
     }
     if let Some(request) = request {
@@ -201,6 +205,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::UndoProject { project, to } => undo::project(state, project, *to),
         Command::ChangeAlerts { change } => alerts::change(state, change),
         Command::ChangeExport { name, change } => exports::change(state, name, change),
+        Command::ChangeSource { project, change } => source::change(state, project, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
         Command::ChangeCopies { change } => volume::change_copies(state, change),

@@ -8,7 +8,7 @@ use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};
-use super::{done, image, lifecycle, partial, project_settings, refusal, sources, volume};
+use super::{done, image, lifecycle, partial, project_settings, refusal, release_sources, volume};
 use crate::admission;
 use crate::command::Omitted;
 use crate::model::service::volumes_used;
@@ -48,7 +48,7 @@ pub(super) fn put(
     let name = spec.name.clone();
     let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
     if matches!(outcome, Outcome::Project { .. }) {
-        sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
+        release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
         project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
     }
     let outcome = lifecycle::start_with_dependencies(state, &name, stopped, outcome);

@@ -274,7 +274,8 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     let number = next_release(present);
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();
     let name = spec.name.clone();
-    let (source, service_sources) = present.map(|p| super::sources::inherited(p, &spec, &origin)).unwrap_or_default();
+    let (source, service_sources) =
+        present.map(|p| super::release_sources::inherited(p, &spec, &origin)).unwrap_or_default();
     let spec = Arc::new(spec);
     releases.push(Release {
         number,

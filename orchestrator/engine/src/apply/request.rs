@@ -51,6 +51,8 @@ fn content(command: &Command) -> u64 {
         Command::ChangeAlerts { .. } => hash_encoded(command),
         // The digest of a receiver is salted.
         Command::ChangeExport { name, change } => hash_u64(&(name, super::exports::describe(change))),
+        // The digests of its credentials are salted.
+        Command::ChangeSource { project, change } => hash_u64(&(project, super::source::describe(change))),
         // The digest of a client secret is salted.
         Command::ChangeConsole { change } => hash_u64(&super::console::describe(change)),
         Command::PutBlob { digest, .. } => hash_u64(digest),

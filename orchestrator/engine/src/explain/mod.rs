@@ -43,6 +43,7 @@ pub mod reach;
 pub mod rollout;
 pub mod route;
 pub mod scaling;
+pub mod source;
 mod stopped;
 pub mod undo;
 mod unplaced;

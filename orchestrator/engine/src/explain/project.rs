@@ -57,7 +57,7 @@ fn is_in_desired_state(summary: &Summary<ServiceState>) -> bool {
 
 /// The answer of `ctl why` for a project.
 pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation> {
-    let project = state.project(name)?;
+    let Some(project) = state.project(name) else { return super::source::before_first_release(state, name, wall) };
     let mut troubled: Vec<(Summary<ServiceState>, &Service)> = own_services(state, name)
         .map(|s| (summarize_service(state, s), &**s))
         .filter(|(j, _)| !is_in_desired_state(j))
@@ -90,6 +90,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     };
     let mut told = Explanation { now, cause, next, detail };
     super::migrations::add_to_project(&mut told, state, name);
+    super::source::add_to_project(&mut told, state, name, wall);
     Some(told)
 }
 

@@ -26,6 +26,7 @@ pub mod sealing;
 pub mod server;
 pub mod service;
 pub mod settings;
+pub mod source;
 pub mod task;
 pub mod usage;
 pub mod volume;

@@ -84,7 +84,8 @@ pub enum RecoveryStep {
         server: ServerId,
         new_key: bool,
     },
-    /// Follows `Restore`, offline too. Drops the alert channels and the exports, which lead to the original's receivers.
+    /// Follows `Restore`, offline too. Drops the alert channels, exports and sources, which lead to the original's
+    /// receivers and repositories.
     Rehearse,
     /// One command for each task, since all of a node may not fit into a log entry.
     ReportTask {

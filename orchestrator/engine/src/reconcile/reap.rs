@@ -24,8 +24,9 @@ fn expiries(work: &Worklist) -> impl Iterator<Item = (&BlobDigest, Time)> {
     let stored = work.state.all_settings().flat_map(|(_, settings)| settings.blobs());
     let targets = work.state.backup_targets().map(|(_, target)| &target.repository);
     let receivers = work.state.exports().map(|(_, export)| &export.settings.receiver);
-    let others =
-        stored.chain(targets).chain(receivers).chain(work.state.alerts().blobs()).map(|digest| digest.0.as_str());
+    let credentials = work.state.sources().flat_map(|(_, source)| source.settings.blobs());
+    let others = stored.chain(targets).chain(receivers).chain(credentials).chain(work.state.alerts().blobs());
+    let others = others.map(|digest| digest.0.as_str());
     let outside_specs: BTreeSet<&str> = work.state.gateway().blobs().chain(others).collect();
     let unreferenced = work.state.blobs().filter(move |blob| {
         !outside_specs.contains(blob.digest.0.as_str()) && !work.blob_references.contains(&blob.digest)

@@ -59,7 +59,8 @@ impl State {
             of(&self.alerts),
             of_all(jobs),
             of_all(self.backup_targets.iter()),
-            of_all(self.exports().map(|(name, export)| (name, &export.settings))),
+            // In one item, so that a cluster without sources has the hash that earlier releases compute.
+            of_all(self.exports().map(|(name, export)| (name, &export.settings))) + &of_all(self.sources()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

@@ -4,11 +4,13 @@ use proto_model::assignment::Desired;
 use proto_model::id::NodeId;
 use proto_model::identity::Subject;
 use proto_model::limits::{EVENTS_KEPT, NODE_LABELS_MAX, RELEASES_KEPT, REMOVED_NODES_KEPT, REMOVED_SERVERS_KEPT};
+use proto_model::source::ATTEMPTS_KEPT;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::State;
 use crate::model::Usage;
+use crate::model::source::{Attempt, Intent};
 
 /// Describes each violated invariant.
 pub fn violations(state: &State) -> Vec<String> {
@@ -29,8 +31,25 @@ pub fn violations(state: &State) -> Vec<String> {
     jobs_have_records(state, &mut found);
     only_last_incidents_are_open(state, &mut found);
     dns_records_have_settings(state, &mut found);
+    attempts_are_sound(state, &mut found);
     found.extend(state.audit.violations());
     found
+}
+
+fn attempts_are_sound(state: &State, found: &mut Vec<String>) {
+    for (project, source) in state.sources() {
+        let mut check =
+            |holds: bool, rule: &str| found.extend((!holds).then(|| format!("source of {project}: {rule}")));
+        let attempts = &source.attempts;
+        check(attempts.len() <= ATTEMPTS_KEPT, "too many attempts are kept");
+        check(attempts.iter().rev().skip(1).all(|one| one.token.is_none()), "an earlier attempt runs");
+        check(attempts.iter().all(|one| one.token.is_some() != one.ended_at.is_some()), "an ended attempt has a token");
+        let is_wanted = |attempt: &Attempt| {
+            let head = source.head.as_ref().filter(|head| head.intent == Intent::Attempted && !source.is_paused);
+            head.is_some_and(|head| head.commit == attempt.commit)
+        };
+        check(source.building().is_none_or(is_wanted), "a commit is built that is not the newest, or not wanted");
+    }
 }
 
 fn dns_records_have_settings(state: &State, found: &mut Vec<String>) {

@@ -17,6 +17,7 @@ pub(crate) mod requests;
 mod schedules;
 mod sealing;
 mod shipping;
+mod sources;
 mod stored;
 mod stranded;
 mod volumes;
@@ -35,6 +36,7 @@ use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::job::JobRecord;
+use super::model::source::Source;
 use super::model::{
     Alerts, Artifact, ArtifactKey, Authority, Blob, ClusterSettings, Event, Identity, Node, Project, ProjectSettings,
     Queue, Ranges, Recovery, Sealing, Server, Service, Task, Token, Usage, Volume, VolumeGrants, VolumeKey,
@@ -98,6 +100,8 @@ pub struct State {
     pub(crate) jobs: OrdMap<ServiceKey, Arc<JobRecord>>,
     pub(crate) backup_targets: OrdMap<String, Arc<BackupTarget>>,
     pub(crate) exports: OrdMap<String, Arc<StoredExport>>,
+    /// A source can exist before its project, and outlast it.
+    pub(crate) sources: OrdMap<ProjectName, Arc<Source>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -155,6 +159,7 @@ impl State {
             jobs: OrdMap::new(),
             backup_targets: OrdMap::new(),
             exports: OrdMap::new(),
+            sources: OrdMap::new(),
         }
     }
 
@@ -396,6 +401,7 @@ impl State {
         (self.cluster, self.epoch) == (other.cluster, other.epoch)
             && self.identities.ptr_eq(&other.identities)
             && self.tokens.ptr_eq(&other.tokens)
+            && self.sources.ptr_eq(&other.sources)
             && self.servers.ptr_eq(&other.servers)
             && self.removed_servers == other.removed_servers
             && self.removed_nodes == other.removed_nodes

@@ -17,6 +17,7 @@ use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
 use crate::model::job::JobRecord;
+use crate::model::source::Source;
 use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
 use crate::model::{
     Authority, Blob, ClusterSettings, Event, Identity, Node, Project, Ranges, Recovery, Sealing, Server, Service, Task,
@@ -89,6 +90,8 @@ pub(super) struct StoredState {
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     exports: OrdMap<String, Arc<StoredExport>>,
     // Since version 12.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    sources: OrdMap<ProjectName, Arc<Source>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     event_numbers: Vec<u64>,
 }
@@ -141,6 +144,7 @@ impl From<State> for StoredState {
             jobs: s.jobs,
             backup_targets: s.backup_targets,
             exports: s.exports,
+            sources: s.sources,
         }
     }
 }
@@ -202,6 +206,7 @@ impl From<StoredState> for State {
             jobs: s.jobs,
             backup_targets: s.backup_targets,
             exports: s.exports,
+            sources: s.sources,
             by_service,
             by_node,
             by_address,

@@ -13,6 +13,7 @@ mod sample_alerts;
 mod sample_console;
 mod sample_data;
 mod sample_exports;
+mod sample_git;
 mod sample_hosts;
 mod sample_isolation;
 mod sample_pools;

@@ -106,3 +106,5 @@ pub const OTHER_COMMANDS: u32 = 12;
 pub const CONTENTS: u32 = 12;
 /// The nodes can answer for a delegated DNS zone, and challenges can be published at Cloudflare.
 pub const DNS_ZONE: u32 = 12;
+/// Projects are deployed from Git repositories.
+pub const SOURCES: u32 = 12;

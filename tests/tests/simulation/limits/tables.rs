@@ -8,6 +8,7 @@ use orchestrator::engine::model::console::ConsoleChange;
 use orchestrator::engine::model::copies::{BackupTarget, CopyChange};
 use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
+use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{
     AlertChange, ArtifactChange, ConsoleUser, Grant, Grantee, ServerInfo, SettingsChange, StoredLogin,
 };
@@ -24,10 +25,11 @@ use proto::limits::{
 };
 use proto::revision::Wall;
 use proto::route::{Middleware, ROUTES_PER_SERVICE_MAX, Route};
+use proto::source::SOURCES_MAX;
 use proto::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tests::sim::commands::channel;
+use tests::sim::commands::{channel, source_settings};
 
 use super::{Cluster, key, name, project, put, put_web, route, service, token};
 
@@ -84,6 +86,19 @@ fn exports() {
         "exports are allowed",
         &|n| change(n, ExportChange::Put { settings: settings.clone(), origin: String::new(), replace: false }),
         &|n| change(n, ExportChange::Remove),
+    );
+}
+
+#[test]
+fn sources() {
+    let mut cluster = Cluster::new();
+    let settings = source_settings(&cluster.blob());
+    let change = |n: usize, change| Command::ChangeSource { project: name(format!("p{n}")), change: Box::new(change) };
+    cluster.fill_twice(
+        SOURCES_MAX,
+        "sources are allowed",
+        &|n| change(n, SourceChange::Put { settings: settings.clone(), replace: false }),
+        &|n| change(n, SourceChange::Remove),
     );
 }
 

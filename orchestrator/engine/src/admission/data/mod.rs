@@ -22,7 +22,7 @@ use crate::outcome::FieldProblem;
 use crate::placement::location::{Location, ambiguity};
 use crate::state::State;
 use needs::{Wanted, wanted};
-pub(crate) use notices::notices;
+pub(crate) use notices::{notices, other_data};
 
 pub(crate) fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     let all = wanted(state, spec);

@@ -54,7 +54,7 @@ fn location(state: &State, spec: &ProjectSpec, one: &Wanted<'_>) -> Option<Strin
 }
 
 /// For each path in a container at which a service had data, and gets other data or none.
-fn other_data(state: &State, spec: &ProjectSpec) -> Vec<String> {
+pub(crate) fn other_data(state: &State, spec: &ProjectSpec) -> Vec<String> {
     let mut notices = Vec::new();
     for (name, service) in &spec.services {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };

@@ -97,6 +97,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     }
     // These may have been used or revoked since.
     state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
+    super::source::pause_after_restore(state);
     // These may have joined again since, and would be told to stop their containers.
     state.removed_nodes.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
@@ -149,6 +150,7 @@ fn drop_receivers(state: &mut State) {
     state.alerts.channels.clear();
     state.alerts.tracked.clear();
     state.exports.clear();
+    state.sources.clear();
     let gateway = Arc::make_mut(&mut state.gateway);
     gateway.settings.acme.cloudflare_token = None;
     gateway.cloudflare_records.clear();

@@ -8,6 +8,7 @@ mod grouping;
 mod hosts;
 mod schedules;
 mod services;
+mod sources;
 mod timing;
 mod zone;
 
@@ -64,6 +65,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     services::find(state, moment, &mut found);
     schedules::find(state, moment, &mut found);
     exports::find(state, moment, &mut found);
+    sources::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
     zone::find(state, &mut found);
     grouping::group(state, moment, &mut found);

@@ -32,6 +32,7 @@ pub fn capable_node(id: NodeId) -> NodeInfo {
         node::FEATURE_EXPORT,
         node::FEATURE_DISCOVERY,
         node::FEATURE_ZONE,
+        node::FEATURE_SOURCES,
         Ability::ContainerKeys.feature(),
         Ability::LaterContainerKeys.feature(),
         Ability::Artifacts.feature(),

@@ -18,6 +18,7 @@ mod leader;
 mod members;
 mod projects;
 mod settings;
+mod sources;
 pub mod variants;
 mod views;
 
@@ -43,6 +44,7 @@ use views::Views;
 
 pub use members::capable_node;
 pub use settings::{alert, channel};
+pub use sources::source_settings;
 
 const STEPS: u32 = 500;
 const FIRST_WALL: Wall = Wall(1_700_000_000_000);
@@ -50,7 +52,7 @@ const FIRST_WALL: Wall = Wall(1_700_000_000_000);
 /// Makes up a command about one topic.
 type Topic = fn(&Draw<'_>) -> Command;
 
-const TOPICS: [Topic; 22] = [
+const TOPICS: [Topic; 23] = [
     projects::put,
     projects::put,
     projects::put,
@@ -69,6 +71,7 @@ const TOPICS: [Topic; 22] = [
     settings::gateway,
     settings::alerts,
     settings::export,
+    sources::change,
     leader::job,
     leader::load,
     leader::errors,
@@ -244,7 +247,11 @@ impl CommandWorld {
     fn make_up(&mut self) -> Result<(), String> {
         let topics = if self.rng.chance(500) { &self.favourites[..] } else { &TOPICS[..] };
         let topic = topics[self.rng.range(0, topics.len() as u64 - 1) as usize];
-        let (command, by) = self.draw(|draw| (topic(draw), draw.maybe(700, || draw.asker())));
+        let (command, by) = self.draw(|draw| {
+            let command = topic(draw);
+            let by = sources::asker(draw, &command).or_else(|| draw.maybe(700, || draw.asker()));
+            (command, by)
+        });
         let client = RequestId::client(FIRST_WALL.0, self.rng.range(1, 3) as u32);
         let sequence = if self.rng.chance(950) { self.entries } else { self.rng.range(0, self.entries) };
         let request = self.rng.chance(300).then_some(RequestId { client, sequence });

@@ -6,6 +6,7 @@ use orchestrator::engine::model::copies::{CopyChange, CopyKind, SwitchCause};
 use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::job::JobStep;
+use orchestrator::engine::model::source::{Ending, SourceChange};
 use orchestrator::engine::model::{
     AlertChange, AlertStep, ArtifactChange, CanaryStep, ErrorStep, Grant, Grantee, LifecycleAction, LoadStep,
     RecoveryStep, SealedPart, SettingsChange,
@@ -41,6 +42,7 @@ impl Kind for Variant {
             all_of::<ConsoleChange>,
             all_of::<CopyChange>,
             all_of::<CopyKind>,
+            all_of::<Ending>,
             all_of::<Enrolling>,
             all_of::<ErrorStep>,
             all_of::<ExportChange>,
@@ -54,6 +56,7 @@ impl Kind for Variant {
             all_of::<SealedPart>,
             all_of::<SettingsChange>,
             all_of::<SignInProof>,
+            all_of::<SourceChange>,
             all_of::<Steer>,
             all_of::<SwitchCause>,
             all_of::<VolumeAction>,
@@ -123,6 +126,10 @@ fn within(command: &Command) -> Vec<Variant> {
         Command::ChangeArtifact { change, .. } => vec![of(change)],
         Command::ChangeSettings { change, .. } => vec![of(change)],
         Command::ChangeExport { change, .. } => vec![of(change)],
+        Command::ChangeSource { change, .. } => match &**change {
+            SourceChange::End { ending, .. } => vec![of(change), of(ending)],
+            _ => vec![of(change)],
+        },
         Command::ChangeCopies { change } => match &**change {
             CopyChange::Copied { kind, .. } => vec![of(change), of(kind)],
             CopyChange::Switch { cause, .. } => vec![of(change), of(cause)],

@@ -8,7 +8,7 @@ use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::{
     AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, explain,
-    images, jobs, pools, preview, rebalance, routes, shutdown,
+    images, jobs, pools, preview, rebalance, routes, shutdown, sources,
 };
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;
@@ -124,6 +124,11 @@ fn cluster(state: &State, now: Time, wall: Wall) {
     for (name, export) in state.exports() {
         explain::export::health(state, name, export);
         exports::next_events(state, &export.settings, &mut export.events.clone(), wall);
+    }
+    for (project, source) in state.sources() {
+        explain::project::why(state, project, wall);
+        sources::poll_in_ms(source, wall);
+        sources::unreported(source);
     }
     let silent_servers = state.servers().map(|server| server.info.id).collect();
     alerts::conditions(state, &Moment { now, wall, silent_servers });

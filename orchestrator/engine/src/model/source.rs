@@ -1,0 +1,206 @@
+//! A project's Git source as State keeps it: its settings, the newest commit of its branch, and its latest attempts.
+
+use proto_model::id::{BlobDigest, NodeId, ProjectName};
+use proto_model::revision::{Revision, Wall};
+use proto_model::states::{AttemptState, ForgeKind};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// How the name of a caller begins that is an attempt of a source.
+pub const CALLER_PREFIX: &str = "source/";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Source {
+    pub settings: Arc<SourceSettings>,
+    /// When the settings were stored. A poll that used earlier ones does not count.
+    pub configured: Revision,
+    pub is_paused: bool,
+    /// When a person asked for the newest commit to be deployed, until a later poll has found it.
+    pub sync: Option<Revision>,
+    pub head: Option<Head>,
+    /// Why the latest poll failed.
+    pub poll_problem: Option<PollProblem>,
+    /// Why the latest commit status could not be posted.
+    pub status_problem: String,
+    /// Oldest first. Only the last can be running.
+    pub attempts: Vec<Attempt>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SourceSettings {
+    pub url: String,
+    pub branch: String,
+    pub directory: String,
+    pub files: Vec<String>,
+    pub profiles: Vec<String>,
+    pub directory_modes: Vec<String>,
+    /// PEM; empty for the hosts' own CA certificates.
+    pub ca: String,
+    /// For SSH, one `TYPE KEY` on each line.
+    pub host_keys: String,
+    /// For SSH, the public part of `credential`.
+    pub deploy_key: String,
+    /// A sealed token or private key, which nodes get.
+    pub credential: Option<BlobDigest>,
+    pub webhook_secret: BlobDigest,
+    pub forge: Option<ForgeSettings>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ForgeSettings {
+    pub kind: ForgeKind,
+    pub api_url: String,
+    /// Sealed. It may be able to push, so it never leaves the servers for a node.
+    pub token: BlobDigest,
+    /// The names of the checks that a commit must pass.
+    pub checks: Vec<String>,
+}
+
+/// The newest commit that was seen on the branch.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Head {
+    pub commit: String,
+    /// When it last became due.
+    pub since: Wall,
+    pub intent: Intent,
+    /// Its attempts in a row that were interrupted.
+    pub interruptions: u32,
+    /// What its checks lack, while it is due.
+    pub awaited: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Intent {
+    /// It is yet to be deployed.
+    Due,
+    /// The last attempt is its own.
+    Attempted,
+    /// A person has changed the project since. The text says who and how.
+    Overridden(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PollProblem {
+    pub text: String,
+    /// The first of the polls that have failed in a row.
+    pub since: Wall,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Attempt {
+    /// The revision at which it began. Unlike `number`, it does not recur if the source is removed and added again.
+    pub id: Revision,
+    pub number: u64,
+    pub commit: String,
+    pub subject: String,
+    /// The node that builds it, and has its log.
+    pub node: NodeId,
+    pub state: AttemptState,
+    pub cause: String,
+    pub release: Option<u64>,
+    pub began_at: Wall,
+    pub ended_at: Option<Wall>,
+    /// Present exactly while it runs.
+    pub token: Option<AttemptToken>,
+    /// The leader has posted its outcome to the forge, or given up.
+    pub is_reported: bool,
+}
+
+/// The bearer token with which an attempt acts as the project's deployer.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AttemptToken {
+    pub id: u64,
+    /// SHA-256 of its secret.
+    pub hash: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Ending {
+    Deployed,
+    Failed,
+    /// By something that says nothing about the commit.
+    Interrupted,
+}
+
+/// The first five are asked for by people, and the others are the leader's.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum SourceChange {
+    Put {
+        settings: Arc<SourceSettings>,
+        replace: bool,
+    },
+    Remove,
+    Pause,
+    Resume,
+    Sync,
+    /// `configured` and `sync` are those of the source when the poll began.
+    Polled {
+        configured: Revision,
+        sync: Option<Revision>,
+        commit: Result<String, String>,
+    },
+    /// The commit's checks have not passed.
+    Await {
+        commit: String,
+        awaited: String,
+    },
+    Begin {
+        configured: Revision,
+        commit: String,
+        node: NodeId,
+        token: AttemptToken,
+    },
+    /// Gives an attempt that has made its release a new token, with which a node watches the rollout again.
+    Continue {
+        attempt: Revision,
+        token: AttemptToken,
+    },
+    End {
+        attempt: Revision,
+        ending: Ending,
+        cause: String,
+        subject: String,
+    },
+    /// `problem` is empty if the forge has taken the attempt's status.
+    Reported {
+        attempt: Revision,
+        problem: String,
+    },
+}
+
+impl Source {
+    pub fn running(&self) -> Option<&Attempt> {
+        self.attempts.last().filter(|attempt| attempt.token.is_some())
+    }
+
+    /// The running attempt, unless it has made its release.
+    pub fn building(&self) -> Option<&Attempt> {
+        self.running().filter(|attempt| attempt.release.is_none())
+    }
+
+    /// The commit that is yet to be deployed.
+    pub fn due(&self) -> Option<&Head> {
+        self.head.as_ref().filter(|head| head.intent == Intent::Due)
+    }
+}
+
+impl SourceSettings {
+    pub fn blobs(&self) -> impl Iterator<Item = &BlobDigest> {
+        self.credential.iter().chain([&self.webhook_secret]).chain(self.forge.as_ref().map(|forge| &forge.token))
+    }
+}
+
+/// An attempt's name as a caller, in the audit and in the commands that it proposes.
+pub fn caller_name(project: &ProjectName, number: u64) -> String {
+    format!("{CALLER_PREFIX}{project}/{number}")
+}

@@ -1,0 +1,126 @@
+//! The rules of Git sources: which nodes poll and build, when to poll, when an attempt may begin, and what to report.
+
+use proto_model::id::{NodeId, ProjectName, ServiceKey};
+use proto_model::needs::{NodePolicy, Permission};
+use proto_model::node::{FEATURE_SERVER_HOST, FEATURE_SOURCES};
+use proto_model::revision::Wall;
+use proto_model::states::AttemptState;
+use std::collections::BTreeSet;
+
+use crate::model::Node;
+use crate::model::source::{Attempt, Source};
+use crate::state::State;
+
+pub const POLL_EVERY_MS: u64 = 60_000;
+/// While somebody is probably watching: for the checks of a new commit, and after polls have begun to fail.
+const POLL_EAGERLY_EVERY_MS: u64 = 10_000;
+const EAGER_FOR_MS: u64 = 1_800_000;
+/// Attempts on one node that have not made their release. Each has a checkout there, and they take turns to build.
+pub const BUILDING_PER_NODE_MAX: usize = 3;
+/// A commit whose attempts are interrupted this often in a row has failed: its build may be what kills the node.
+pub const INTERRUPTIONS_MAX: u32 = 6;
+
+pub const NO_BUILD_NODE: &str = "no node that may build is available; such a node is up, is not drained, and has an \
+    agent newer than 0.3.0 with `--allow cluster` or `--allow build`";
+
+fn may_build(node: &Node) -> bool {
+    let features = &node.info.features;
+    features.contains(FEATURE_SOURCES) && NodePolicy(features).allows(Permission::Build, &[Permission::Build].into())
+}
+
+/// The nodes that can poll and build, the best first.
+///
+/// A node that was set up for builds wins, then the one that has the source's cache, and then one without data or a
+/// server. The node that has just interrupted an attempt comes last.
+pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
+    let last = source.and_then(|source| source.attempts.last());
+    let with_data = BTreeSet::from_iter(state.volumes().map(|volume| volume.key.node));
+    let mut nodes = Vec::from_iter(state.nodes().filter(|node| node.is_up() && !node.draining && may_build(node)));
+    nodes.sort_by_cached_key(|node| {
+        let (id, features) = (node.info.id, &node.info.features);
+        let last_here = last.filter(|last| last.node == id);
+        (
+            node.is_shutting_down() || last_here.is_some_and(|last| last.state == AttemptState::Interrupted),
+            !has_room(state, id),
+            !features.contains(Permission::Build.feature()),
+            last_here.is_none(),
+            with_data.contains(&id),
+            features.contains(FEATURE_SERVER_HOST),
+        )
+    });
+    nodes.into_iter().map(|node| node.info.id).collect()
+}
+
+pub fn has_room(state: &State, node: NodeId) -> bool {
+    let building = state.sources().filter_map(|(_, source)| source.building());
+    building.filter(|attempt| attempt.node == node).count() < BUILDING_PER_NODE_MAX
+}
+
+/// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
+pub fn can_begin(state: &State, project: &ProjectName, source: &Source, node: NodeId) -> bool {
+    let is_idle = !source.is_paused && !state.is_paused() && source.running().is_none();
+    is_idle
+        && source.due().is_some()
+        && stopped_service(state, project).is_none()
+        && state.is_node_up(node)
+        && has_room(state, node)
+}
+
+/// An apply would start it, while the person who has stopped it may be working on its data.
+pub fn stopped_service<'a>(state: &'a State, project: &'a ProjectName) -> Option<&'a ServiceKey> {
+    let mut services = state.services_of(project).filter(|service| !service.is_one_off() && !service.removing);
+    services.find(|service| service.is_stopped()).map(|service| &service.key)
+}
+
+/// How long the due commit must still wait, because its last attempt was interrupted.
+pub fn retry_in_ms(source: &Source, wall: Wall) -> u64 {
+    let interruptions = source.due().map_or(0, |head| head.interruptions);
+    let Some(ended) = source.attempts.last().and_then(|last| last.ended_at).filter(|_| interruptions > 0) else {
+        return 0;
+    };
+    (1_000 * 4_u64.pow(interruptions.min(INTERRUPTIONS_MAX) - 1)).saturating_sub(wall.0.abs_diff(ended.0))
+}
+
+/// The time until the next poll, if nothing asks for an earlier one.
+pub fn poll_in_ms(source: &Source, wall: Wall) -> u64 {
+    let waits_since = source.poll_problem.as_ref().map(|problem| problem.since).or(source.due().map(|head| head.since));
+    match retry_in_ms(source, wall) {
+        retry @ 1.. => retry.min(POLL_EVERY_MS),
+        _ if waits_since.is_some_and(|since| wall.0.abs_diff(since.0) < EAGER_FOR_MS) => POLL_EAGERLY_EVERY_MS,
+        _ => POLL_EVERY_MS,
+    }
+}
+
+/// Whether a poll's result differs from what State has.
+pub fn is_news(source: &Source, polled: &Result<String, String>) -> bool {
+    source.sync.is_some()
+        || match (polled, &source.poll_problem) {
+            (Ok(commit), None) => source.head.as_ref().is_none_or(|head| head.commit != *commit),
+            (Err(text), Some(known)) => says_more(text, &known.text),
+            _ => true,
+        }
+}
+
+/// Whether an error differs from the stored one in more than its words with digits, such as durations and request ids.
+pub fn says_more(text: &str, stored: &str) -> bool {
+    let is_plain = |word: &&str| !word.contains(|c: char| c.is_ascii_digit());
+    bounded(text).split_whitespace().filter(is_plain).ne(stored.split_whitespace().filter(is_plain))
+}
+
+/// Of a text from a node or a forge that State keeps.
+pub const PROBLEM_MAX_BYTES: usize = 1_000;
+
+/// One short line.
+pub fn bounded(text: &str) -> String {
+    proto_model::chain::shorten(text.trim(), PROBLEM_MAX_BYTES).replace(char::is_control, " ")
+}
+
+/// The oldest attempt whose outcome the forge has yet to learn. Only a commit's last attempt speaks for it.
+pub fn unreported(source: &Source) -> Option<&Attempt> {
+    source.settings.forge.as_ref()?;
+    source.attempts.iter().find(|attempt| {
+        let has_successor = source.attempts.iter().any(|other| other.commit == attempt.commit && other.id > attempt.id)
+            || !source.is_paused && source.due().is_some_and(|head| head.commit == attempt.commit);
+        attempt.ended_at.is_some() && !attempt.is_reported && !has_successor
+    })
+}

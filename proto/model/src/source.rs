@@ -1,0 +1,189 @@
+//! The addresses and names of a project's Git source, and the limits that servers and nodes share.
+//!
+//! Everything here ends up as an argument of `git` or `ssh`, so only what real repositories need is accepted.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::spec::DirectoryMode;
+
+/// In one cluster. Each costs a poll every minute.
+pub const SOURCES_MAX: usize = 100;
+/// For each source, with their logs.
+pub const ATTEMPTS_KEPT: usize = 10;
+/// Of a URL, a branch, a path, or the name of a check.
+pub const SOURCE_NAME_MAX_BYTES: usize = 500;
+/// The first argument with which an agent starts ctl for a step of a source.
+pub const STEP_COMMAND: &str = "source-step";
+/// Followed by the project's name.
+pub const WEBHOOK_PATH: &str = "/hooks/";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scheme {
+    Https,
+    Http,
+    Ssh,
+}
+
+impl Scheme {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Scheme::Https => "https",
+            Scheme::Http => "http",
+            Scheme::Ssh => "ssh",
+        }
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GitUrl {
+    pub scheme: Scheme,
+    pub user: Option<String>,
+    pub host: String,
+    pub port: Option<u16>,
+    /// As the host is asked for it. Only that of `USER@HOST:PATH` can lack the leading slash.
+    pub path: String,
+}
+
+impl GitUrl {
+    /// Such as `ada/shop`.
+    pub fn repository(&self) -> &str {
+        let path = self.path.trim_matches('/');
+        path.strip_suffix(".git").unwrap_or(path)
+    }
+
+    /// The scheme, host and port.
+    pub fn origin(&self) -> String {
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        format!("{}://{}{port}", self.scheme.as_str(), self.host)
+    }
+}
+
+impl FromStr for GitUrl {
+    type Err = String;
+
+    /// The error never quotes the URL, which may hold a password.
+    fn from_str(text: &str) -> Result<GitUrl, String> {
+        const FORMS: &str = "must be https://HOST/PATH, ssh://USER@HOST/PATH or USER@HOST:PATH";
+        let (scheme, authority, path) = match text.split_once("://") {
+            Some((word, rest)) => {
+                let scheme = [Scheme::Https, Scheme::Http, Scheme::Ssh].into_iter().find(|one| one.as_str() == word);
+                let (authority, path) = rest.split_at(rest.find('/').ok_or(FORMS)?);
+                (scheme.ok_or(FORMS)?, authority, path)
+            }
+            None => {
+                let (authority, path) = text.split_once(':').filter(|(before, _)| before.contains('@')).ok_or(FORMS)?;
+                (Scheme::Ssh, authority, path)
+            }
+        };
+        let (user, place) = authority.rsplit_once('@').map_or((None, authority), |(user, place)| (Some(user), place));
+        if user.is_some_and(|user| user.contains(':')) {
+            return Err("must not contain a password; give the token separately".to_owned());
+        }
+        let (host, port) = match place.split_once(':') {
+            Some((host, port)) => (host, Some(port.parse().map_err(|_| "has an invalid port")?)),
+            None => (place, None),
+        };
+        if !is_plain(host, ".-_") || !user.is_none_or(|user| is_plain(user, ".-_+")) {
+            return Err("has an invalid host or user name".to_owned());
+        }
+        let is_path = is_plain(path.trim_start_matches('/'), "./-_~+") && path.split('/').all(|part| part != "..");
+        if !is_path || text.len() > SOURCE_NAME_MAX_BYTES {
+            return Err("must have a path of letters, digits and the characters . / - _ ~ +".to_owned());
+        }
+        if scheme == Scheme::Ssh && user.is_none() {
+            return Err("must name the SSH user, which is usually `git`".to_owned());
+        }
+        Ok(GitUrl { scheme, user: user.map(str::to_owned), host: host.to_lowercase(), port, path: path.to_owned() })
+    }
+}
+
+impl fmt::Display for GitUrl {
+    /// Without the user.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.origin(), self.path.trim_start_matches('/'))
+    }
+}
+
+fn is_plain(text: &str, others: &str) -> bool {
+    !text.is_empty() && !text.starts_with('-') && text.chars().all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+}
+
+pub fn is_branch(name: &str) -> bool {
+    let is_part = |part: &str| !part.is_empty() && !part.starts_with('.') && !part.ends_with(".lock");
+    name.len() <= SOURCE_NAME_MAX_BYTES
+        && !name.starts_with('-')
+        && !name.contains("..")
+        && name.split('/').all(is_part)
+        && name.chars().all(|c| c.is_alphanumeric() || "./-_+@#=".contains(c))
+}
+
+/// Whether a path is relative, and cannot be taken for an option or for standard input.
+pub fn is_relative_path(path: &str) -> bool {
+    (1..=SOURCE_NAME_MAX_BYTES).contains(&path.len())
+        && !path.starts_with(['/', '-'])
+        && !path.contains(char::is_control)
+}
+
+/// A whole SHA-1 or SHA-256, as Git prints it.
+pub fn is_full_commit(text: &str) -> bool {
+    [40, 64].contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'))
+}
+
+/// Parses `[PATH=]MODE`.
+pub fn directory_mode(text: &str) -> Result<(Option<String>, DirectoryMode), String> {
+    let (path, word) = text.rsplit_once('=').map_or((None, text), |(path, word)| (Some(path.to_owned()), word));
+    Ok((path, word.parse()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_urls_that_forges_show_are_accepted() {
+        for (text, origin, repository) in [
+            ("https://GitHub.com/ada/shop.git", "https://github.com", "ada/shop"),
+            ("https://gitlab+deploy-token-1@gitlab.com/a/b/shop/", "https://gitlab.com", "a/b/shop"),
+            ("http://10.0.0.5:3000/ada/shop", "http://10.0.0.5:3000", "ada/shop"),
+            ("git@github.com:ada/shop.git", "ssh://github.com", "ada/shop"),
+            ("ssh://git@git.example.com:2222/~ada/shop", "ssh://git.example.com:2222", "~ada/shop"),
+        ] {
+            let url: GitUrl = text.parse().unwrap();
+            assert_eq!((url.origin().as_str(), url.repository()), (origin, repository));
+        }
+    }
+
+    #[test]
+    fn nothing_that_git_or_ssh_would_interpret_is_accepted() {
+        let long = format!("https://host/{}", "a".repeat(SOURCE_NAME_MAX_BYTES));
+        for text in [
+            "--upload-pack=touch /tmp/x",
+            "ext::sh -c id",
+            "file:///etc",
+            "/srv/shop.git",
+            "git://host/shop",
+            "https://ada:hunter2@host/shop",
+            "https://host/shop;id",
+            "https://host/shop\nx",
+            "https://host/a/../b",
+            "https://host/shop?x=1",
+            "ssh://-oProxyCommand=id/shop",
+            "ssh://-l@host/shop",
+            "git@-host:shop",
+            "git@host:-shop",
+            "git@host:shop'$(id)'",
+            "git@host:shop% -x",
+            "ssh://host/shop",
+            &long,
+        ] {
+            let error = text.parse::<GitUrl>().expect_err(text);
+            assert!(!error.contains("hunter2"), "{error}");
+        }
+        assert!(["main", "release/1.2", "büro", "fix#12"].into_iter().all(is_branch));
+        assert!(
+            !["", "-b", "a b", "a;id", "$(id)", "`id`", "a*", "a..b", "a:b", "a/", "x.lock"].into_iter().any(is_branch)
+        );
+        assert!(!["", "-", "/etc/compose.yaml", "a\n"].into_iter().any(is_relative_path));
+    }
+}

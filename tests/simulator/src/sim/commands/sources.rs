@@ -1,0 +1,80 @@
+//! Makes up the commands of Git sources: those of people, of the leader, and of attempts that may be outdated.
+
+use orchestrator::engine::model::Asker;
+use orchestrator::engine::model::source::{
+    AttemptToken, Ending, ForgeSettings, SourceChange, SourceSettings, caller_name,
+};
+use orchestrator::engine::{Command, sources};
+use proto::id::BlobDigest;
+use proto::states::ForgeKind;
+use std::sync::Arc;
+
+use super::draw::Draw;
+
+/// A source that uses one blob for each of its credentials.
+pub fn source_settings(blob: &BlobDigest) -> Arc<SourceSettings> {
+    let (directory, files, profiles, directory_modes, ca, host_keys, deploy_key, checks) = Default::default();
+    let api_url = "https://git.example.com/api/v1".to_owned();
+    Arc::new(SourceSettings {
+        url: "https://git.example.com/ada/shop".to_owned(),
+        branch: "main".to_owned(),
+        directory,
+        files,
+        profiles,
+        directory_modes,
+        ca,
+        host_keys,
+        deploy_key,
+        credential: Some(blob.clone()),
+        webhook_secret: blob.clone(),
+        forge: Some(ForgeSettings { kind: ForgeKind::Gitea, api_url, token: blob.clone(), checks }),
+    })
+}
+
+pub(super) fn change(draw: &Draw<'_>) -> Command {
+    let put = || SourceChange::Put { settings: source_settings(&draw.blob()), replace: draw.flip() };
+    let Some((project, source)) = draw.known(draw.state.sources()).filter(|_| !draw.is_odd()) else {
+        return Command::ChangeSource { project: draw.known_project(), change: Box::new(put()) };
+    };
+    let (configured, token) =
+        (draw.revision(source.configured), AttemptToken { id: draw.range(1, 1 << 40), hash: draw.hex() });
+    let any_commit = || draw.word(&["a", "b", "c"]).repeat(40);
+    let commit = source.head.as_ref().filter(|_| !draw.is_odd()).map_or_else(any_commit, |head| head.commit.clone());
+    let attempt = draw.revision(source.attempts.last().map_or(configured, |last| last.id));
+    let change = match (draw.range(0, 19), source.running()) {
+        (0, _) => draw.one(&[put(), SourceChange::Remove]),
+        (1, _) => SourceChange::Pause,
+        (2..12, _) if source.is_paused => SourceChange::Resume,
+        (2, _) => SourceChange::Sync,
+        (3, _) => SourceChange::Reported { attempt, problem: draw.text() },
+        (4, _) => SourceChange::Await { commit, awaited: draw.text() },
+        (5..9, Some(running)) if running.release.is_some() => SourceChange::Continue { attempt, token },
+        (5..14, Some(running)) if running.release.is_none() => return release(draw, project),
+        (5..18, Some(_)) => {
+            let ending = draw.one(&[Ending::Deployed, Ending::Failed, Ending::Interrupted]);
+            SourceChange::End { attempt, ending, cause: draw.text(), subject: draw.text() }
+        }
+        (5..17, None) if source.due().is_some() => {
+            let node = sources::build_nodes(draw.state, Some(source)).first().copied().filter(|_| !draw.is_odd());
+            SourceChange::Begin { configured, commit, node: node.unwrap_or_else(|| draw.node()), token }
+        }
+        _ => {
+            let commit = if draw.chance(850) { Ok(any_commit()) } else { Err(draw.text()) };
+            SourceChange::Polled { configured, sync: source.sync.filter(|_| draw.chance(900)), commit }
+        }
+    };
+    Command::ChangeSource { project: project.clone(), change: Box::new(change) }
+}
+
+fn release(draw: &Draw<'_>, project: &proto::id::ProjectName) -> Command {
+    let Some(present) = draw.state.project(project) else { return super::projects::put(draw) };
+    Command::PutProject { spec: Box::new((**present.spec()).clone()), expected_release: None, prune: false }
+}
+
+/// Most applies of a project with a source come from one of its attempts, usually the last.
+pub(super) fn asker(draw: &Draw<'_>, command: &Command) -> Option<Asker> {
+    let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return None };
+    let last = draw.state.source(&spec.name)?.running().filter(|_| draw.chance(800))?;
+    let who = caller_name(&spec.name, last.number - u64::from(draw.is_odd()));
+    Some(Asker { who, from: "192.0.2.1:9".to_owned(), project: Some(spec.name.clone()) })
+}
