@@ -19,6 +19,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/copies.proto",
         "wherry/v1/console.proto",
         "wherry/v1/export.proto",
+        "wherry/v1/sources.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
@@ -42,6 +43,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.PutExportRequest",
         "wherry.v1.PutSecretRequest",
         "wherry.v1.SealVariableRequest",
+        "wherry.v1.DeployStep",
+        "wherry.v1.GitRemote",
+        "wherry.v1.NotifySourceRequest",
+        "wherry.v1.PutSourceRequest",
+        "wherry.v1.PutSourceResponse",
+        "wherry.v1.SourceResult",
     ];
     tonic_prost_build::configure()
         .btree_map(".")

@@ -5,6 +5,7 @@ use clap::Parser;
 use proto::needs::Permission;
 use std::path::PathBuf;
 
+use crate::builds::BuildLimits;
 use crate::config::Config;
 use crate::fingerprint::Advertised;
 use crate::identity::Join;
@@ -76,6 +77,12 @@ pub struct Args {
     /// The disk space that these logs can use after compression, for all projects together
     #[arg(long, value_name = "MIB", env = "WHERRY_LOG_BUDGET_MIB", default_value_t = Limits::default().budget_mib)]
     pub log_budget_mib: u32,
+    /// The memory that a build of a Git source can use [default: half of the host's, or less if less is available]
+    #[arg(long, value_name = "MIB", env = "WHERRY_BUILD_MEMORY_MIB", value_parser = clap::value_parser!(u32).range(32..))]
+    pub build_memory_mib: Option<u32>,
+    /// The disk space that the cache of those builds can use
+    #[arg(long, value_name = "MIB", env = "WHERRY_BUILD_CACHE_MIB", default_value_t = BuildLimits::default().cache_mib)]
+    pub build_cache_mib: u32,
 }
 
 impl From<Args> for Config {
@@ -99,6 +106,7 @@ impl From<Args> for Config {
             allow: args.allow.into_iter().collect(),
             deny: args.deny.into_iter().collect(),
             log_limits: Limits { days: args.log_days, budget_mib: args.log_budget_mib },
+            build_limits: BuildLimits { memory_mib: args.build_memory_mib, cache_mib: args.build_cache_mib },
             watchdog: Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
             shutdown: Default::default(),

@@ -30,6 +30,7 @@ pub struct Config {
     pub deny: BTreeSet<Permission>,
     /// How long and how much of rotated logs and those of removed containers is kept.
     pub log_limits: agent_archive::Limits,
+    pub build_limits: crate::builds::BuildLimits,
     /// Ticked by each iteration of the worker loop.
     pub watchdog: Watchdog,
     /// Shuts the agent down and stops its containers in dependency order, with DNS still up. The containers are not

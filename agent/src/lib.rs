@@ -4,6 +4,7 @@
 
 pub mod args;
 pub mod artifacts;
+mod builds;
 pub mod clock;
 mod concurrency;
 mod conditions;
@@ -37,11 +38,13 @@ mod secret_memory;
 pub mod self_test;
 pub mod session;
 pub mod shutdown;
+mod sources;
 pub mod streams;
 pub mod view;
 pub mod watchdog;
 pub mod worker;
 
+pub use builds::BuildLimits;
 pub use config::{AgentError, Config};
 pub use halt::{teardown, teardown_at};
 pub use node::{run, run_on};

@@ -34,6 +34,7 @@ mod restore;
 pub mod rotation;
 pub mod server;
 pub mod servers;
+mod sources;
 pub mod switchboard;
 mod test_slack;
 

@@ -1,86 +1,41 @@
 //! `Debug` implementations that omit the keys from messages that carry them.
 
-use crate::v1::{
-    AwsSigning, EnrolResponse, FetchSealingKeyResponse, Login, MirrorListener, NewVariable, OpenIdProvider,
-    PutChannelRequest, PutExportRequest, PutSecretRequest, Repository, SealVariableRequest,
-};
 use std::fmt::{Debug, Formatter, Result};
 
-impl Debug for EnrolResponse {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("EnrolResponse").field("subject", &self.subject).finish_non_exhaustive()
-    }
+macro_rules! show_only {
+    ($($message:ident { $($field:ident)? })+) => {$(
+        impl Debug for crate::v1::$message {
+            fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+                f.debug_struct(stringify!($message))$(.field(stringify!($field), &self.$field))?.finish_non_exhaustive()
+            }
+        }
+    )+};
 }
 
-impl Debug for FetchSealingKeyResponse {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("FetchSealingKeyResponse").finish_non_exhaustive()
-    }
-}
-
-impl Debug for Login {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("Login").field("registry", &self.registry).finish_non_exhaustive()
-    }
-}
-
-impl Debug for MirrorListener {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("MirrorListener").field("address", &self.address).finish_non_exhaustive()
-    }
-}
-
-impl Debug for OpenIdProvider {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("OpenIdProvider").field("issuer", &self.issuer).finish_non_exhaustive()
-    }
-}
-
-impl Debug for Repository {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("Repository").finish_non_exhaustive()
-    }
-}
-
-impl Debug for PutChannelRequest {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("PutChannelRequest").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl Debug for PutExportRequest {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("PutExportRequest").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl Debug for AwsSigning {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("AwsSigning").field("region", &self.region).finish_non_exhaustive()
-    }
-}
-
-impl Debug for PutSecretRequest {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("PutSecretRequest").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl Debug for NewVariable {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("NewVariable").field("name", &self.name).finish_non_exhaustive()
-    }
-}
-
-impl Debug for SealVariableRequest {
-    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
-        f.debug_struct("SealVariableRequest").field("name", &self.name).finish_non_exhaustive()
-    }
+show_only! {
+    AwsSigning { region }
+    DeployStep { commit }
+    EnrolResponse { subject }
+    FetchSealingKeyResponse {}
+    GitRemote { url }
+    Login { registry }
+    MirrorListener { address }
+    NewVariable { name }
+    NotifySourceRequest { project }
+    OpenIdProvider { issuer }
+    PutChannelRequest { name }
+    PutExportRequest { name }
+    PutSecretRequest { name }
+    PutSourceRequest { project }
+    PutSourceResponse { source }
+    Repository {}
+    SealVariableRequest { name }
+    SourceResult { problem }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use crate::v1::{EnrolResponse, FetchSealingKeyResponse};
 
     #[test]
     fn no_key_is_shown() {

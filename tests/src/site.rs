@@ -256,6 +256,7 @@ impl Guest {
             allow: Default::default(),
             advertised: Default::default(),
             log_limits: Default::default(),
+            build_limits: Default::default(),
             watchdog: agent::watchdog::Watchdog::default(),
             halt: tokio_util::sync::CancellationToken::new(),
             shutdown: Default::default(),

@@ -29,6 +29,7 @@ use proto::node::NodeConditions;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
+use crate::builds::BuildSlot;
 use crate::clock::Clock;
 use crate::config::{AgentError, Config};
 use crate::copies::{self, Copies};
@@ -45,6 +46,7 @@ use crate::reporter::Reporter;
 use crate::runtime::ContainerRuntime;
 use crate::runtime::docker::DockerRuntime;
 use crate::session::{Session, status_file};
+use crate::sources::SourceSteps;
 use crate::streams::{StreamRequest, Streams};
 use crate::view::View;
 use crate::worker::{self, Parts};
@@ -264,6 +266,7 @@ impl Node {
             tasks.spawn("traffic", traffic);
             tasks.spawn_graceful("timeline", |stop| Arc::clone(&sampler.history.timeline).keep_saving(stop));
             tokio::spawn(copies.clone().remove_leftovers(Arc::clone(&self.runtime), self.id));
+            crate::sources::remove_leftovers(self.id);
             let marks = crate::copies::UnfinishedInstalls::of(&config.data_dir);
             tasks.spawn(
                 "unfinished installs",
@@ -274,6 +277,8 @@ impl Node {
             sampler: sampler.clone(),
             copies,
             rooms: Default::default(),
+            build_slot: Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits)),
+            sources: SourceSteps::new(self.id, &config.data_dir),
             rescan,
             data_dir: config.data_dir.clone(),
             wireguard_port: config.advertised.wireguard_port,

@@ -1,14 +1,12 @@
-//! Serves the streams by which layers arrive and leave, images are pulled ahead of a release, and ctl builds here.
+//! Serves the streams by which layers arrive and leave, and by which images are pulled ahead of a release.
 
 use futures_util::TryStreamExt;
 use proto::artifact::Manifest;
 use proto::convert::checked_manifest;
-use proto::needs::{NodePolicy, Permission};
 use proto::streams::{CHUNK_BYTES, Input, Output};
 use proto::v1;
 use shipping::chunks::{self, blocking};
-use shipping::engine::{BuildSession, Engine};
-use tokio::io::AsyncWriteExt;
+use shipping::engine::Engine;
 use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, Streams, problem};
@@ -22,7 +20,7 @@ impl Streams {
         Ok(Store::of(&self.data_dir, &project.parse().map_err(|error| problem(format!("{error}")))?))
     }
 
-    fn engine(&self) -> Result<Engine, StreamError> {
+    pub(super) fn engine(&self) -> Result<Engine, StreamError> {
         self.runtime.engine().ok_or_else(|| problem("this node's images are simulated"))
     }
 
@@ -94,40 +92,6 @@ impl Streams {
             OwnImages::of(&self.data_dir).note_new(&image.id, before);
         }
         Ok(())
-    }
-
-    /// Relays one connection to the engine's BuildKit. The server has checked the project's grant.
-    pub(super) async fn build(
-        &self,
-        build: v1::BuildAction,
-        inputs: &mut Inputs,
-        outputs: &Outputs,
-    ) -> Result<(), StreamError> {
-        let features = self.runtime.info().await?.features;
-        if !NodePolicy(&features).allows(Permission::Build, &[Permission::Build].into()) {
-            return Err(problem("the node does not allow builds; start its agent with --allow build"));
-        }
-        let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
-        let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
-        outputs.send(Output::Ready(v1::StreamReady::default())).await?;
-        let (reader, mut writer) = stream.into_split();
-        let to_engine = async {
-            while let Input::Data(data) = inputs.next().await? {
-                writer.write_all(&data).await?;
-            }
-            Ok(())
-        };
-        let from_engine = async {
-            let mut parts = ReaderStream::with_capacity(reader, CHUNK_BYTES);
-            while let Some(data) = parts.try_next().await? {
-                outputs.send(Output::Data(data)).await?;
-            }
-            Ok(())
-        };
-        tokio::select! {
-            ended = to_engine => ended,
-            ended = from_engine => ended,
-        }
     }
 }
 

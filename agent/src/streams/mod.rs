@@ -4,6 +4,7 @@
 //! the rights. Only containers of assigned tasks can be reached.
 
 mod artifacts;
+mod builds;
 mod copy;
 mod log_search;
 mod measure;
@@ -29,12 +30,14 @@ use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
 use crate::artifacts::room::Rooms;
+use crate::builds::BuildSlot;
 use crate::copies::{AGENT_TOO_OLD, Copies, CopyError};
 use crate::doctor;
 use crate::history::Sampler;
 use crate::link::Link;
 use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::sources::SourceSteps;
 use crate::view::View;
 
 /// The exit code that ctl has for this.
@@ -53,6 +56,8 @@ pub struct Streams {
     pub sampler: Sampler,
     pub(crate) copies: Copies,
     pub(crate) rooms: Rooms,
+    pub(crate) build_slot: Arc<BuildSlot>,
+    pub(crate) sources: SourceSteps,
     /// Asks for a new inventory of the node's data.
     pub(crate) rescan: Arc<Notify>,
     pub data_dir: std::path::PathBuf,
@@ -207,6 +212,7 @@ impl Streams {
             Some(Action::Import(import)) => outputs.while_open(self.import(import, outputs)).await?,
             Some(Action::Pull(pull)) => outputs.while_open(self.pull(pull)).await?,
             Some(Action::Build(build)) => outputs.while_open(self.build(build, inputs, outputs)).await?,
+            Some(Action::Source(action)) => outputs.while_open(self.source_step(action, outputs)).await?,
             None => return Err(problem(AGENT_TOO_OLD)),
         }
         Ok(0)

@@ -85,6 +85,7 @@ impl Client {
                 | Action::CheckHost(_)
                 | Action::ReadLayer(_)
                 | Action::Mirror(_)
+                | Action::Source(_)
                 | Action::Import(_)
                 | Action::Pull(_) => Err(Status::invalid_argument("only servers can send this request")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,

@@ -105,6 +105,7 @@ fn agent_config(config: &DevConfig) -> agent::Config {
         deny: BTreeSet::new(),
         advertised: Default::default(),
         log_limits: Default::default(),
+        build_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
         shutdown: Default::default(),

@@ -37,7 +37,11 @@ impl BuildEngine for NodeEngine<'_> {
         let session =
             session.cloned().map(|s| v1::BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let (project, node) = (self.shipment.cluster.project.to_string(), self.node.name.clone());
-        let opened = self.shipment.client.open_action(Action::Build(v1::BuildAction { project, node, session })).await;
+        let opened = self
+            .shipment
+            .client
+            .open_action(Action::Build(v1::BuildAction { project, node, session, slot: false }))
+            .await;
         let stream = opened.map_err(|failure| EngineError::Local(failure.message))?;
         let (ours, theirs) = platform::pair()?;
         tokio::spawn(relay(ours, stream));

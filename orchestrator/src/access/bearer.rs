@@ -1,14 +1,18 @@
-//! The tokens of programs and console sessions, sent as `authorization: Bearer TOKEN` and compared with State on each call.
+//! The tokens of programs, console sessions and the attempts of sources. They are sent as `authorization: Bearer TOKEN`,
+//! and compared with State on each call.
 
 use proto::digest::{same, sha256_hex};
+use proto::identity::OperatorRole;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
+use proto::roles::Roles;
 use tonic::Status;
 use tonic::codegen::http::{HeaderMap, header};
 
 use super::Caller;
 use crate::engine::State;
 use crate::engine::model::Grant;
+use crate::engine::model::source::caller_name;
 
 /// A session's token ends with this and the revision that stored it. A server that is behind must not call it revoked:
 /// the page would forget it, and its link is used up.
@@ -31,6 +35,10 @@ fn unknown() -> Status {
 
 /// Who has this token. Checks neither secret nor expiry: the server that was shown the token does.
 pub(super) fn holder(token: u64, state: &State) -> Result<Caller, Status> {
+    if let Some((project, attempt)) = state.attempt_with_token(token) {
+        let roles = Roles::of(OperatorRole::Deployer, Some(project), &[]);
+        return Ok(Caller::Source { token, name: caller_name(project, attempt.number), roles });
+    }
     let grant = &state.token(token).ok_or_else(unknown)?.grant;
     match grant {
         Grant::Program { name, .. } => Ok(Caller::Program { token, name: name.clone(), roles: grant.roles() }),
@@ -60,8 +68,10 @@ impl Bearer {
         let shown = shown.ok_or_else(|| {
             refused("the `authorization` header must be `Bearer` followed by a complete program token")
         })?;
-        let known = state.token(shown.id).filter(|t| same(t.hash.as_bytes(), sha256_hex(&shown.secret).as_bytes()));
-        known.map(|token| Some(Bearer { id: token.id, expires: token.expires })).ok_or_else(unknown)
+        let of_attempt = || Some((&state.attempt_with_token(shown.id)?.1.token.as_ref()?.hash, Wall(u64::MAX)));
+        let known = state.token(shown.id).map(|token| (&token.hash, token.expires)).or_else(of_attempt);
+        let known = known.filter(|(hash, _)| same(hash.as_bytes(), sha256_hex(&shown.secret).as_bytes()));
+        known.map(|(_, expires)| Some(Bearer { id: shown.id, expires })).ok_or_else(unknown)
     }
 
     pub(super) fn caller(self, state: &State, now: Wall) -> Result<Caller, Status> {

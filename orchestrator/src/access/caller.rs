@@ -33,6 +33,12 @@ pub enum Caller {
         name: String,
         roles: Roles,
     },
+    /// A running attempt of a project's Git source, which is that project's deployer.
+    Source {
+        token: u64,
+        name: String,
+        roles: Roles,
+    },
     Nobody,
 }
 
@@ -122,7 +128,10 @@ impl Caller {
     pub fn roles(&self) -> &Roles {
         static NONE: Roles = Roles(Vec::new());
         match self {
-            Caller::Operator { roles, .. } | Caller::Program { roles, .. } | Caller::Console { roles, .. } => roles,
+            Caller::Operator { roles, .. }
+            | Caller::Program { roles, .. }
+            | Caller::Console { roles, .. }
+            | Caller::Source { roles, .. } => roles,
             _ => &NONE,
         }
     }
@@ -146,6 +155,7 @@ impl std::fmt::Display for Caller {
             Caller::Operator { name, .. } => write!(f, "operator/{name}"),
             Caller::Program { name, .. } => write!(f, "program/{name}"),
             Caller::Console { name, .. } => write!(f, "console/{name}"),
+            Caller::Source { name, .. } => f.write_str(name),
             Caller::Nobody => f.write_str("a caller without a certificate"),
         }
     }

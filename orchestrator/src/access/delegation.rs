@@ -97,7 +97,9 @@ impl Caller {
     pub(crate) fn for_servers(&self) -> String {
         match self {
             Caller::Nobody => NOBODY.to_owned(),
-            Caller::Program { token, .. } | Caller::Console { token, .. } => format!("{PROGRAM}{token:016x}"),
+            Caller::Program { token, .. } | Caller::Console { token, .. } | Caller::Source { token, .. } => {
+                format!("{PROGRAM}{token:016x}")
+            }
             other => other.to_string(),
         }
     }

@@ -10,6 +10,7 @@
 //! permission. A call missing from the table is denied, and a server with an incomplete table does not start. Denied
 //! calls of authenticated callers are audited (`refusals`).
 
+pub mod anonymous_body;
 mod authenticator;
 mod bearer;
 mod call_context;

@@ -186,6 +186,14 @@ calls! {
         PutExport            No  No  Yes No  No  No  Leader       PutExportRequest        |_| Nothing;
         RemoveExport         No  No  Yes No  No  No  Leader       RemoveExportRequest     |_| Nothing;
     }
+    "wherry.v1.Sources" {
+        GetSources           No  No  Yes Own Own No  Leader       GetSourcesRequest       |r| List(&mut r.project);
+        PutSource            No  No  Yes No  No  No  Leader       PutSourceRequest        |r| One(&r.project);
+        RemoveSource         No  No  Yes No  No  No  Leader       RemoveSourceRequest     |r| One(&r.project);
+        SteerSource          No  No  Yes Own No  No  Leader       SteerSourceRequest      |r| One(&r.project);
+        GetSourceLog         No  No  Yes Own No  No  Leader       GetSourceLogRequest     |r| One(&r.project);
+        NotifySource         No  No  Yes Yes Yes Yes Leader       NotifySourceRequest     |_| Nothing;
+    }
     "wherry.v1.Copies" {
         MoveVolumes          No  No  Yes No  No  No  LeaderWatch  MoveVolumesRequest      |r| One(&r.project);
         PromoteVolume        No  No  Yes No  No  No  LeaderWatch  PromoteVolumeRequest    |r| One(&r.project);
@@ -364,7 +372,7 @@ pub fn right(caller: &Caller, call: &str) -> Right {
         {
             Yes
         }
-        Caller::Operator { .. } | Caller::Program { .. } | Caller::Console { .. } => {
+        Caller::Operator { .. } | Caller::Program { .. } | Caller::Console { .. } | Caller::Source { .. } => {
             caller.roles().strongest().map_or(No, |role| row.of_role(role))
         }
         Caller::Nobody => row.nobody,

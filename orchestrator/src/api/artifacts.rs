@@ -17,7 +17,7 @@ use super::deployment::artifact_view;
 use super::nodes::named;
 use super::volume_copy::{opening, wrong_opening};
 use super::{Api, Flow, refusal};
-use crate::access::CallContext;
+use crate::access::{CallContext, Caller};
 use crate::artifacts::Delivery;
 use crate::engine::model::ArtifactKey;
 use crate::engine::{Command, artifacts};
@@ -160,7 +160,9 @@ impl Api {
 
     fn may_build(&self, call: &CallContext, project: &str) -> Result<ProjectName, Status> {
         let project: ProjectName = parsed("project", project).map_err(invalid)?;
-        if call.caller().is_admin() || self.present().granted(&project).contains(&Permission::Build) {
+        // A source's token never leaves the ctl that its node has started, and that ctl confines its builds.
+        let is_source = matches!(call.caller(), Caller::Source { .. });
+        if is_source || call.caller().is_admin() || self.present().granted(&project).contains(&Permission::Build) {
             return Ok(project);
         }
         let why = format!(

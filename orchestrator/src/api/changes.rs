@@ -6,8 +6,8 @@ use proto::v1;
 use tonic::Status;
 
 use super::{Api, spec};
-use crate::access::CallContext;
-use crate::engine::{Command, Outcome, explain};
+use crate::access::{CallContext, Caller};
+use crate::engine::{Command, Outcome, State, explain};
 use crate::errors;
 
 pub(super) fn invalid(error: ConvertError) -> Status {
@@ -38,6 +38,18 @@ pub(super) fn applied(outcome: Outcome) -> Result<v1::ApplyProjectResponse, Stat
     }
 }
 
+/// For a person who applies a project that is deployed from Git.
+fn source_notice(state: &State, call: &CallContext, command: &Command) -> Option<String> {
+    let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return None };
+    let source = state.source(&spec.name).filter(|_| !matches!(call.caller(), Caller::Source { .. }))?;
+    Some(format!(
+        "this project has a Git source, so the next commit on {} replaces this release; to deploy that branch \
+         instead, run `{}`",
+        source.settings.branch,
+        proto::command!("ctl source sync {}", spec.name)
+    ))
+}
+
 // === impl Api ===
 
 impl Api {
@@ -63,6 +75,7 @@ impl Api {
         }
         let (command, mut notices) = spec::admit(request, &self.present(), call, self.place.dev)?;
         notices.extend(spec::advice(&command, &self.present(), self.place.dev));
+        notices.extend(source_notice(&self.present(), call, &command));
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);
         Ok(response)

@@ -38,6 +38,7 @@ mod schedule_views;
 mod servers;
 mod services;
 mod snapshot;
+mod sources;
 mod spec;
 mod streams;
 mod take_over;
@@ -75,6 +76,7 @@ use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, ProposeError, RaftHandle, ReadError};
 use crate::registry_logins::RegistryLogins;
 use crate::rotation::Trouble;
+use crate::sources::SourceControl;
 use crate::switchboard::Switchboard;
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -88,6 +90,7 @@ pub struct Api {
     artifacts: Artifacts,
     copier: Copier,
     load: LoadControl,
+    sources: SourceControl,
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
@@ -121,6 +124,7 @@ pub struct ApiContext {
     pub artifacts: Artifacts,
     pub copier: Copier,
     pub load: LoadControl,
+    pub sources: SourceControl,
     pub sealer: Arc<Sealer>,
     /// The cluster's certificate authority, once it exists.
     pub authority: AuthorityWatch,
@@ -137,8 +141,19 @@ pub struct ApiContext {
 
 impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
-        let ApiContext { switchboard, artifacts, copier, load, sealer, authority, clock, trouble, forward, stop } =
-            around;
+        let ApiContext {
+            switchboard,
+            artifacts,
+            copier,
+            load,
+            sources,
+            sealer,
+            authority,
+            clock,
+            trouble,
+            forward,
+            stop,
+        } = around;
         let (state, views) = (raft.state(), views::Views::default());
         let audited_forwards = streams::AuditedForwards::default();
         Api {
@@ -149,6 +164,7 @@ impl Api {
             artifacts,
             copier,
             load,
+            sources,
             sealer,
             authority,
             clock,

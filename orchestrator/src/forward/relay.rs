@@ -15,7 +15,8 @@ use tonic::codegen::http::{HeaderMap, Request, Response, Uri};
 use tonic::transport::Channel;
 use tower::Service;
 
-use crate::access::{CallContext, delegation};
+use crate::access::anonymous_body::AnonymousBody;
+use crate::access::{CallContext, Caller, delegation};
 use crate::engine::model::Asker;
 use crate::raft::Peers;
 
@@ -31,6 +32,7 @@ pub(super) struct BufferedRequest {
     parts: Parts,
     call: Arc<CallContext>,
     body: Bytes,
+    _anonymous: Option<AnonymousBody>,
 }
 
 // === impl BufferedRequest ===
@@ -39,8 +41,9 @@ impl BufferedRequest {
     pub(super) async fn of(request: Request<Body>) -> Result<BufferedRequest, Status> {
         let call = CallContext::of(request.extensions())?;
         let (parts, body) = request.into_parts();
-        let (body, _) = whole(body, MESSAGE_MAX_BYTES + FRAME_BYTES).await?;
-        Ok(BufferedRequest { parts, call, body })
+        let mut anonymous = (*call.caller() == Caller::Nobody).then(AnonymousBody::default);
+        let (body, _) = whole(body, MESSAGE_MAX_BYTES + FRAME_BYTES, anonymous.as_mut()).await?;
+        Ok(BufferedRequest { parts, call, body, _anonymous: anonymous })
     }
 
     /// A copy of the request for the local handler.
@@ -76,7 +79,7 @@ fn addressed(request: Request<Body>, asker: &Asker) -> Request<Body> {
 pub(super) async fn ask(peers: &Peers, address: &str, request: Request<Body>) -> Result<Response<Body>, String> {
     let response = sent(peers.calls(address)?, request).await?;
     let (parts, body) = response.into_parts();
-    let (body, trailers) = whole(body, usize::MAX).await.map_err(|status| status.message().to_owned())?;
+    let (body, trailers) = whole(body, usize::MAX, None).await.map_err(|status| status.message().to_owned())?;
     Ok(Response::from_parts(parts, Body::new(BufferedBody::new(body, trailers))))
 }
 
@@ -105,14 +108,21 @@ async fn sent(mut channel: Channel, request: Request<Body>) -> Result<Response<B
 }
 
 /// Reads a body of at most `max` bytes, and its trailers.
-async fn whole(mut body: Body, max: usize) -> Result<(Bytes, Option<HeaderMap>), Status> {
+async fn whole(
+    mut body: Body,
+    max: usize,
+    mut anonymous: Option<&mut AnonymousBody>,
+) -> Result<(Bytes, Option<HeaderMap>), Status> {
     let (mut bytes, mut trailers) = (BytesMut::new(), None);
     while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         match frame?.into_data() {
             Ok(data) if bytes.len() + data.len() > max => {
                 return Err(crate::errors::too_large(&format!("a message must not be larger than {max} bytes")));
             }
-            Ok(data) => bytes.extend_from_slice(&data),
+            Ok(data) => {
+                anonymous.as_mut().map_or(Ok(()), |body| body.grow_to(bytes.len() + data.len()))?;
+                bytes.extend_from_slice(&data);
+            }
             Err(other) => trailers = other.into_trailers().ok(),
         }
     }
@@ -185,9 +195,9 @@ mod tests {
         let mut trailers = HeaderMap::new();
         trailers.insert("grpc-status", "0".parse().expect("a value"));
         let body = || Body::new(BufferedBody::new(Bytes::from_static(b"12345"), Some(trailers.clone())));
-        let (bytes, found) = whole(body(), 5).await.expect("fits");
+        let (bytes, found) = whole(body(), 5, None).await.expect("fits");
         assert_eq!((&bytes[..], found), (&b"12345"[..], Some(trailers.clone())));
-        let refused = whole(body(), 4).await.expect_err("is too long");
+        let refused = whole(body(), 4, None).await.expect_err("is too long");
         assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
     }
 }

@@ -9,12 +9,9 @@ use tokio::sync::Mutex;
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::access::anonymous_body::AnonymousBody;
 use crate::errors;
 
-/// Twice the largest project.
-const MAX_BYTES: usize = 2 << 20;
-/// For the calls that need no token.
-const PUBLIC_MAX_BYTES: usize = 16 << 10;
 const DISCARD_WITHIN: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
@@ -25,10 +22,9 @@ impl SharedBody {
         SharedBody(Arc::new(Mutex::new(body)))
     }
 
-    pub(super) async fn read(self, is_public: bool) -> Result<Vec<u8>, Status> {
-        let max_bytes = if is_public { PUBLIC_MAX_BYTES } else { MAX_BYTES };
+    pub(super) async fn read(self, max_bytes: usize, is_public: bool) -> Result<Vec<u8>, Status> {
         let mut body = self.0.lock().await;
-        let mut whole = Vec::new();
+        let (mut whole, mut anonymous) = (Vec::new(), is_public.then(AnonymousBody::default));
         while let Some(frame) = body.frame().await {
             let frame = frame
                 .map_err(|_| Status::invalid_argument("the request body is incomplete; send the request again"))?;
@@ -36,6 +32,7 @@ impl SharedBody {
             if whole.len() > max_bytes {
                 return Err(errors::too_large(&format!("the request body must not be larger than {max_bytes} bytes")));
             }
+            anonymous.as_mut().map_or(Ok(()), |body| body.grow_to(whole.len()))?;
         }
         Ok(whole)
     }

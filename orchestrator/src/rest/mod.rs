@@ -11,6 +11,7 @@ mod request;
 mod response;
 mod routes;
 mod to_json;
+mod webhook;
 
 use futures_util::future::{BoxFuture, Either};
 use std::task::{Context, Poll};
@@ -24,6 +25,7 @@ use crate::access::rights::METRICS;
 use crate::errors;
 use body::SharedBody;
 use routes::Route;
+pub use webhook::WEBHOOK_MAX_BYTES;
 
 const DESCRIPTION_PATH: &str = "/v1/openapi.json";
 const GRPC: &str = "application/grpc";
@@ -68,6 +70,9 @@ where
         let at_once = |response| Either::Right(std::future::ready(Ok(response)));
         let response = match routes::find(request.method(), path) {
             Ok(route) => Either::Left(translate(Some(route), self.0.call(request::to_grpc(route, request)))),
+            Err(_) if let Some(route) = webhook::route(&request) => {
+                Either::Left(translate(Some(route), self.0.call(webhook::to_grpc(route, request))))
+            }
             Err(allowed) if is_for_console => {
                 at_once(console::file(&request).unwrap_or_else(|| response::no_route(&allowed)))
             }

@@ -8,17 +8,32 @@ use prost::Message;
 use serde_json::json;
 use tonic::Status;
 use tonic::body::Body;
+use tonic::codegen::http::request::Parts;
 use tonic::codegen::http::{HeaderValue, Method, Request, Uri, Version, header};
 
 use super::body::SharedBody;
 use super::from_json::Reader;
 use super::routes::{Route, Segment};
 
+/// Twice the largest project.
+const MAX_BYTES: usize = 2 << 20;
+/// For the calls that need no token.
+const PUBLIC_MAX_BYTES: usize = 16 << 10;
+
 /// The body is read and parsed only when the call asks for it, which is after the gate has let the caller in.
 pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Request<Body> {
     let (parts, body) = request.into_parts();
-    let frame = message(route, parts.uri, body).map_ok(Frame::data);
-    let mut call = Request::new(Body::new(StreamBody::new(stream::once(frame))));
+    let message = message(route, parts.uri.clone(), body);
+    call(route, parts, message)
+}
+
+/// A call of the route with this encoded message.
+pub(super) fn call(
+    route: &'static Route,
+    parts: Parts,
+    message: impl Future<Output = Result<Vec<u8>, Status>> + Send + 'static,
+) -> Request<Body> {
+    let mut call = Request::new(Body::new(StreamBody::new(stream::once(message.map_ok(frame)))));
     *call.method_mut() = Method::POST;
     *call.version_mut() = Version::HTTP_2;
     *call.uri_mut() = Uri::from_static(route.rights.call);
@@ -34,9 +49,9 @@ pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Re
     call
 }
 
-/// The request's message as a gRPC frame, from its body, path and query.
-async fn message(route: &Route, uri: Uri, body: SharedBody) -> Result<Bytes, Status> {
-    let text = body.read(route.is_public()).await?;
+/// The request's encoded message, from its body, path and query.
+async fn message(route: &Route, uri: Uri, body: SharedBody) -> Result<Vec<u8>, Status> {
+    let text = body.read(if route.is_public() { PUBLIC_MAX_BYTES } else { MAX_BYTES }, route.is_public()).await?;
     let json = if text.is_empty() { Ok(json!({})) } else { serde_json::from_slice(&text) };
     let json = json.map_err(|error| Status::invalid_argument(format!("the request body is not JSON: {error}")))?;
     let mut reader = Reader::default();
@@ -51,9 +66,12 @@ async fn message(route: &Route, uri: Uri, body: SharedBody) -> Result<Bytes, Sta
         reader.parameter(&mut message, &field, &text);
     }
     reader.finish()?;
-    let encoded = message.encode_to_vec();
+    Ok(message.encode_to_vec())
+}
+
+fn frame(encoded: Vec<u8>) -> Frame<Bytes> {
     let mut frame = vec![0];
     frame.put_u32(u32::try_from(encoded.len()).unwrap_or(u32::MAX));
     frame.extend(encoded);
-    Ok(frame.into())
+    Frame::data(frame.into())
 }

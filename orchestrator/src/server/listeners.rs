@@ -17,6 +17,7 @@ use proto::v1::projects_server::ProjectsServer;
 use proto::v1::recovery_server::RecoveryServer;
 use proto::v1::servers_server::ServersServer;
 use proto::v1::services_server::ServicesServer;
+use proto::v1::sources_server::SourcesServer;
 use proto::v1::tasks_server::TasksServer;
 use rustls::ServerConfig as TlsConfig;
 use rustls::pki_types::ServerName;
@@ -41,7 +42,7 @@ use crate::enrolment::EnrolmentService;
 use crate::errors::UniformErrors;
 use crate::forward::Forward;
 use crate::listener::{Conn, Limits, Listener, UnixConn, listen};
-use crate::rest::Rest;
+use crate::rest::{Rest, WEBHOOK_MAX_BYTES};
 use crate::servers::ServersService;
 
 /// Longest an operator's unary call may take, in seconds. Streams are bounded by keepalive instead.
@@ -56,6 +57,8 @@ const STREAMS_MAX: u32 = 1024;
 const ENROLMENT_MESSAGE_MAX_BYTES: usize = 16 * 1024;
 /// The same for the console's service, whose largest message is text for a terminal.
 const CONSOLE_MESSAGE_MAX_BYTES: usize = 65 * 1024;
+/// The same for the service of sources, whose largest message is a webhook.
+const SOURCES_MESSAGE_MAX_BYTES: usize = WEBHOOK_MAX_BYTES + 4096;
 
 /// The protobuf descriptors of all served gRPC services.
 pub(super) const SCHEMAS: [&[u8]; 4] = [
@@ -194,6 +197,8 @@ fn with_api(routes: Routes, api: Api) -> Routes {
     let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
     let routes = routes.add_service(CopiesServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(ExportsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
+    let routes =
+        routes.add_service(SourcesServer::new(api.clone()).max_decoding_message_size(SOURCES_MESSAGE_MAX_BYTES));
     let routes = routes.add_service(AlertsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes =

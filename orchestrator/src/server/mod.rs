@@ -227,6 +227,13 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     let agreement = servers::Agreement::default();
     let copier = crate::copies::Copier::new(raft.clone(), switchboard.clone(), sealer.clone(), clock.clone());
     let load = crate::load::LoadControl::new(raft.clone());
+    let sources = crate::sources::SourceControl::new(
+        raft.clone(),
+        switchboard.clone(),
+        sealer.clone(),
+        authority.clone(),
+        clock.clone(),
+    );
     let services = listeners::Services {
         api: Api::new(
             raft.clone(),
@@ -236,6 +243,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 artifacts: artifacts.clone(),
                 copier: copier.clone(),
                 load: load.clone(),
+                sources: sources.clone(),
                 sealer: sealer.clone(),
                 authority: authority.clone(),
                 clock: clock.clone(),
@@ -280,6 +288,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
         tokio::spawn(copier.run(stop.clone())),
         tokio::spawn(load.run(stop.clone())),
+        tokio::spawn(sources.run(stop.clone())),
         tokio::spawn(crate::jobs::run(raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),

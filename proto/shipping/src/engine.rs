@@ -25,6 +25,8 @@ use crate::layer::SparingWriter;
 use crate::platform::{self, LocalStream};
 
 const LOOK_WITHIN: Duration = Duration::from_secs(10);
+/// BuildKit measures its cache before it lists or prunes it.
+const CACHE_WITHIN: Duration = Duration::from_secs(120);
 /// Below the time that a server gives a node to answer a question.
 const REGISTRY_WITHIN: Duration = Duration::from_secs(4);
 /// The classic store copies a whole image before it sends the first byte, and unpacks one before it answers.
@@ -91,6 +93,34 @@ impl Engine {
             has_containerd_store: info["DriverStatus"].to_string().contains("io.containerd.snapshotter"),
             is_podman: info["BuildahVersion"].is_string(),
         })
+    }
+
+    /// `cgroupfs`, `systemd` or `none`.
+    pub async fn cgroup_driver(&self) -> Result<String, EngineError> {
+        Ok(text(&self.json(request(Method::GET, "/info", None)?, LOOK_WITHIN).await?["CgroupDriver"]))
+    }
+
+    /// The id and size of each record in BuildKit's cache, the least recently used first. It needs Docker 23.
+    pub async fn build_cache(&self) -> Result<Vec<(String, u64)>, EngineError> {
+        let usage =
+            self.json(request(Method::GET, "/system/df?type=build-cache&verbose=1", None)?, CACHE_WITHIN).await?;
+        // Docker 29 has moved the list.
+        let records = usage["BuildCacheUsage"]["Items"].as_array().or(usage["BuildCache"].as_array());
+        let mut records = Vec::from_iter(records.into_iter().flatten());
+        records.sort_by_cached_key(|record| text(&record["LastUsedAt"]));
+        Ok(records.into_iter().map(|record| (text(&record["ID"]), record["Size"].as_u64().unwrap_or(0))).collect())
+    }
+
+    /// Removes these records of BuildKit's cache, unless a build uses them or other records are built on them.
+    pub async fn prune_build_cache(&self, ids: &[&str]) -> Result<(), EngineError> {
+        // The filter is a regular expression, so an empty one would remove everything.
+        let ids = Vec::from_iter(ids.iter().copied().filter(|id| !id.is_empty()));
+        for some in ids.chunks(100) {
+            let filters = serde_json::json!({"id": [some.join("|")]}).to_string();
+            let path = format!("/build/prune?all=1&filters={}", encoded(&filters));
+            self.json(request(Method::POST, &path, None)?, CACHE_WITHIN).await?;
+        }
+        Ok(())
     }
 
     pub async fn image(&self, reference: &str) -> Result<Option<LocalImage>, EngineError> {

@@ -198,6 +198,7 @@ async fn following_goes_on_with_the_next_leader_without_a_gap() {
         allow: Default::default(),
         advertised: Default::default(),
         log_limits: Default::default(),
+        build_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: CancellationToken::new(),
         shutdown: Default::default(),

@@ -92,6 +92,7 @@ impl Screen {
             allow: Default::default(),
             advertised: Default::default(),
             log_limits: Default::default(),
+            build_limits: Default::default(),
             watchdog: Default::default(),
             halt: Default::default(),
             shutdown: Default::default(),

@@ -232,6 +232,7 @@ async fn a_node_runs_restarts_adopts_and_leaves_nothing_behind() {
         allow: Default::default(),
         advertised: Default::default(),
         log_limits: Default::default(),
+        build_limits: Default::default(),
         watchdog: agent::watchdog::Watchdog::default(),
         halt: tokio_util::sync::CancellationToken::new(),
         shutdown: Default::default(),

@@ -1,0 +1,76 @@
+//! Serves the streams by which ctl builds on this node, and by which the leader has it poll and deploy Git sources.
+
+use futures_util::TryStreamExt;
+use proto::needs::{NodePolicy, Permission};
+use proto::streams::{CHUNK_BYTES, Input, Output};
+use proto::v1;
+use shipping::engine::BuildSession;
+use std::time::Duration;
+use tokio::io::AsyncWriteExt;
+use tokio_util::io::ReaderStream;
+
+use super::{Inputs, Outputs, StreamError, Streams, problem};
+
+/// How long one build may keep the others waiting.
+const SLOT_HELD_MAX: Duration = Duration::from_secs(45 * 60);
+
+impl Streams {
+    async fn require_builds(&self) -> Result<(), StreamError> {
+        let features = self.runtime.info().await?.features;
+        if !NodePolicy(&features).allows(Permission::Build, &[Permission::Build].into()) {
+            return Err(problem("the node does not allow builds; start its agent with --allow build"));
+        }
+        Ok(())
+    }
+
+    /// Relays one connection to the engine's BuildKit. The server has checked the project's grant.
+    pub(super) async fn build(
+        &self,
+        build: v1::BuildAction,
+        inputs: &mut Inputs,
+        outputs: &Outputs,
+    ) -> Result<(), StreamError> {
+        self.require_builds().await?;
+        if build.slot {
+            return self.lend_slot(inputs, outputs).await;
+        }
+        let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
+        let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
+        outputs.send(Output::Ready(v1::StreamReady::default())).await?;
+        let (reader, mut writer) = stream.into_split();
+        let to_engine = async {
+            while let Input::Data(data) = inputs.next().await? {
+                writer.write_all(&data).await?;
+            }
+            Ok(())
+        };
+        let from_engine = async {
+            let mut parts = ReaderStream::with_capacity(reader, CHUNK_BYTES);
+            while let Some(data) = parts.try_next().await? {
+                outputs.send(Output::Data(data)).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            ended = to_engine => ended,
+            ended = from_engine => ended,
+        }
+    }
+
+    /// The client has the slot until it closes the stream.
+    async fn lend_slot(&self, inputs: &mut Inputs, outputs: &Outputs) -> Result<(), StreamError> {
+        let queued = Some(self.build_slot.is_taken());
+        outputs.send(Output::Ready(v1::StreamReady { queued, ..Default::default() })).await?;
+        let (slot, _turn) = self.build_slot.take(self.engine()?).await;
+        outputs.send(Output::BuildSlot(slot)).await?;
+        let late = || problem(format!("the build has not finished within {} minutes", SLOT_HELD_MAX.as_secs() / 60));
+        tokio::time::timeout(SLOT_HELD_MAX, inputs.discard()).await.map_err(|_| late())?
+    }
+
+    pub(super) async fn source_step(&self, action: v1::SourceAction, outputs: &Outputs) -> Result<(), StreamError> {
+        if !matches!(action.step, Some(v1::source_action::Step::ReadLog(_))) {
+            self.require_builds().await?;
+        }
+        outputs.send(Output::SourceResult(Box::pin(self.sources.take(action)).await?)).await
+    }
+}

@@ -1,0 +1,33 @@
+//! Turns a forge's `POST /hooks/PROJECT` into the call `NotifySource`. The body is passed on as bytes, and never parsed.
+
+use prost::Message;
+use proto::source::WEBHOOK_PATH;
+use proto::v1;
+use tonic::body::Body;
+use tonic::codegen::http::{Method, Request, header};
+
+use super::body::SharedBody;
+use super::routes::{self, Route};
+use crate::engine::projection::console::BODY_MAX_BYTES;
+
+/// What the gateway lets through. Polling finds a push whose webhook is larger.
+pub const WEBHOOK_MAX_BYTES: usize = BODY_MAX_BYTES as usize;
+
+/// `None` if the request is no webhook.
+pub(super) fn route<B>(request: &Request<B>) -> Option<&'static Route> {
+    let is_webhook = request.method() == Method::POST && request.uri().path().starts_with(WEBHOOK_PATH);
+    is_webhook.then(|| routes::find(&Method::POST, "/v1/Sources/NotifySource").ok())?
+}
+
+pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Request<Body> {
+    let (mut parts, body) = request.into_parts();
+    parts.headers.remove(header::AUTHORIZATION);
+    let text =
+        |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
+    let (signature, token) = (text("x-hub-signature-256"), text("x-gitlab-token"));
+    let project = parts.uri.path().trim_start_matches(WEBHOOK_PATH).to_owned();
+    super::request::call(route, parts, async move {
+        let body = body.read(WEBHOOK_MAX_BYTES, true).await?;
+        Ok(v1::NotifySourceRequest { project, body, signature, token }.encode_to_vec())
+    })
+}

@@ -1,0 +1,113 @@
+//! Polls a source's branch, and begins an attempt for a commit that is due.
+//!
+//! An attempt begins only right after a poll, and on the node that made it. So its commit is the newest, and its node is
+//! known to reach the repository.
+
+use std::time::Duration;
+
+use proto::id::NodeId;
+use proto::source::is_full_commit;
+use proto::v1::source_action::Step;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status};
+
+use super::Driver;
+use super::forge::Forge;
+use crate::engine::State;
+use crate::engine::model::source::{Source, SourceChange};
+use crate::engine::sources::{build_nodes, can_begin, is_news, poll_in_ms, retry_in_ms, says_more};
+
+/// Between the starts of two polls, however many webhooks arrive.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Agents need a moment to find a new leader.
+const SESSIONS_BACK_WITHIN: Duration = Duration::from_secs(8);
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+impl Driver {
+    pub(super) async fn keep_polling(&self, waker: &Notify) {
+        let inherited = self.source().and_then(|source| Some(source.running()?.id));
+        let mut _attempt = inherited.map(|id| self.carry_out(id, None));
+        loop {
+            let (state, began) = (self.control.state(), Instant::now());
+            let Some(before) = state.source(&self.project).cloned() else { return };
+            let is_paused = |state: &State, source: &Source| state.is_paused() || source.is_paused;
+            let was_paused = is_paused(&state, &before);
+            drop(state);
+            let polled = if was_paused { None } else { self.poll(&before).await };
+            // The node for which something other than time or checks holds the commit back.
+            let mut held_on = None;
+            if let Some((node, commit)) = polled {
+                let state = self.control.state();
+                match state.source(&self.project).filter(|source| can_begin(&state, &self.project, source, node)) {
+                    Some(source) if source.configured == before.configured => {
+                        _attempt = self.begin(source, node, commit).await.or(_attempt);
+                    }
+                    _ => held_on = Some(node),
+                }
+            }
+            let is_changed = |state: &State, source: &Source| {
+                source.configured != before.configured
+                    || source.sync.is_some()
+                    || is_paused(state, source) != was_paused
+                    || held_on.is_some_and(|node| can_begin(state, &self.project, source, node))
+            };
+            let was_running = self.source().is_some_and(|source| source.running().is_some());
+            let pause_ms = self.source().map_or(0, |source| poll_in_ms(&source, self.control.clock.wall()));
+            let needs_retry = |source: &Source| was_running && source.running().is_none() && source.due().is_some();
+            tokio::select! {
+                () = sleep(Duration::from_millis(pause_ms)), if !was_paused => {}
+                () = waker.notified() => {}
+                () = self.until(|state, source| is_changed(state, source) || needs_retry(source)) => {}
+            }
+            sleep_until(began + PAUSE_MIN).await;
+        }
+    }
+
+    /// Records what is new, and returns the newest commit with the node that has seen it.
+    async fn poll(&self, before: &Source) -> Option<(NodeId, String)> {
+        let found = self.newest_commit(before).await;
+        let commit = found.as_ref().map(|(_, commit)| commit.clone()).map_err(|status| status.message().to_owned());
+        if is_news(&*self.source()?, &commit) {
+            let change = SourceChange::Polled { configured: before.configured, sync: before.sync, commit };
+            self.commit(change).await.then_some(())?;
+        }
+        found.ok()
+    }
+
+    async fn newest_commit(&self, source: &Source) -> Result<(NodeId, String), Status> {
+        let (control, end) = (&self.control, Instant::now() + SESSIONS_BACK_WITHIN);
+        loop {
+            let (nodes, remote) = (build_nodes(&control.state(), Some(source)), control.remote(&source.settings)?);
+            match control.ask_any(&nodes, &self.project, Some(remote), Step::Poll(true)).await {
+                Ok((node, result)) if is_full_commit(&result.commit) => return Ok((node, result.commit)),
+                Ok(_) => return Err(Status::internal("the node reported an invalid commit")),
+                Err(status) if status.code() == Code::Aborted && Instant::now() < end => sleep(ASK_AGAIN_AFTER).await,
+                Err(status) => return Err(status),
+            }
+        }
+    }
+
+    async fn begin(&self, source: &Source, node: NodeId, commit: String) -> Option<AbortOnDropHandle<()>> {
+        if retry_in_ms(source, self.control.clock.wall()) > 0 {
+            return None;
+        }
+        if let Some(awaited) = self.awaited_checks(source, &commit).await {
+            if source.due().is_some_and(|head| says_more(&awaited, &head.awaited)) {
+                self.commit(SourceChange::Await { commit, awaited }).await;
+            }
+            return None;
+        }
+        let (token, text) = self.new_token().ok()?;
+        self.commit(SourceChange::Begin { configured: source.configured, commit, node, token }).await.then_some(())?;
+        Some(self.carry_out(self.source()?.running()?.id, Some(text)))
+    }
+
+    /// `None` if all checks have passed.
+    async fn awaited_checks(&self, source: &Source, commit: &str) -> Option<String> {
+        let checks = &source.settings.forge.as_ref().filter(|forge| !forge.checks.is_empty())?.checks;
+        let asked = async { Forge::of(&self.control, &source.settings)?.awaited(commit, checks).await };
+        Box::pin(asked).await.unwrap_or_else(|error| Some(format!("its checks cannot be read: {error}")))
+    }
+}
