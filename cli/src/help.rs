@@ -5,7 +5,23 @@ use clap::{Command, CommandFactory};
 use crate::args::Args;
 
 pub const GROUPS: &[(&str, &[&str])] = &[
-    ("Deploy", &["apply", "plan", "check", "config", "env", "build", "pull", "rollout", "delete", "hand-back", "dev"]),
+    (
+        "Deploy",
+        &[
+            "apply",
+            "plan",
+            "check",
+            "config",
+            "env",
+            "source",
+            "build",
+            "pull",
+            "rollout",
+            "delete",
+            "hand-back",
+            "dev",
+        ],
+    ),
     ("Inspect", &["ps", "get", "describe", "why", "logs", "events", "top", "console", "dns"]),
     ("Services and containers", &["scale", "restart", "stop", "start", "run", "exec", "attach", "cp", "port-forward"]),
     ("Data and backups", &["volume", "backup", "secret", "registry"]),

@@ -33,6 +33,8 @@ pub mod process;
 mod remote;
 pub mod session;
 pub mod ship;
+#[cfg(target_os = "linux")]
+mod source_step;
 mod stored;
 pub mod time;
 pub mod token_text;
@@ -65,6 +67,12 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
         return dev::dataplane::main(words);
     }
     proto::panics::abort_except_on(Some(proto::panics::TERMINAL_THREAD));
+    #[cfg(target_os = "linux")]
+    if let [_, step, disk, memory] = words.as_slice()
+        && step == proto::source::STEP_COMMAND
+    {
+        return source_step::main(disk.as_ref(), memory.as_ref());
+    }
     if let Some(shell) = std::env::var_os(complete::SHELL_VARIABLE).filter(|shell| !shell.is_empty()) {
         return complete(&shell.to_string_lossy(), &words);
     }
@@ -136,6 +144,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Pull(args) => Box::pin(command::pull::run(session, args)).await,
         Command::Console(args) => Box::pin(command::console::run(session, args)).await,
         Command::Export(args) => Box::pin(command::export::run(session, &args.command)).await,
+        Command::Source(args) => Box::pin(command::source::run(session, &args.command)).await,
         Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
         Command::Env(args) => Box::pin(command::env::run(session, &args.command)).await,

@@ -133,7 +133,8 @@ pub async fn build_image(
     let version = engine.version().await?;
     let mut recipe = recipe(spec)?;
     let mut heredocs = Vec::new();
-    let is_early = is_before_23(&version) && recipe.as_ref().is_some_and(|recipe| frontend(&recipe.text).is_none());
+    let is_early = is_before_23(&version)
+        && recipe.as_ref().is_some_and(|recipe| spec.is_confined || frontend(&recipe.text).is_none());
     let spec = &with_engines_names(spec, recipe.as_mut(), engine.renamed(), is_early);
     if let Some(recipe) = recipe.as_mut().filter(|_| is_early) {
         let too_old = |what, remedy| BuildError::TooOld { what, version: version.clone(), remedy };
@@ -178,6 +179,11 @@ pub fn base_images(spec: &BuildSpec) -> BTreeSet<String> {
     images.retain(|image| spec.contexts.keys().all(|name| familiar(name) != image));
     images.extend(spec.contexts.values().filter_map(image_of).map(str::to_owned));
     images
+}
+
+/// The image that the Dockerfile names in `# syntax=`. A remote Dockerfile is not read.
+pub fn frontend_image(spec: &BuildSpec) -> Option<String> {
+    frontend(&recipe(spec).ok()??.text).map(str::to_owned)
 }
 
 fn image_of(context: &BuildContext) -> Option<&str> {

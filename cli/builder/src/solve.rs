@@ -5,9 +5,10 @@
 use super::files::Tree;
 use super::progress::Progress;
 use super::session::{FileService, RegistryAuth, SecretStore, SshAgents};
-use super::{BuildEngine, BuildError, BuildLine, Logins, Recipe, familiar, frontend};
+use super::{BuildEngine, BuildError, BuildLine, IMAGE_SCHEME, Logins, Recipe, familiar, frontend};
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::SecretsServer;
 use bollard_buildkit_proto::moby::buildkit::v1::control_client::ControlClient;
+use bollard_buildkit_proto::moby::buildkit::v1::sourcepolicy::{Policy, PolicyAction, Rule, Selector};
 use bollard_buildkit_proto::moby::buildkit::v1::{
     CacheOptions, CacheOptionsEntry, ListWorkersRequest, SolveRequest, StatusRequest,
 };
@@ -16,7 +17,9 @@ use bollard_buildkit_proto::moby::filesync::v1::file_sync_server::FileSyncServer
 use bollard_buildkit_proto::moby::sshforward::v1::ssh_server::SshServer;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use hyper_util::rt::TokioIo;
+use proto_model::artifact::REGISTRY;
 use proto_model::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
+use proto_model::image_name::repository;
 use shipping::engine::BuildSession;
 use shipping::platform::LocalStream;
 use std::collections::{BTreeMap, HashMap};
@@ -59,7 +62,8 @@ pub(super) async fn solve(
 ) -> Result<(), BuildError> {
     let session = identity()?;
     let request = request(spec, recipe.as_ref(), &session);
-    let syntax = recipe.as_ref().and_then(|recipe| frontend(&recipe.text)).map(str::to_owned);
+    let syntax =
+        recipe.as_ref().and_then(|recipe| frontend(&recipe.text)).filter(|_| !spec.is_confined).map(str::to_owned);
     let ended = CancellationToken::new();
     let _end = ended.clone().drop_guard();
     let stream = open_session(engine, spec, &session).await?;
@@ -225,8 +229,25 @@ fn request(spec: &BuildSpec, recipe: Option<&Recipe>, session: &str) -> SolveReq
             ..CacheOptions::default()
         }),
         entitlements,
+        source_policy: spec.is_confined.then(|| confined_sources(spec)),
         ..SolveRequest::default()
     }
+}
+
+/// Docker fetches sources from the host's network, where what listens on loopback rarely has TLS. The last rule that
+/// matches counts. BuildKit ignores the policy before Docker 24.
+fn confined_sources(spec: &BuildSpec) -> Policy {
+    let rule = |action: PolicyAction, identifier: String| Rule {
+        action: action.into(),
+        selector: Some(Selector { identifier, ..Selector::default() }),
+        updates: None,
+    };
+    let rules = vec![
+        rule(PolicyAction::Deny, "http://*".to_owned()),
+        rule(PolicyAction::Deny, format!("{IMAGE_SCHEME}{REGISTRY}/*")),
+        rule(PolicyAction::Allow, format!("{IMAGE_SCHEME}{}:*", repository(spec.tag()))),
+    ];
+    Policy { version: 1, rules }
 }
 
 /// The options for BuildKit's Dockerfile frontend.
@@ -270,6 +291,11 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
         if !listed.is_empty() {
             set(key, listed.join(","));
         }
+    }
+    spec.cgroup_parent.iter().for_each(|parent| set("cgroup-parent", parent.clone()));
+    if spec.is_confined {
+        // BuildKit sets this when it has followed `# syntax=`, and does not follow it while it is set.
+        set("cmdline", "dockerfile.v0".to_owned());
     }
     spec.shm_bytes.iter().for_each(|bytes| set("shm-size", bytes.to_string()));
     if !spec.cache_from.is_empty() {

@@ -18,6 +18,8 @@ pub struct Dotenv {
     pub faults: Vec<Fault>,
     /// Warnings with their positions.
     pub remarks: Vec<(Mark, String)>,
+    /// The variables for which an empty string was used.
+    pub unset: Vec<String>,
 }
 
 /// Parses an env file, and reports its errors under the name `file`.
@@ -37,6 +39,7 @@ pub fn variables(
     for fault in found.faults {
         cx.problem_in(file, fault.at, fault.message, fault.hint.as_deref().unwrap_or_default());
     }
+    cx.variables.unset.extend(found.unset);
     for (at, text) in found.remarks {
         cx.remark_in(file, at, text);
     }
@@ -217,6 +220,7 @@ impl<'t> Reader<'t> {
                 for unset in expanded.unset {
                     let place = self.mark(at + place_in(written, &unset));
                     self.found.remarks.push((place, unset.message()));
+                    self.found.unset.push(unset.name);
                 }
                 self.found.variables.insert(key.to_owned(), expanded.text);
             }

@@ -74,6 +74,8 @@ pub struct VariableUse {
     pub sources: BTreeMap<String, VariableSource>,
     /// The stored variables that it does not use.
     pub unused: BTreeSet<String>,
+    /// The variables without a value or a default, for which an empty string was used.
+    pub unset: BTreeSet<String>,
     /// The files that would fill `${NAME}` if the project stored no variables.
     pub dotenv_files: BTreeSet<PathBuf>,
     /// The variables that it uses and that are unset, each with the one of those files that sets it.

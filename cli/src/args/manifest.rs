@@ -98,7 +98,7 @@ pub struct ShipArgs {
     /// How to deploy a writable directory such as ./data: `send` uploads it with every release, `fill` copies it into a
     /// volume once, `empty` uses a new empty volume, and `host` mounts the path on this node. Without PATH, the mode
     /// applies to every directory that has no mode yet
-    #[arg(long = "directory", value_name = "[PATH=]MODE", value_parser = directory_answer)]
+    #[arg(long = "directory", value_name = "[PATH=]MODE", value_parser = proto::source::directory_mode)]
     pub directories: Vec<(Option<String>, DirectoryMode)>,
     /// Allow a relative bind mount to stop using this volume or host path; the data is kept. `ctl apply` prints the
     /// value to pass when this flag is needed
@@ -110,6 +110,12 @@ pub struct ShipArgs {
     /// If a registry denies the cluster access, store this machine's registry login for the project
     #[arg(long)]
     pub with_registry_auth: bool,
+    /// On a node, build one image at a time with limited memory and a low CPU weight, as Git sources do
+    #[arg(long)]
+    pub limit_builds: bool,
+    /// The node on which this ctl deploys a Git source. The files are then untrusted, and in a temporary checkout.
+    #[arg(skip)]
+    pub source_node: Option<String>,
 }
 
 impl ShipArgs {
@@ -123,11 +129,6 @@ impl ShipArgs {
     pub fn leaves(&self, data: &str) -> bool {
         self.leave_data.iter().any(|name| Path::new(name) == Path::new(data))
     }
-}
-
-fn directory_answer(text: &str) -> Result<(Option<String>, DirectoryMode), String> {
-    let (path, word) = text.rsplit_once('=').map_or((None, text), |(path, word)| (Some(path.to_owned()), word));
-    Ok((path, word.parse()?))
 }
 
 #[derive(Debug, ClapArgs)]

@@ -21,6 +21,7 @@ mod query;
 mod quota;
 mod recovery;
 mod service;
+mod source;
 mod task;
 mod volume;
 
@@ -51,6 +52,7 @@ pub use query::*;
 pub use quota::*;
 pub use recovery::*;
 pub use service::*;
+pub use source::*;
 pub use task::*;
 pub use volume::*;
 
@@ -149,6 +151,8 @@ pub enum Command {
     Alert(AlertArgs),
     /// Send logs, events, metrics and traces to your monitoring system
     Export(ExportArgs),
+    /// Deploy each push to a branch of a Git repository
+    Source(SourceArgs),
     /// Log the cluster in to image registries
     Registry(RegistryArgs),
     /// Manage the secrets and configs that Compose files declare as `external: true`

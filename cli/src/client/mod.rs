@@ -36,6 +36,7 @@ mod projects;
 mod recovery;
 pub mod rest;
 mod services;
+mod sources;
 pub mod streams;
 mod transport;
 

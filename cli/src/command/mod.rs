@@ -42,6 +42,7 @@ pub mod run;
 pub mod scale;
 pub mod secret;
 pub mod server;
+pub mod source;
 pub mod take_over;
 pub mod token;
 pub mod top;

@@ -8,6 +8,7 @@ use proto::{command, v1};
 use super::get::routes;
 use super::incidents::Past;
 use crate::args::{WhyArgs, WhyKind};
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::object::Object;
@@ -40,6 +41,10 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
             let why = Box::pin(routes::why(&client, scope.asked.as_deref(), name)).await?;
             return print(session, args, name, why, None).map(|()| Exit::Done);
         }
+        // Until its first release, only its source knows a project.
+        Err(_) if matches!(kind, None | Some(WhyKind::Project)) && has_source(&client, name).await => {
+            (Object::Project(name.to_owned()), Vec::new())
+        }
         found => found?,
     };
     let (mut request, mut title) = (question(&object), object.to_string());
@@ -71,6 +76,10 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
     let more = of_failure.unwrap_or_else(|| more(&object, &snapshot));
     session.terminal.say(&format!("\n{} {}", paint(DIM, "more:"), command!("{} {}", ctl, more)));
     Ok(Exit::Done)
+}
+
+async fn has_source(client: &Client, project: &str) -> bool {
+    Box::pin(client.sources(project)).await.is_ok_and(|found| found.sources.iter().any(|one| one.project == project))
 }
 
 /// The service, or the project with an empty service, whose past `--since` shows.

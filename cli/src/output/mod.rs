@@ -90,6 +90,13 @@ impl Terminal {
         }
     }
 
+    /// Writes everything to the process's stderr, without colours, and asks nothing.
+    #[cfg(target_os = "linux")]
+    pub fn on_stderr() -> Terminal {
+        let plain = || Box::new(anstream::StripStream::new(io::stderr()));
+        Terminal { out: plain(), err: plain(), ..Terminal::buffered().0 }
+    }
+
     /// A terminal that is two buffers, without colours: (terminal, stdout, stderr).
     pub fn buffered() -> (Terminal, Buffer, Buffer) {
         let (out, err) = (Buffer::default(), Buffer::default());

@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
-use builder::{BuildEngine, BuildLine, build_image, familiar};
+use builder::{BuildEngine, BuildError, BuildLine, build_image, familiar};
 use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, local_name, repository};
 use proto::build::BuildSpec;
 use proto::command;
 use proto::id::ServiceName;
 use proto::image_name::architecture;
 use proto::needs::Permission;
+use proto::node::FEATURE_SOURCES;
 use proto::spec::ProjectSpec;
 use proto::v1;
 use shipping::engine::{Engine, EngineFacts, LocalImage};
@@ -21,11 +22,12 @@ use shipping::platform::{ENDPOINT_KIND, SCHEME};
 use shipping::saved::{SavedImage, left_out};
 
 use super::build_order::{SharedBuild, needed_architectures};
+use super::build_slot::BuildSlot;
 use super::cluster::DeploymentNode;
 use super::logins::{BuildLogins, docker_config};
 use super::node_engine::NodeEngine;
 use super::{Shipment, upload};
-use crate::exit::Failure;
+use crate::exit::{Exit, Failure};
 use crate::output::Terminal;
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{cut, one_line};
@@ -171,8 +173,13 @@ fn choose<'a>(
         (Ok(local), Err(_)) => Ok(Builder::Here(local)),
         (_, Ok(node)) => {
             let note = |why| format!("building on a cluster node, because your Docker Engine is unavailable ({why})");
-            session.terminal.notes(local.err().map(note));
+            session.terminal.notes(local.err().filter(|_| shipment.args.source_node.is_none()).map(note));
             Ok(Builder::Node(NodeEngine { shipment, node, renamed: BTreeMap::new() }))
+        }
+        // Such a node may only be away for a while.
+        (Err(_), Err(_)) if shipment.args.source_node.is_some() => {
+            Err(Failure::new(Exit::Unreachable, format!("no {arch} node that may build is up"))
+                .hint("give such a node --allow build, or limit the service's architectures with `platform`"))
         }
         (Err(why), Err(remedy)) => {
             Err(Failure::refused(format!("no Docker Engine is available to build {} for {arch}", first.spec.tag()))
@@ -234,14 +241,18 @@ fn architectures(
 /// Always the same node, for its cache; or what would give the project one.
 fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentNode, String> {
     let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
-    if !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
+    let own = shipment.args.source_node.as_ref();
+    if own.is_none() && !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
         return Err(format!(
             "ask an admin to run `{}`, so that a node can build the image",
             command!("ctl permission grant build -p {}", cluster.project)
         ));
     }
-    let mut able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);
-    let node = able.find(|node| node.policy().allows(Permission::Build, &granted));
+    let able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);
+    let able = able.filter(|node| node.policy().allows(Permission::Build, &granted));
+    let node = able.min_by_key(|node| {
+        (Some(&node.name) != own, shipment.args.limit_builds && !node.features.contains(FEATURE_SOURCES))
+    });
     node.ok_or_else(|| {
         format!("add --allow build to the agent's flags on an {arch} node, so that the node can build the image")
     })
@@ -276,8 +287,13 @@ async fn on_node(
     // The image gets none of its own names there: they could be those of other projects' images.
     let project = &shipment.cluster.project;
     let built_as = format!("{}:build-{:016x}", repository(project), getrandom::u64().unwrap_or_default());
-    let spec = BuildSpec { tags: vec![built_as.clone()], ..build.spec.clone() };
-    run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)).await?;
+    let mut slot = match shipment.args.limit_builds {
+        true => Box::pin(BuildSlot::take(&mut session.terminal, engine)).await?,
+        false => BuildSlot::default(),
+    };
+    let spec = BuildSpec { tags: vec![built_as.clone()], cgroup_parent: slot.cgroup_parent(), ..build.spec.clone() };
+    slot.while_held(Box::pin(run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)))).await?;
+    drop(slot);
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
@@ -334,8 +350,9 @@ async fn run(
     if !build.bases.is_empty() && take(&mut spec.pull) {
         terminal.notes([format!("the base images of {name} are not pulled again, because one of them was just built")]);
     }
-    let built =
-        Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut |line| show(terminal, &line, &spec))).await;
+    let is_source = shipment.args.source_node.is_some();
+    let mut progress = |line| show(terminal, &line, &spec, is_source);
+    let built = Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut progress)).await;
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
     }
@@ -348,7 +365,10 @@ async fn run(
             true => "if the base image is private, log in to its registry with `docker login` on this machine",
             false => "nothing was deployed; the running release is untouched",
         };
-        Failure::refused(format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)
+        // A source tries again after a lost connection, and never after a failed build.
+        let is_cut = is_source && matches!(error, BuildError::Broken(_) | BuildError::Engine(_));
+        let exit = if is_cut { Exit::Unreachable } else { Exit::Refused };
+        Failure::new(exit, format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)
     })
 }
 
@@ -359,8 +379,8 @@ fn without_proxy_logins(text: &str, spec: &BuildSpec) -> String {
     logins.fold(text.to_owned(), |text, login| text.replace(&format!("{login}@"), "***@"))
 }
 
-/// Shows build progress: one line updated in place on a terminal, otherwise one line per step.
-fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec) {
+/// Shows build progress: one line updated in place on a terminal, otherwise one line per step, or `in_full`.
+fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec, in_full: bool) {
     let text = match line {
         BuildLine::Step { place, instruction, is_cached } => {
             format!("  {place} {}{}", one_line(instruction), if *is_cached { " (cached)" } else { "" })
@@ -375,7 +395,7 @@ fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec) {
     if terminal.live {
         let width = terminal.progress_width().saturating_sub(1);
         terminal.say_inline(&format!("\r\x1b[2K{}", paint(DIM, &cut(&text, width))));
-    } else if matches!(line, BuildLine::Step { .. }) {
+    } else if in_full || matches!(line, BuildLine::Step { .. }) {
         terminal.say(&text);
     }
 }

@@ -9,6 +9,7 @@
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
 pub mod build_order;
+mod build_slot;
 pub mod builds;
 pub mod cluster;
 pub mod conditions;

@@ -105,7 +105,10 @@ pub async fn prepare(
     if purpose == Purpose::Apply {
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
-    let cluster = &Deployment::of(client, &loaded.spec.name).await?;
+    let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
+    // No data may live in a source's checkout, so its ctl acts as if it were on no node.
+    cluster.nodes.iter_mut().for_each(|node| node.is_here &= args.source_node.is_none());
+    let cluster = &cluster;
     let shipment = Shipment { client, cluster, args, purpose, take_over };
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
     let mut obstacles = Obstacles::default();

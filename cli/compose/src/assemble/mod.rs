@@ -294,6 +294,7 @@ impl<'c, 's> Assembly<'c, 's> {
             self.cx.silence(value);
         }
         for (name, (at, message)) in findings.unset {
+            self.cx.variables.unset.insert(name.clone());
             if self.unset.insert(name) {
                 self.cx.remark(at, message);
             }

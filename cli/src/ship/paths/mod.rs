@@ -155,6 +155,7 @@ impl Paths {
                 (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, mapping)?)
             }
             Decision::Keep(known) if known.mode == DirectoryMode::Host => {
+                refuse_ignored_content(shipment, loaded, mapping, known)?;
                 let (action, mut detail) = stays_on_host(known);
                 if mapping.path.kind == Kind::File {
                     detail
@@ -418,6 +419,30 @@ fn refuse_all(mut failures: Vec<Failure>) -> Result<(), Failure> {
         all.hints.append(&mut failure.hints);
     }
     Err(all)
+}
+
+/// A source would report a commit as deployed whose files no container gets.
+fn refuse_ignored_content(
+    shipment: Shipment<'_>,
+    loaded: &compose::Loaded,
+    Mapping { path, .. }: &Mapping,
+    known: &Directory,
+) -> Result<(), Failure> {
+    let mut named = shipment.args.directories.iter().filter_map(|(named, _)| named.as_ref());
+    let is_confirmed = named.any(|named| found::absolute(&loaded.dir, named) == path.absolute);
+    let has_content = matches!(path.kind, Kind::Directory | Kind::File | Kind::DataFile);
+    if shipment.args.source_node.is_none() || !has_content || is_confirmed {
+        return Ok(());
+    }
+    let (key, place) = (&path.key, &known.path);
+    let [send, keep] = [
+        command!("--directory {} --leave-data {}", format!("{key}=send"), place),
+        command!("--directory {}", format!("{key}=host")),
+    ];
+    Err(Failure::refused(format!(
+        "{key} is mounted from {place} on a node, so the commit's files there would not be deployed"
+    ))
+    .hint(format!("to deploy them, apply once with {send}. To keep the node's files, add {keep} to the source")))
 }
 
 fn stays_on_host(directory: &Directory) -> (&'static str, String) {

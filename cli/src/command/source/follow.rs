@@ -1,0 +1,127 @@
+//! `ctl source logs` and `ctl source sync`: print the log of an attempt, and wait for its outcome.
+
+use std::time::Duration;
+
+use proto::states::{AttemptState, SourceState};
+use proto::{command, v1};
+use tokio::time::{Instant, sleep};
+
+use crate::client::Client;
+use crate::exit::{Exit, Failure};
+use crate::output::table::one_line;
+use crate::session::Session;
+
+const LOOK_EVERY: Duration = Duration::from_millis(400);
+/// For a commit that waits for its checks or for a node.
+const BEGUN_WITHIN: Duration = Duration::from_secs(30 * 60);
+
+async fn source_of(client: &Client, project: &str) -> Result<v1::SourceSummary, Failure> {
+    let found = client.sources(project).await?.sources.into_iter().find(|source| source.project == project);
+    found.ok_or_else(|| Failure::refused(format!("project {project} has no source")).hint("see `ctl source list`"))
+}
+
+pub(super) async fn logs(
+    session: &mut Session,
+    project: &str,
+    number: Option<u64>,
+    follow: bool,
+) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    let source = match number {
+        None if follow => until_begun(session, &client, project).await?,
+        _ => source_of(&client, project).await?,
+    };
+    let Some(attempt) = source.attempts.iter().find(|one| number.is_none_or(|number| one.number == number)) else {
+        return Err(match (source.attempts.last(), source.attempts.first()) {
+            (Some(oldest), Some(newest)) => {
+                Failure::refused(format!("the source keeps only attempts {} to {}", oldest.number, newest.number))
+            }
+            _ => Failure::refused(format!("the source has made no attempt yet: {}", one_line(&source.cause))),
+        });
+    };
+    let goes_on = "the attempt does not depend on its log; see `ctl source list`";
+    print_log(session, &client, project, attempt.number, follow).await.map_err(|failure| failure.hint(goes_on))?;
+    let now = source_of(&client, project).await?.attempts.into_iter().find(|one| one.number == attempt.number);
+    session.terminal.say(&outcome(now.as_ref().unwrap_or(attempt)));
+    Ok(Exit::Done)
+}
+
+pub(super) async fn sync(session: &mut Session, project: &str, no_wait: bool) -> Result<Exit, Failure> {
+    let client = session.client().await?;
+    client.steer_source(project, v1::SteerSourceAction::Sync).await?;
+    if no_wait {
+        let logs = command!("{} source logs {} --follow", session.ctl(), project);
+        session.terminal.say(&format!("not waiting for the commit to be deployed; follow it with `{logs}`"));
+        return Ok(Exit::Done);
+    }
+    let mut shown = 0;
+    loop {
+        let source = until_begun(session, &client, project).await?;
+        let newest = source.attempts.first();
+        match (SourceState::parse(&source.state), newest) {
+            (Some(SourceState::Unreachable | SourceState::Paused | SourceState::Overridden), _) | (_, None) => {
+                return Err(Failure::refused(one_line(&source.cause)));
+            }
+            (_, Some(attempt)) if attempt.number != shown => {
+                shown = attempt.number;
+                // The outcome counts, also if the node with the log is lost.
+                if let Err(failure) = print_log(session, &client, project, shown, true).await {
+                    session.terminal.notes([failure.message]);
+                }
+            }
+            (Some(SourceState::Failed), _) => return Err(Failure::refused(one_line(&source.cause))),
+            // As for `ctl apply`, a canary that awaits its promotion is a success.
+            (Some(SourceState::UpToDate | SourceState::RollingOut), Some(last)) if last.ended_at_unix_ms.is_some() => {
+                session.terminal.say(&one_line(&source.cause));
+                return Ok(Exit::Done);
+            }
+            _ => sleep(LOOK_EVERY).await,
+        }
+    }
+}
+
+/// Waits until the last attempt is that of the newest commit, or none is to come.
+async fn until_begun(session: &mut Session, client: &Client, project: &str) -> Result<v1::SourceSummary, Failure> {
+    let (began, mut told) = (Instant::now(), String::new());
+    loop {
+        let source = source_of(client, project).await?;
+        if !source.is_pending {
+            return Ok(source);
+        } else if began.elapsed() >= BEGUN_WITHIN {
+            return Err(Failure::new(Exit::TimedOut, format!("timed out: {}", one_line(&source.cause))));
+        } else if began.elapsed() >= 5 * LOOK_EVERY && told != source.cause {
+            session.terminal.say(&format!("waiting: {}", one_line(&source.cause)));
+            told = source.cause;
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+async fn print_log(
+    session: &mut Session,
+    client: &Client,
+    project: &str,
+    attempt: u64,
+    follow: bool,
+) -> Result<(), Failure> {
+    let mut offset = 0;
+    loop {
+        let page = client.source_log(project, attempt, offset).await?;
+        session.terminal.print(&page.text)?;
+        offset = page.next_offset;
+        if page.complete || page.text.is_empty() && !follow {
+            return Ok(());
+        } else if page.text.is_empty() {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+fn outcome(attempt: &v1::SourceAttempt) -> String {
+    let how = match AttemptState::parse(&attempt.state) {
+        Some(AttemptState::Deployed) => format!("deployed as release {}", attempt.release()),
+        _ if attempt.cause.is_empty() => attempt.state.clone(),
+        _ => format!("{}: {}", attempt.state, one_line(&attempt.cause)),
+    };
+    format!("attempt {}, commit {:.7}: {how}", attempt.number, attempt.commit)
+}

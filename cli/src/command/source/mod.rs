@@ -1,0 +1,38 @@
+//! `ctl source`: the Git branches from which projects are deployed.
+
+mod add;
+mod follow;
+mod list;
+
+use proto::command;
+use proto::v1::SteerSourceAction;
+
+use crate::args::SourceCommand;
+use crate::exit::{Exit, Failure};
+use crate::session::Session;
+
+pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit, Failure> {
+    let done = match command {
+        SourceCommand::Add(args) => return Box::pin(add::run(session, args)).await,
+        SourceCommand::List(args) => return Box::pin(list::run(session, args)).await,
+        SourceCommand::Sync { of, no_wait } => return Box::pin(follow::sync(session, &of.project, *no_wait)).await,
+        SourceCommand::Logs { of, attempt, follow } => {
+            return Box::pin(follow::logs(session, &of.project, *attempt, *follow)).await;
+        }
+        SourceCommand::Pause(of) => {
+            session.client().await?.steer_source(&of.project, SteerSourceAction::Pause).await?;
+            let resume = command!("{} source resume {}", session.ctl(), of.project);
+            format!("paused the source of {}; no commit is deployed until you run `{resume}`", of.project)
+        }
+        SourceCommand::Resume(of) => {
+            session.client().await?.steer_source(&of.project, SteerSourceAction::Resume).await?;
+            format!("resumed the source of {}; if its branch has a new commit, that is deployed now", of.project)
+        }
+        SourceCommand::Remove(of) => {
+            session.client().await?.remove_source(&of.project).await?;
+            format!("removed the source of {}; the project stays as it is", of.project)
+        }
+    };
+    session.terminal.say(&done);
+    Ok(Exit::Done)
+}

@@ -1,0 +1,63 @@
+//! Waits for a node's slot for limited builds, and holds it during one build.
+
+use proto::streams::{Action, Output};
+use proto::v1;
+
+use super::node_engine::NodeEngine;
+use crate::client::streams::TaskStream;
+use crate::exit::{Exit, Failure};
+use crate::output::{Terminal, size};
+
+/// The default is no slot, and no limits.
+#[derive(Debug, Default)]
+pub struct BuildSlot {
+    stream: Option<TaskStream>,
+    limits: v1::BuildSlot,
+}
+
+impl BuildSlot {
+    pub async fn take(terminal: &mut Terminal, engine: &NodeEngine<'_>) -> Result<BuildSlot, Failure> {
+        let (project, node) = (engine.shipment.cluster.project.to_string(), &engine.node.name);
+        let action = v1::BuildAction { project, node: node.clone(), session: None, slot: true };
+        let opened = engine.shipment.client.open_action(Action::Build(action)).await;
+        // Whatever keeps a source from the node says nothing about its commit.
+        let is_source = engine.shipment.args.source_node.is_some();
+        let mut stream = opened
+            .map_err(|failure| if is_source { Failure { exit: Exit::Unreachable, ..failure } } else { failure })?;
+        let too_old = || {
+            Failure::refused(format!("{node} or the servers are too old to limit builds"))
+                .hint("upgrade them with `ctl cluster upgrade`")
+        };
+        if stream.ready.queued.ok_or_else(too_old)? {
+            terminal.say(&format!("waiting for another build on {node}"));
+        }
+        let Output::BuildSlot(limits) = stream.output.next().await? else { return Err(too_old()) };
+        match limits.problem.as_str() {
+            "" => terminal.say(&format!("the build may use {} of memory", size::bytes(limits.memory_bytes))),
+            why => terminal.notes([format!("the build's memory and CPU are not limited on {node}: {why}")]),
+        }
+        Ok(BuildSlot { stream: Some(stream), limits })
+    }
+
+    pub fn cgroup_parent(&self) -> Option<String> {
+        Some(self.limits.cgroup_parent.clone()).filter(|parent| !parent.is_empty())
+    }
+
+    /// Abandons the build if the node takes the slot back.
+    pub async fn while_held(&mut self, build: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+        let Some(stream) = &mut self.stream else { return build.await };
+        let built = tokio::select! {
+            built = build => built,
+            ended = stream.output.next() => return ended.and(Err(Failure::refused("the node has ended the build"))),
+        };
+        built.map_err(|failure| match self.limits.memory_bytes {
+            // That is how a step ends that the kernel has killed.
+            limit @ 1.. if failure.message.ends_with("exit code: 137") => failure.hint(format!(
+                "the step has probably exceeded the build's {} of memory; an admin can set WHERRY_BUILD_MEMORY_MIB for \
+                 the node's agent",
+                size::bytes(limit)
+            )),
+            _ => failure,
+        })
+    }
+}

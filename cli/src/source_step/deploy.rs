@@ -1,0 +1,162 @@
+//! Applies the checkout as `ctl apply` does, with the attempt's token and with nobody to ask. Runs in the jail.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use proto::hint::CommandLine;
+use proto::id::ProjectName;
+use proto::join_token::{JoinToken, TokenKind};
+use proto::peer::{Remote, Trust};
+use proto::release_source::ReleaseSource;
+use proto::source::directory_mode;
+use proto::states::ServiceState;
+use proto::{command, v1};
+
+use super::jail::of_node;
+use super::{confine, surprises};
+use crate::args::{ManifestArgs, ShipArgs, Target, Waiting};
+use crate::client::Client;
+use crate::command::apply::{self, After, ApplyOptions};
+use crate::exit::{Exit, Failure};
+use crate::manifest_loader::Manifest;
+use crate::output::Terminal;
+use crate::paths::Places;
+use crate::session::Session;
+use crate::wait::{self, readiness::WaitGoal};
+
+/// A newer commit waits for the rollout, so it cannot be much longer.
+const ROLLOUT_WITHIN: Duration = Duration::from_secs(30 * 60);
+
+#[derive(Debug)]
+pub(super) struct Checkout {
+    pub dir: PathBuf,
+    /// Relative to `dir`.
+    pub submodules: Vec<PathBuf>,
+}
+
+pub(super) fn run(
+    project: &ProjectName,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+    branch: &str,
+    subject: &str,
+) -> Result<(), Failure> {
+    let dir = compose::absolute(&checkout.dir, Path::new(&step.directory));
+    if step.release.is_none() && !dir.is_dir() {
+        return Err(Failure::refused(format!("the commit has no directory {}", step.directory)));
+    }
+    // The Compose file can interpolate all that is here.
+    let env = BTreeMap::from([("PWD".to_owned(), dir.display().to_string())]);
+    let (terminal, places) = (Terminal::on_stderr(), Places::of_process());
+    let mut session = Session { terminal, target: Target::default(), places, dir, env };
+    let (commit, branch, subject) = (step.commit.clone(), branch.to_owned(), subject.to_owned());
+    let source = ReleaseSource { commit, branch, subject, dirty: Some(false), message: String::new() }.bounded();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
+    let runtime = runtime.map_err(of_node("start ctl"))?;
+    let ended = runtime.block_on(Box::pin(async {
+        let client = connect(step).await?;
+        match step.release {
+            Some(release) => Box::pin(await_rollout(&mut session, &client, project, release)).await,
+            None => Box::pin(apply(&mut session, &client, project, checkout, step, source)).await,
+        }
+    }));
+    runtime.shutdown_background();
+    match ended {
+        Ok(Exit::Done) => Ok(()),
+        Ok(_) => Err(Failure::new(Exit::Unreachable, "ctl was interrupted")),
+        // Unlike a call that has timed out, a rollout that has is not waited for again.
+        Err(failure)
+            if failure.exit == Exit::TimedOut && failure.hints.iter().any(|hint| hint.contains("--timeout")) =>
+        {
+            Err(Failure { exit: Exit::Refused, hints: Vec::new(), ..failure })
+        }
+        Err(failure) => Err(with_hints_for_admin(failure, project, step)),
+    }
+}
+
+/// `ctl apply` names its own flags, and a source has none of those that could lose data.
+fn with_hints_for_admin(mut failure: Failure, project: &ProjectName, step: &v1::DeployStep) -> Failure {
+    let has = |flag: &str| failure.hints.iter().any(|hint| hint.contains(flag));
+    let advice = if has("--leave-data") {
+        let options = step.files.iter().map(|file| command!("--file {}", file));
+        let options = options.chain(step.profiles.iter().map(|profile| command!("--profile {}", profile)));
+        let options = options.chain(step.directory_modes.iter().map(|mode| command!("--directory {}", mode)));
+        let apply = CommandLine::from_iter([command!("ctl apply -p {}", project)].into_iter().chain(options));
+        format!("an admin must decide this, with `{apply}` in a clone of this commit")
+    } else if has("--directory") {
+        "an admin must decide this: repeat `ctl source add` with --replace and --directory PATH=MODE".to_owned()
+    } else {
+        return failure;
+    };
+    failure.hints.insert(0, advice);
+    failure
+}
+
+async fn connect(step: &v1::DeployStep) -> Result<Client, Failure> {
+    let token = JoinToken::read(&step.api_token, TokenKind::Program);
+    let token = token.map_err(|error| Failure::refused(format!("the attempt's token is invalid: {error}")))?;
+    let remote = Remote::new(step.servers.clone(), token.cluster, Trust::Pin(token.pin), None);
+    Ok(Client::with_token(remote, &step.api_token).await?)
+}
+
+async fn apply(
+    session: &mut Session,
+    client: &Client,
+    project: &ProjectName,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+    source: ReleaseSource,
+) -> Result<Exit, Failure> {
+    if step.files.is_empty() && crate::manifest_loader::chosen(session).is_empty() {
+        return Err(Failure::refused("the commit has no Compose file")
+            .hint("add compose.yaml, or repeat `ctl source add` with --replace and --path or --file"));
+    }
+    let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
+    let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
+    let mut loaded = Manifest::read(session, &manifest)?.load(session, client).await?;
+    confine::builds(&mut loaded)?;
+    surprises::refuse(&loaded, &checkout.dir, &checkout.submodules)?;
+    let directories = step.directory_modes.iter().map(|text| directory_mode(text)).collect::<Result<_, _>>();
+    let ship = ShipArgs {
+        // Otherwise an image of that name from a registry would win over the commit.
+        build: true,
+        limit_builds: true,
+        source_node: Some(step.node.clone()),
+        directories: directories.map_err(Failure::refused)?,
+        ..Default::default()
+    };
+    let waiting = Waiting { no_wait: false, timeout: ROLLOUT_WITHIN };
+    let options = ApplyOptions {
+        waiting,
+        prune: false,
+        expected_release: None,
+        after: After::Return,
+        cluster_since_unix_ms: None,
+    };
+    Box::pin(apply::send(session, client, loaded, &ship, Some(source), options)).await
+}
+
+/// For an attempt whose first ctl was lost after it had made its release.
+async fn await_rollout(
+    session: &mut Session,
+    client: &Client,
+    project: &ProjectName,
+    release: u64,
+) -> Result<Exit, Failure> {
+    session.terminal.say(&format!("waiting for release {release} again, after an interruption"));
+    let spec = client.deployment(project.as_str()).await?.and_then(|answer| answer.release).unwrap_or_default();
+    let snapshot = client.snapshot(project.as_str(), 0).await?;
+    let is_started = |one: &&v1::Service| !matches!(one.state(), Some(ServiceState::Stopped | ServiceState::Stopping));
+    let services = snapshot.services.iter().filter(|one| one.job.is_none()).filter(is_started);
+    let services = services.filter_map(|one| Some((one.key.clone()?.service, one.replicas)));
+    let goal = WaitGoal {
+        project: project.to_string(),
+        revision: snapshot.revision,
+        release: Some(release),
+        services: services.filter(|(name, _)| spec.services.contains_key(name)).collect(),
+        ..WaitGoal::default()
+    };
+    let ended = wait::until(&mut session.terminal, client, goal, ROLLOUT_WITHIN).await?;
+    wait::conclude(session, ended, ROLLOUT_WITHIN, &format!("project {project}"))
+}

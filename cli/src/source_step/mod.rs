@@ -1,0 +1,83 @@
+//! The process that an agent starts for one step of a Git source. It is the only one that touches the repository.
+//!
+//! It starts as root. `git` and `ssh` run as an unprivileged user, without a shell. Before a file of the commit is read,
+//! `jail` makes the checkout the process's whole file system. `deploy` then runs the code of `ctl apply`.
+
+mod confine;
+mod deploy;
+mod git;
+mod jail;
+mod ssh;
+mod surprises;
+mod tool;
+mod tree;
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::process::ExitCode;
+
+use prost::Message;
+use proto::id::ProjectName;
+use proto::source::GitUrl;
+use proto::v1;
+use proto::v1::source_action::Step;
+
+use crate::exit::{Exit, Failure};
+use crate::output::Terminal;
+use deploy::Checkout;
+use git::Git;
+use jail::Scratch;
+
+/// The agent has made the two directories, and removes them. `memory` is on no disk.
+pub fn main(disk: &Path, memory: &Path) -> ExitCode {
+    let mut result = v1::SourceResult::default();
+    if let Err(failure) = take(disk, memory, &mut result) {
+        crate::report(&mut Terminal::on_stderr(), &failure);
+        result.can_retry = matches!(failure.exit, Exit::Unreachable | Exit::TimedOut);
+        // Their random names would make the same error look new at each poll.
+        let without = |text: String, dir: &Path| text.replace(&*dir.to_string_lossy(), "");
+        result.problem = [disk, memory].into_iter().fold(in_one_line(&failure), without);
+    }
+    let mut out = io::stdout();
+    let written = out.write_all(&result.encode_length_delimited_to_vec()).and_then(|()| out.flush());
+    if written.is_ok() { Exit::Done.into() } else { Exit::Refused.into() }
+}
+
+fn take(disk: &Path, memory: &Path, result: &mut v1::SourceResult) -> Result<(), Failure> {
+    let unreadable = |why: &dyn std::fmt::Display| Failure::refused(format!("the agent's request is invalid: {why}"));
+    let mut request = Vec::new();
+    io::stdin().read_to_end(&mut request).map_err(|error| unreadable(&error))?;
+    let action = v1::SourceAction::decode(request.as_slice()).map_err(|error| unreadable(&error))?;
+    let project: ProjectName = action.project.parse().map_err(|error| unreadable(&error))?;
+    let remote = action.remote.unwrap_or_default();
+    let url: GitUrl = remote.url.parse().map_err(|why: String| unreadable(&why))?;
+    let scratch = Scratch::prepare(disk, memory, &project, url.scheme)?;
+    match action.step {
+        Some(Step::PrepareSsh(_)) => *result = ssh::prepare(&scratch, &url, &remote)?,
+        Some(Step::Poll(_)) => result.commit = Git::new(&scratch, &url, &remote)?.newest_commit()?,
+        Some(Step::Deploy(step)) => {
+            let mut submodules = Vec::new();
+            if step.release.is_none() {
+                Terminal::on_stderr().say(&format!("fetching commit {:.7} of {url} on {}", step.commit, step.node));
+                let git = Git::new(&scratch, &url, &remote)?;
+                result.subject = git.fetch(&step.commit)?;
+                submodules = git.check_out(&step.commit)?;
+                let empty = submodules.first().map(|_| "submodules are not fetched, so their directories are empty");
+                let pointers =
+                    git.uses_lfs(&step.commit).then_some("Git LFS is not fetched, so its files hold only pointers");
+                Terminal::on_stderr().notes(empty.into_iter().chain(pointers));
+            }
+            let checkout = Checkout { dir: scratch.enter_jail()?, submodules };
+            deploy::run(&project, &checkout, &step, &remote.branch, &result.subject)?;
+        }
+        Some(Step::ReadLog(_)) | None => return Err(unreadable(&"it has no step for ctl")),
+    }
+    Ok(())
+}
+
+/// What `ctl why`, alerts and the list of attempts show. The rest is in the attempt's log.
+fn in_one_line(failure: &Failure) -> String {
+    let headline = failure.places.first().map_or(failure.message.as_str(), String::as_str);
+    let hints = failure.hints.iter().take(3).map(String::as_str);
+    Vec::from_iter([headline].into_iter().chain(hints)).join("; ")
+}
