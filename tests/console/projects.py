@@ -24,6 +24,9 @@ PAGES = {
     "/projects/shop/services/web/logs": "web",
     "/projects/shop/services/web/terminal": "web",
     "/projects/shop/services/report": "report",
+    "/sources": "Sources",
+    # This cluster has no forge. The folder `sources` tests the page of a source that exists.
+    "/sources/shop": "Source not found",
     "/hosts": "Hosts",
     "/hosts/pi": "pi",
     "/routes": "Routes",

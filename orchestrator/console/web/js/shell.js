@@ -18,6 +18,7 @@ const PROJECTS_MAX = 8;
 const SECTIONS = /** @type {const} */ ([
   ["/", "Overview", "overview"],
   ["/projects", "Projects", "project"],
+  ["/sources", "Sources", "source"],
   ["/hosts", "Hosts", "host"],
   ["/routes", "Routes", "route"],
   ["/jobs", "Jobs", "job"],

@@ -16,6 +16,12 @@ const RESEND_AFTER_MS = 1000;
 const client = String(crypto.getRandomValues(new BigUint64Array(1))[0]);
 let sequence = 0;
 
+/**
+ * ctl would take a name that begins with `-` for an option.
+ * @param {string} name
+ */
+export const isOperand = (name) => /^[^-]/.test(name);
+
 /** @param {string} line */
 export const sameInTerminal = (line) =>
   line && h("div", h("small", "The same from a terminal, in this cluster's context"), command(line));

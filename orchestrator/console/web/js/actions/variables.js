@@ -3,13 +3,12 @@
 import { h } from "../core/dom.js";
 import { ctl } from "../core/format.js";
 import { call } from "../data/api.js";
+import { UNASSISTED } from "../ui/controls.js";
 import { notice } from "../ui/layout.js";
 import { prose } from "../ui/text.js";
-import { confirmChange } from "./confirm.js";
+import { confirmChange, isOperand } from "./confirm.js";
 
-const EFFECT = "The change takes effect at the next `ctl apply`.";
-/** Browsers must not remember the text, or send it to a spelling service. */
-const UNASSISTED = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+const EFFECT = "The change takes effect at the next `ctl apply`, or the next deploy from Git.";
 
 /** @param {{name: string, value: string}} entry @param {boolean} isNew */
 function fields(entry, isNew) {
@@ -44,12 +43,6 @@ function envFileField(stored, target) {
   };
   return files.length > 0 && h("label.field.full", "Also for services with this env_file", h("select", props, options));
 }
-
-/**
- * ctl would take a name that begins with `-` for an option.
- * @param {string} name
- */
-const isOperand = (name) => /^[^-]/.test(name);
 
 /** @param {Api.ChangeResponse} answer @param {string} done */
 const outcome = ({ changed }, done) => (changed ? `${done} ${EFFECT}` : "Nothing had to change.");

@@ -29,6 +29,9 @@ export function withFilters(address, values) {
 /** @param {string} project */
 export const projectAddress = (project) => `#/projects/${encodeURIComponent(project)}`;
 
+/** @param {string} project */
+export const sourceAddress = (project) => `#/sources/${encodeURIComponent(project)}`;
+
 /** @param {Api.ServiceKey} key */
 export const serviceAddress = (key) => `${projectAddress(key.project)}/services/${encodeURIComponent(key.service)}`;
 

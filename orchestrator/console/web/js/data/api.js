@@ -18,10 +18,11 @@ const UNAUTHENTICATED = 16;
 const INCONCLUSIVE = [1, 2, 4, 13, UNAVAILABLE, 15];
 
 export class ApiError extends Error {
-  /** @param {string} message @param {number} code */
-  constructor(message, code = UNAVAILABLE) {
+  /** @param {string} message @param {number} code @param {Api.FieldProblem[]} problems */
+  constructor(message, code = UNAVAILABLE, problems = []) {
     super(message);
     this.code = code;
+    this.problems = problems;
   }
 }
 
@@ -37,9 +38,9 @@ function noAnswer() {
 }
 
 /** @param {Partial<Api.Refused>} refused @param {string} bearer */
-function errorOf({ message = "", code }, bearer) {
+function errorOf({ message = "", code, refusal }, bearer) {
   if (code === UNAUTHENTICATED && bearer) forgetToken(bearer);
-  return new ApiError(message, code);
+  return new ApiError(message, code, refusal?.problems);
 }
 
 /**

@@ -1,6 +1,6 @@
 // Lists what is wrong: the server's alerts, and whatever else it reports as unsettled. All causes are the server's.
 
-import { hostAddress, projectAddress, serviceAddress, withFilters } from "../core/address.js";
+import { hostAddress, projectAddress, serviceAddress, sourceAddress, withFilters } from "../core/address.js";
 import { ctl, fullName } from "../core/format.js";
 import { query } from "./query.js";
 import { findNode, isSettled, servicesOf, uniqueName, worstFirst } from "./states.js";
@@ -92,6 +92,7 @@ function ofAlert(snapshot, alert, subject) {
   const service = alert.kind === "rolled-back" ? rolledBack(snapshot, alert) : isOfData ? undefined : subject;
   let address = "#/hosts";
   if (service) address = serviceAddress(service.key);
+  else if (alert.kind.startsWith("source-")) address = sourceAddress(alert.subject);
   else if (isOfData) address = withFilters("#/volumes", { q: alert.project });
   else if (!alert.project && findNode(snapshot, alert.subject)) address = hostAddress(alert.subject);
   else if (alert.kind.startsWith("certificate-")) address = "#/routes";

@@ -4,9 +4,11 @@
 const STATES = {
   bad: `critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out
     crash-loop out-of-memory port-closed`,
-  warn: "warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown",
-  busy: "starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun",
-  good: "running ready done complete succeeded in-use given",
+  warn: `warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown overridden
+    interrupted`,
+  busy: `starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun
+    building rolling-out`,
+  good: "running ready done complete succeeded in-use given up-to-date deployed",
   idle: "sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
 };
 const ORDER = /** @type {Tone[]} */ (Object.keys(STATES));

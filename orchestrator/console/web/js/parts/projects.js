@@ -3,6 +3,7 @@
 import { projectAddress, serviceAddress } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { count, figure } from "../core/format.js";
+import { may } from "../data/session.js";
 import { servicesOf, toneOf, worstFirst } from "../data/states.js";
 import { icon } from "../ui/icons.js";
 import { empty } from "../ui/layout.js";
@@ -15,6 +16,7 @@ export const noProjects = () =>
     "No projects yet",
     "Run this in a directory with a Compose file. The project appears here at once.",
     "ctl apply",
+    may("Sources/PutSource") && h("a.button.primary", { href: "#/sources?add=1" }, "Or deploy a Git repository"),
   );
 
 /** @param {Api.Service[]} services */

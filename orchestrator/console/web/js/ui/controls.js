@@ -4,6 +4,9 @@ import { filter, setFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { icon } from "./icons.js";
 
+/** Browsers must not remember the text, or send it to a spelling service. */
+export const UNASSISTED = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
+
 /** @param {string} text @param {() => unknown} onclick @param {import("./icons.js").IconName} [picture] */
 export const button = (text, onclick, picture) =>
   h("button.button", { type: "button", onclick }, picture && icon(picture), text);

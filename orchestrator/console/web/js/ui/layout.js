@@ -64,9 +64,9 @@ export const notice = (text, tone = "warn", role = undefined) =>
 export const gaps = (problems = []) =>
   problems.length > 0 && h("div.notice.warn", icon("warn"), h("div", lines(problems.map(prose), 3)));
 
-/** @param {string} title @param {string} [advice] @param {string} [commandLine] */
-export const empty = (title, advice, commandLine) =>
-  h("div.empty", h("strong", title), advice && h("p.muted", prose(advice)), commandLine && command(commandLine));
+/** @param {string} title @param {string} [advice] @param {string} [commandLine] @param {Child} [way] */
+export const empty = (title, advice, commandLine, way) =>
+  h("div.empty", h("strong", title), advice && h("p.muted", prose(advice)), commandLine && command(commandLine), way);
 
 export const loading = () => h("p.loading", "Loading…");
 

@@ -77,14 +77,15 @@ export function hostLink(snapshot, host) {
 }
 
 /**
- * A command line, with a button that copies it.
+ * A command line or another value, with a button that copies it.
  * @param {string} text
  */
-export function command(text) {
+export function command(text, what = "command") {
   const isCopied = copied.text === text && Date.now() - copied.at < COPIED_FOR_MS;
-  const label = isCopied ? "Copied" : "Copy command";
+  const label = isCopied ? "Copied" : `Copy ${what}`;
   return h(
     "div.command",
+    { class: what !== "command" && "value" },
     h("code", text),
     h(
       "button.button.quiet",

@@ -1,5 +1,7 @@
 // A project's summary: its problems, the updates under way, its map and its latest releases.
 
+import { sourceAddress } from "../core/address.js";
+import { h } from "../core/dom.js";
 import { gateway, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { servicesOf, worstFirst } from "../data/states.js";
@@ -9,7 +11,7 @@ import { problemList } from "../parts/problems.js";
 import { recentReleases } from "../parts/releases.js";
 import { hasUpdate, rolloutCard } from "../parts/rollout.js";
 import { loaded, section } from "../ui/layout.js";
-import { aside } from "../ui/text.js";
+import { aside, link, state } from "../ui/text.js";
 
 const UPDATES_MAX = 6;
 const RELEASES_MAX = 3;
@@ -18,6 +20,7 @@ const RELEASES_MAX = 3;
 export function open(page) {
   const { project, signal } = page;
   const releases = query("Console/GetReleases", { project, limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
+  const sources = query("Sources/GetSources", { project }, signal, { everyMs: 30_000 });
   return (snapshot) =>
     projectFrame(snapshot, page, () => {
       const updates = worstFirst(servicesOf(snapshot, project).filter(hasUpdate));
@@ -27,11 +30,22 @@ export function open(page) {
           problem.project === project || problem.alert?.affected.some((line) => line.startsWith(`${project}/`)),
       );
       return [
-        problemList(problems.filter(({ state }) => state !== "updating")),
+        problemList(problems.filter((problem) => problem.state !== "updating")),
         updates.length > 0 &&
           section("Updates", [updates.slice(0, UPDATES_MAX).map(rolloutCard), more > 0 && aside(`and ${more} more`)]),
+        sources.value?.sources.map(sourceSection),
         section("Map", [loaded(gateway, () => undefined), projectMap(snapshot, project, gateway.value?.routes ?? [])]),
         section("Recent releases", loaded(releases, recentReleases)),
       ];
     });
+}
+
+/** @param {Api.SourceSummary} source */
+function sourceSection({ project, options, cause, state: word }) {
+  const what = h(
+    "div.grow",
+    link(sourceAddress(project), `Branch ${options?.branch} of ${options?.url}`),
+    aside(cause),
+  );
+  return section("Source", h("ul.card.rows", h("li", what, state(word))));
 }

@@ -4,9 +4,10 @@ import { removeSecret, removeVariable, setSecret, setVariable } from "../actions
 import { h } from "../core/dom.js";
 import { shorten } from "../core/format.js";
 import { query } from "../data/query.js";
+import { may } from "../data/session.js";
 import { projectFrame } from "../parts/frame.js";
 import { button } from "../ui/controls.js";
-import { empty, loaded, section } from "../ui/layout.js";
+import { empty, heading, loaded, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
 import { age, aside } from "../ui/text.js";
 
@@ -16,13 +17,17 @@ const VALUE_LENGTH_MAX = 200;
 export function open(page) {
   const { project, signal } = page;
   const answer = query("Projects/GetSettings", { project }, signal);
-  return (snapshot) =>
-    projectFrame(snapshot, page, () =>
-      loaded(answer, ({ settings }) => {
-        const own = settings.find((one) => one.project === project);
-        return [variables(project, own?.variables ?? {}), secrets(project, own?.secrets ?? {})];
-      }),
-    );
+  const content = () =>
+    loaded(answer, ({ settings }) => {
+      const own = settings.find((one) => one.project === project);
+      return [variables(project, own?.variables ?? {}), secrets(project, own?.secrets ?? {})];
+    });
+  return (snapshot) => {
+    const isToCome = may("Projects/GetSettings", project) && !snapshot.projects.some(({ name }) => name === project);
+    if (!isToCome) return projectFrame(snapshot, page, content);
+    const summary = "This project is not deployed yet. Its first release can use what you store here.";
+    return [heading(project, { trail: [["#/sources", "Sources"]], summary }), content()];
+  };
 }
 
 /** @param {string} project @param {Record<string, Api.StoredVariable>} stored */
