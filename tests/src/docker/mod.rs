@@ -14,6 +14,7 @@ pub mod dev;
 pub mod engine;
 pub mod engine_kind;
 pub mod figures;
+pub mod gitea;
 pub mod host;
 pub mod laptop;
 pub mod load;

@@ -47,6 +47,10 @@ impl Netns {
         namespace
     }
 
+    pub fn try_clone(&self) -> Netns {
+        Netns(self.0.try_clone().expect("a file descriptor is free"))
+    }
+
     /// As `ip link set ... netns` takes it.
     pub fn path(&self) -> String {
         format!("/proc/{}/fd/{}", std::process::id(), self.0.as_raw_fd())

@@ -38,6 +38,7 @@ mod scaling;
 mod servers_gone;
 mod shipping;
 mod shop;
+mod sources;
 mod stack;
 mod torture;
 mod traces;

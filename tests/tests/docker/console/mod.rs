@@ -21,7 +21,7 @@ const SIMULATED_NODES: u64 = 24;
 #[test]
 fn a_browser_shows_and_steers_three_hosts() {
     if std::env::var_os("WHERRY_CONSOLE_FIGURES").is_none() {
-        return on_three_hosts("--ignore=figures");
+        return on_three_hosts("--ignore=figures --ignore=sources");
     }
     on_three_hosts("figures/test_real_hosts.py");
     on_simulated_hosts("figures/test_many_tasks.py");
@@ -67,13 +67,14 @@ fn on_simulated_hosts(selection: &str) {
     });
 }
 
-fn pytest(selection: &str, variables: &[(&str, String)]) {
+pub fn pytest(selection: &str, variables: &[(&str, String)]) {
     let target = tests::programs::profile_directory().parent().expect("the target directory").to_owned();
     let packages = target.join("console-python");
     assert!(packages.exists(), "the Python packages are missing: `make test` installs them");
     let scratch = tempfile::tempdir().expect("a temporary directory");
     let mut python = Command::new("python3");
-    python.args(["-m", "pytest", selection]).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/console"));
+    python.args(["-m", "pytest"]).args(selection.split(' '));
+    python.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/console"));
     python.env("PYTHONPATH", packages).env("PYTHONPYCACHEPREFIX", target.join("python-cache"));
     python.env("WHERRY_PROGRAM", tests::programs::path("wherry")).env("TMPDIR", scratch.path());
     python.envs(variables.iter().cloned());
