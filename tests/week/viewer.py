@@ -9,8 +9,8 @@ from office import ADA, BOB, HOSTS, ROOT
 SERVICES = ["web", "migrate", "db"]
 # They need a published console, and answer nothing about a project.
 SESSION_CALLS = {"Enrolment/Renew", "Console/BeginSignIn", "Console/SignIn", "Console/SignOut"}
-# They are for deployers, so the refusal is searched.
-REFUSED_CALLS = ["Projects/GetSettings", "Projects/GetDeployment"]
+# They are for deployers, or need a webhook's signature, so the refusal is searched.
+REFUSED_CALLS = ["Projects/GetSettings", "Projects/GetDeployment", "Sources/NotifySource"]
 
 
 def allowed_calls() -> set[str]:
