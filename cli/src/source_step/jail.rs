@@ -106,6 +106,8 @@ impl Scratch {
             std::fs::remove_dir_all(&self.home).and_then(|()| std::fs::remove_dir_all(self.repository()))?;
             set_mode(&self.work_tree(), 0o755)?;
             give_to_root(self.work_tree())?;
+            // In a statically linked program, the first call opens /dev/urandom and keeps it. The jail has no /dev.
+            getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
             std::os::unix::fs::chroot(self.root()).and_then(|()| std::env::set_current_dir("/"))?;
             let (user, group) = (Uid::from_raw(UNUSED_ID), Gid::from_raw(UNUSED_ID));
             rustix::thread::set_thread_groups(&[])?;
