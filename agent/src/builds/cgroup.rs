@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use crate::history::kernel;
+
 const ROOT: &str = "/sys/fs/cgroup";
 /// A dash in its name would put it below another slice.
 const SLICE: &str = "wherrybuilds.slice";
@@ -118,10 +120,7 @@ pub(super) fn spare_memory() -> u64 {
 }
 
 fn spare(meminfo: &str) -> u64 {
-    let bytes = |key: &str| {
-        let value = meminfo.lines().find_map(|line| line.strip_prefix(key)?.split_whitespace().next());
-        value.and_then(|kib| kib.parse::<u64>().ok()).unwrap_or(0) << 10
-    };
+    let bytes = |key: &str| kernel::sum(meminfo, key) << 10;
     (bytes("MemTotal:") / 2).min(bytes("MemAvailable:").saturating_sub(RESERVE_BYTES)).max(RESERVE_BYTES)
 }
 

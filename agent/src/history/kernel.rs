@@ -94,7 +94,7 @@ fn traffic(devices: &str, counts: impl Fn(&str) -> bool) -> (u64, u64) {
 }
 
 /// Adds up the numbers that follow the word `key`.
-fn sum(text: &str, key: &str) -> u64 {
+pub fn sum(text: &str, key: &str) -> u64 {
     let words = || text.split([' ', '\n', '=']).filter(|word| !word.is_empty());
     words().zip(words().skip(1)).filter(|(word, _)| *word == key).filter_map(|(_, n)| n.parse::<u64>().ok()).sum()
 }
