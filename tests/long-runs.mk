@@ -85,7 +85,10 @@ update-load: ## 20 updates of 4 replicas under load, 200 000 requests, none of w
 	@tests/scripts/update-load
 
 # === Whole machines ===
-.PHONY: machines upgrade-check clean-check leftovers-before leftovers-after
+.PHONY: dist-check machines upgrade-check clean-check leftovers-before leftovers-after
+
+dist-check: ## the tutorial and Git sources, with the static program of `make dist`; needs root
+	@tests/scripts/dist-check
 
 machines: ## two virtual servers with systemd: set-up over SSH, copies, reboots, power cuts, an upgrade from 0.2.0; needs root
 	@tests/machines/run $(STEPS)

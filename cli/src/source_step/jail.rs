@@ -3,6 +3,9 @@
 //! # Guarantees
 //! In the jail, every path and link leads into the checkout or to an empty `/tmp`. The node's files, `/proc` and Docker's
 //! socket do not exist there, and the process has neither root nor any capability to get out.
+//!
+//! # Assumptions
+//! Nothing opens `/dev/urandom`. In a static program the crate `getrandom` would, unless `packaging/dist` has built it.
 
 use std::fs::Permissions;
 use std::io;
@@ -106,8 +109,6 @@ impl Scratch {
             std::fs::remove_dir_all(&self.home).and_then(|()| std::fs::remove_dir_all(self.repository()))?;
             set_mode(&self.work_tree(), 0o755)?;
             give_to_root(self.work_tree())?;
-            // In a statically linked program, the first call opens /dev/urandom and keeps it. The jail has no /dev.
-            getrandom::u64().map_err(|error| io::Error::other(error.to_string()))?;
             std::os::unix::fs::chroot(self.root()).and_then(|()| std::env::set_current_dir("/"))?;
             let (user, group) = (Uid::from_raw(UNUSED_ID), Gid::from_raw(UNUSED_ID));
             rustix::thread::set_thread_groups(&[])?;
