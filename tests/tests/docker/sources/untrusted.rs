@@ -106,6 +106,41 @@ fn a_repository_reaches_nothing_of_the_node() {
     host.refuses("ctl source sync shop", "more than 200000 files and directories");
 }
 
+fn another_projects_image_is_no_base(kind: EngineKind) {
+    let (cluster, gitea) = one_host(kind, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let built = |dockerfile: &str| {
+        compose(&format!("build: {{network: none, dockerfile_inline: \"{dockerfile}\"}}"))
+            + "    deploy: {update_config: {monitor: 100ms}}\n"
+    };
+    let wiki = gitea.create("wiki");
+    wiki.push(&[("compose.yaml", &built(&format!("FROM {IMAGE}\\nCOPY private /"))), ("private", SECRET)]);
+    shop.push(&[("compose.yaml", &built(&format!("FROM {IMAGE}")))]);
+    for repository in [&wiki, &shop] {
+        add(host, &gitea, repository, "");
+        host.ok(&format!("ctl source logs {} --follow", repository.name));
+    }
+    let listed = host.engine.docker(&["images", "--no-trunc", "--format", "{{.Tag}} {{.ID}}", "wherry.invalid/wiki"]);
+    let (config, id) = listed.split_once(" sha256:").expect("the node has the wiki's image");
+    // The two differ in the containerd store.
+    for digest in std::collections::BTreeSet::from([config, id]) {
+        for image in [format!("sha256:{digest}"), digest[..12].to_owned(), format!("{IMAGE}@sha256:{digest}")] {
+            let file = built(&format!("FROM {IMAGE}\\nCOPY --from={image} /private /\\nRUN cat /private"));
+            assert_has(&sync(host, &shop, &file, 1), &["failed to resolve source metadata"]);
+        }
+    }
+}
+
+#[test]
+fn another_projects_image_is_no_base_with_the_classic_store() {
+    another_projects_image_is_no_base(EngineKind::Classic);
+}
+
+#[test]
+fn another_projects_image_is_no_base_with_the_containerd_store() {
+    another_projects_image_is_no_base(EngineKind::Containerd);
+}
+
 #[test]
 fn settings_are_checked_before_git_sees_them() {
     let (cluster, gitea) = one_host(EngineKind::Installed, &[]);
