@@ -12,6 +12,7 @@ use proto::variable::VALUE_MAX_BYTES;
 use proto::{command, v1};
 
 use crate::args::{EnvCommand, EnvProject, EnvSetArgs, ManifestArgs};
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
@@ -49,6 +50,8 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
     details.iter().for_each(|line| session.terminal.say(line));
     if is_changed {
         session.terminal.notes(consequences(&before, &request));
+        let when = next_deploy(&client, &before.project).await;
+        session.terminal.notes([format!("the change takes effect {when}")]);
     }
     Ok(Exit::Done)
 }
@@ -126,6 +129,13 @@ fn consequences(before: &Stored, request: &v1::ChangeVariablesRequest) -> Vec<St
                     database (in PostgreSQL, with `ALTER ROLE`) just before you apply";
         notes.push(note.to_owned());
     }
-    notes.push("the change takes effect at the next `ctl apply`".to_owned());
     notes
+}
+
+/// An apply by hand would override a Git source. A cluster that is too old to answer has no sources.
+async fn next_deploy(client: &Client, project: &ProjectName) -> String {
+    match client.sources(project.as_str()).await.is_ok_and(|answer| !answer.sources.is_empty()) {
+        true => format!("with the next commit, or `{}`", command!("ctl source sync {}", project)),
+        false => "at the next `ctl apply`".to_owned(),
+    }
 }

@@ -23,7 +23,7 @@ fn a_source_takes_a_running_project_over_and_leaves_nothing_behind() {
 
     add(host, &gitea, &shop, "");
     host.refuses("ctl source sync shop", "ctl env import FILE -p shop");
-    host.ok(&format!("{in_clone}; ctl env import .env -p shop"));
+    assert_has(&host.ok(&format!("{in_clone}; ctl env import .env -p shop 2>&1")), &["`ctl source sync shop`"]);
     host.refuses("ctl source sync shop", "add --directory ./html=host to the source");
     assert_eq!(host.running_containers(), containers);
     add(host, &gitea, &shop, "--replace --directory ./html=host");
