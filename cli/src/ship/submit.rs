@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, RELEASE_SOURCES};
+use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, OVERLAP, RELEASE_SOURCES};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::release_source::ReleaseSource;
@@ -227,7 +227,8 @@ async fn check_fields_are_known(
         service.update.rollback_on_errors || service.routes.iter().any(|route| route.error_percent.is_some())
     });
     let lacks_host = spec.services.values().flat_map(|service| &service.routes).any(proto::zone::is_automatic);
-    let what = match spec.version() {
+    // An older server may ignore that updates overlap: they only take longer.
+    let what = match spec.clone().for_version(OVERLAP - 1).version() {
         _ if lacks_host && cluster.state_version < DNS_ZONE => "routes without a `host`",
         Some(needed) if has_error_keys && cluster.state_version < needed => "`error_threshold` and `on_errors`",
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",

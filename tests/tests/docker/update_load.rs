@@ -1,7 +1,7 @@
 //! Promise: a service of four replicas is updated under load, again and again, and no request fails: through a published
 //! port and through its name, with a connection for each request and with kept ones.
 //!
-//! An answer that takes long is given, too, by the container that began it.
+//! The same holds for ten replicas whose updates overlap. An answer that takes long is given, too, by the container that began it.
 //!
 //! Short by default; `make update-load` sets `WHERRY_UPDATES` and `WHERRY_REQUESTS` for the long form.
 
@@ -75,6 +75,49 @@ fn no_request_fails_while_four_replicas_are_updated() {
     for release in 0..=updates {
         assert!(tally.releases.contains_key(&format!("release-{release}")), "{:?}", tally.releases);
     }
+    dev.down();
+}
+
+/// In release 2, the last replica exits three seconds after its start.
+fn without_update_config(project: &str, port: u16, release: usize) -> String {
+    let script = "[ $GREETING.$SLOT != release-2.10 ] || { sleep 3; kill $$; } & exec /shop hello";
+    let more = format!(
+        "    environment: {{GREETING: release-{release}, SLOT: '{{{{.Task.Slot}}}}'}}\n    ports: ['{port}:8080']\n    \
+         healthcheck: {{test: [CMD, /shop, check], interval: 2s, timeout: 5s, retries: 5, start_interval: 200ms}}\n    \
+         deploy: {{replicas: 10, rollback_config: {{parallelism: 0, monitor: 1s}}}}\n"
+    );
+    self::project(project, &[service("web", script, &more)])
+}
+
+#[test]
+fn replicas_are_monitored_at_the_same_time_and_a_late_crash_rolls_all_back() {
+    let mut dev = Dev::start("overlap");
+    let (port, project) = (free_port(), format!("overlap-{}", dev.unique));
+    let apply = |release: usize, exit: i32| {
+        let path = dev.write("overlap.yaml", &without_update_config(&project, port, release));
+        dev.ctl(&["apply", "--timeout", "120s", "-f", &path]).expect(exit)
+    };
+    apply(0, 0);
+    let (clients, begun) = (Clients::on(&[Way::Port(port)]), Instant::now());
+    apply(1, 0);
+    figures::note(&format!("an update of 10 replicas under load: {:.1?}", begun.elapsed()));
+    let has_drained =
+        || dev.json(&["get", "tasks", "-o", "json"])["items"].as_array().is_some_and(|all| all.len() == 10);
+    until_true("the old tasks are gone", has_drained);
+    clients.stop().assert_spotless();
+    let tasks = dev.get("tasks");
+    let created = |slot: usize| {
+        let at = tasks[&format!("{project}/web.{slot}")]["created_at"].as_str().expect("a time");
+        at.parse::<jiff::Timestamp>().expect("RFC 3339").as_millisecond()
+    };
+    assert!(created(2) >= created(1) + 4_900, "the first replica is monitored alone");
+    assert!((2..10).any(|slot| created(slot + 1) < created(slot) + 4_900), "no other has waited for that");
+
+    assert!(apply(2, 5).err.contains("web.10"));
+    let answers = |task: &String| dev.ctl(&["exec", task, "--", "printenv", "GREETING"]).out.trim() == "release-1";
+    until_true("all run the earlier release", || {
+        (1..=10).map(|slot| format!("{project}/web.{slot}")).all(|t| answers(&t))
+    });
     dev.down();
 }
 

@@ -14,6 +14,8 @@ pub struct Updates {
     pub update: UpdateSpec,
     pub rollback: UpdateSpec,
     pub canary: Option<CanarySpec>,
+    /// Whether anything is set under `update_config`.
+    pub is_configured: bool,
     /// Where `order: start-first` is written.
     pub start_first_at: Option<Mark>,
 }
@@ -24,7 +26,7 @@ pub fn updates(cx: &mut Context<'_>, deploy: &mut Fields<'_>) -> Updates {
     if let Some(field) = deploy.take("update_config")
         && let Some(config) = config(cx, &field, true)
     {
-        updates.update = config.spec;
+        (updates.update, updates.is_configured) = (config.spec, config.has_keys);
         updates.start_first_at = config.order_at.filter(|_| updates.update.order == Some(UpdateOrder::StartFirst));
     }
     if let Some(field) = deploy.take("rollback_config")
@@ -38,31 +40,35 @@ pub fn updates(cx: &mut Context<'_>, deploy: &mut Fields<'_>) -> Updates {
 struct UpdateKeys {
     spec: UpdateSpec,
     order_at: Option<Mark>,
+    has_keys: bool,
 }
 
 /// `may_roll_back`: whether `failure_action: rollback` is valid, which it is not in `rollback_config`.
 fn config(cx: &mut Context<'_>, field: &Field<'_>, may_roll_back: bool) -> Option<UpdateKeys> {
     let mut keys = cx.map(field)?;
     let mut spec = UpdateSpec::default();
-    if let Some(slots) = keys.take("parallelism").and_then(|f| cx.whole(&f, 0, REPLICAS_MAX.into())) {
+    let fields =
+        ["parallelism", "delay", "monitor", "max_failure_ratio", "failure_action", "order"].map(|key| keys.take(key));
+    let has_keys = fields.iter().any(Option::is_some);
+    let [parallelism, delay, monitor, ratio, action, order] = fields;
+    if let Some(slots) = parallelism.and_then(|f| cx.whole(&f, 0, REPLICAS_MAX.into())) {
         spec.parallelism = u32::try_from(slots).unwrap_or(REPLICAS_MAX);
     }
-    if let Some(ms) = keys.take("delay").and_then(|f| cx.duration_ms(&f)) {
+    if let Some(ms) = delay.and_then(|f| cx.duration_ms(&f)) {
         spec.delay_ms = ms;
     }
-    if let Some(ms) = keys.take("monitor").and_then(|f| cx.duration_ms(&f)) {
+    if let Some(ms) = monitor.and_then(|f| cx.duration_ms(&f)) {
         spec.monitor_ms = ms;
     }
-    if let Some(ratio) = keys.take("max_failure_ratio") {
+    if let Some(ratio) = ratio {
         spec.max_failures_per_mille = per_mille(cx, &ratio).unwrap_or_default();
     }
-    if let Some(action) = keys.take("failure_action") {
+    if let Some(action) = action {
         spec.on_failure = failure_action(cx, &action, may_roll_back).unwrap_or_default();
     }
-    let order = keys.take("order");
     spec.order = order.as_ref().and_then(|f| self::order(cx, f));
     keys.finish(cx, &[]);
-    Some(UpdateKeys { spec, order_at: order.map(|f| f.at) })
+    Some(UpdateKeys { spec, order_at: order.map(|f| f.at), has_keys })
 }
 
 fn per_mille(cx: &mut Context<'_>, field: &Field<'_>) -> Option<u32> {

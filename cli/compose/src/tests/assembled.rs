@@ -51,7 +51,7 @@ fn said(case: &str) -> String {
         Err(problems) => return shown(&problems),
     };
     let mut text = super::notices(&loaded);
-    let defaults = fields(&ServiceSpec::default());
+    let defaults = fields(&ServiceSpec { overlap_updates: true, ..ServiceSpec::default() });
     for (name, service) in &loaded.spec.services {
         let fields = fields(service);
         let told =

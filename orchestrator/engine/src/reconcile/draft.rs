@@ -30,6 +30,8 @@ pub(super) struct Draft<'a> {
     pub(super) rolling_back: BTreeSet<ProjectName>,
     /// Services of which this plan stops a task for its lease, volume or priority. The next plan handles the others.
     pub(super) evicting: BTreeSet<ServiceKey>,
+    /// Slots whose update may begin before their turn.
+    pub(super) overlapping: Vec<(ServiceKey, Slot)>,
     pub(super) chosen: Chosen,
     searched: BTreeMap<ProjectName, Effort>,
     preempted: BTreeSet<TaskId>,
@@ -49,6 +51,7 @@ impl<'a> Draft<'a> {
             now,
             placer: Placer::new(state, now),
             evicting: BTreeSet::new(),
+            overlapping: Vec::new(),
             chosen: Chosen::new(),
             preempted: BTreeSet::new(),
             searched: BTreeMap::new(),

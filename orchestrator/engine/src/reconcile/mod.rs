@@ -19,7 +19,8 @@
 //! - The passes share one `Placer`. `liveness` takes the nodes that it marks down out of it before any task is placed.
 //!   Each placement reserves capacity, so `rollout` gets scarce capacity before `replicas`. Both run once for each
 //!   priority of projects, the highest first, and may add services of a lower one to `evicting`.
-//!   `make_way` follows them, and looks at the slots for which they found no node.
+//!   `make_way` follows them, and looks at the slots for which they found no node. `overlap` gets what is left, for the
+//!   slots that `rollout` has put into `overlapping`.
 //! - A plan has a size limit, and the changes beyond it wait for the next plan. Lost nodes and expired leases come
 //!   first, and garbage collection comes last.
 //!
@@ -36,6 +37,7 @@ mod make_way;
 mod misplaced;
 mod moves;
 mod orphans;
+mod overlap;
 mod reap;
 mod removal;
 mod replicas;
@@ -54,6 +56,7 @@ use draft::Draft;
 
 pub use crate::dependency::is_condition_met;
 pub use draft::PLAN_MAX_CHANGES;
+pub use overlap::OVERLAPPING_SLOTS_MAX;
 pub use reap::BLOB_KEPT_MS;
 pub use slots::{SlotProgress, progress};
 pub use worklist::Worklist;
@@ -79,6 +82,7 @@ pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
         replicas::pass(&mut draft, &services);
         make_way::pass(&mut draft, &services);
     }
+    overlap::pass(&mut draft);
     lifecycle::pass(&mut draft, now);
     moves::refill(&mut draft);
     removal::pass(&mut draft);

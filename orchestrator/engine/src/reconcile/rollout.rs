@@ -4,7 +4,8 @@
 //! A slot's update begins when fewer than `parallelism` are updating and `delay` has passed since the last one
 //! finished. The new task runs next to the old one until it has been ready for `monitor` without a restart; the slot is
 //! then done, and the old task drains and stops. If the two would share a host port, volume or host data, or the
-//! manifest says stop-first, the new task is prepared, the old one stops, and then the new one starts.
+//! manifest says stop-first, the new task is prepared, the old one stops, and then the new one starts. `overlap`
+//! lets a slot begin earlier.
 //!
 //! # Guarantees
 //! Except with stop-first, a serving task is not stopped before its replacement is done. A rollback does not restart
@@ -21,9 +22,9 @@ use std::collections::BTreeSet;
 
 use super::dependencies::may_start;
 use super::draft::Draft;
-use super::moves;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node, overdue_at, serves, slots};
 use super::worklist::Worklist;
+use super::{moves, overlap};
 use crate::failover;
 use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
@@ -158,8 +159,13 @@ fn failure_action(service: &Service, rollout: &Rollout) -> Option<Change> {
 
 fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) {
     let before = draft.plan.changes.len();
-    let mut budget = RolloutBudget::of(draft.state, service, set, slots, now);
+    let changing = changing_slots(draft.state, service, set, slots, now);
+    let mut budget = RolloutBudget::of(service, slots, changing.len(), now);
     let open = may_start(draft, service);
+    if open && budget.free == 0 && service.policy().delay_ms == 0 {
+        let next = overlap::next_slot(draft.state, service, (set, slots), &changing, now);
+        draft.overlapping.extend(next.map(|slot| (service.key.clone(), slot)));
+    }
     if !budget.is_paused {
         stop_on_lost_nodes(draft, service, set, slots);
     }
@@ -203,28 +209,43 @@ struct RolloutBudget {
 }
 
 impl RolloutBudget {
-    fn of(state: &State, service: &Service, set: &SlotSet, slots: &Slots<'_>, now: Time) -> RolloutBudget {
+    fn of(service: &Service, slots: &Slots<'_>, changing: usize, now: Time) -> RolloutBudget {
         let policy = service.policy();
-        let rollout = service.rollout.as_ref();
-        let failed = |slot: &Slot| rollout.is_some_and(|r| r.failed.contains_key(slot));
-        let in_change = |(slot, tasks): &(&Slot, &SlotTasks<'_>)| {
-            // A global service's task on a lost node is stopped without a successor, and stays until the node returns.
-            let is_handing_over = tasks.outdated.is_empty() && !tasks.stopping.is_empty() && set.contains(**slot);
-            let is_begun = !tasks.current.is_empty() || tasks.began_elsewhere(service) || is_handing_over;
-            // Docker may be back in a moment, and the slot's old task may be gone already.
-            let is_interrupted = tasks.lost.iter().any(|task| {
-                state.is_stranded(task)
-                    && rollout.is_some_and(|r| task.created >= r.began)
-                    && done_at(service, task, tasks.must_complete).is_none_or(|at| at > now)
-            });
-            (is_begun || is_interrupted) && tasks.done(service, now).is_none() && !failed(slot)
-        };
-        let changing = slots.iter().filter(|(slot, _)| set.contains_even_if_down(**slot)).filter(in_change).count();
         let parallelism = if policy.parallelism == 0 { usize::MAX } else { policy.parallelism as usize };
-        let is_paused = rollout.is_some_and(|r| matches!(r.state, RolloutState::Paused { .. }));
+        let is_paused = is_paused(service);
         let waits = is_paused || delayed_until(service, slots, now).is_some_and(|at| at > now);
         RolloutBudget { free: if waits { 0 } else { parallelism.saturating_sub(changing) }, is_paused }
     }
+}
+
+/// The slots whose update has begun, and is neither done nor failed.
+fn changing_slots<'s, 'a>(
+    state: &State,
+    service: &Service,
+    set: &SlotSet,
+    slots: &'s Slots<'a>,
+    now: Time,
+) -> Vec<&'s SlotTasks<'a>> {
+    let rollout = service.rollout.as_ref();
+    let failed = |slot: &Slot| rollout.is_some_and(|r| r.failed.contains_key(slot));
+    let in_change = |(slot, tasks): &(&Slot, &SlotTasks<'_>)| {
+        // A global service's task on a lost node is stopped without a successor, and stays until the node returns.
+        let is_handing_over = tasks.outdated.is_empty() && !tasks.stopping.is_empty() && set.contains(**slot);
+        let is_begun = !tasks.current.is_empty() || tasks.began_elsewhere(service) || is_handing_over;
+        // Docker may be back in a moment, and the slot's old task may be gone already.
+        let is_interrupted = tasks.lost.iter().any(|task| {
+            state.is_stranded(task)
+                && rollout.is_some_and(|r| task.created >= r.began)
+                && done_at(service, task, tasks.must_complete).is_none_or(|at| at > now)
+        });
+        (is_begun || is_interrupted) && tasks.done(service, now).is_none() && !failed(slot)
+    };
+    slots
+        .iter()
+        .filter(|(slot, _)| set.contains_even_if_down(**slot))
+        .filter(in_change)
+        .map(|(_, tasks)| tasks)
+        .collect()
 }
 
 /// When the update `delay` after the most recently finished slot ends.

@@ -271,6 +271,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("scaling-11", super::sample_scaling::history()));
     all.push(command("put-export-12", super::sample_exports::multiline_export()));
     all.extend(super::sample_scaling::commands_of_12().map(|(name, c)| command(name, c)));
+    all.push(command("put-project-overlap-12", super::sample_scaling::overlapping_updates()));
     all.extend(of_history("incidents-12", super::sample_scaling::incidents()));
     all.extend(of_history("roles-12", super::sample_console::with_several_roles()));
     all.extend(of_history("exports-11", super::sample_exports::history()));

@@ -83,6 +83,15 @@ pub(super) fn commands_of_12() -> [(&'static str, Command); 3] {
     [("put-monitored-project-12", put), ("step-load-12", step), ("unreadable-metric-12", unreadable)]
 }
 
+/// A project whose updates overlap, which version 12 brought.
+pub(super) fn overlapping_updates() -> Command {
+    let mut put = release("app:3");
+    let Command::PutProject { spec, .. } = &mut put else { unreachable!() };
+    spec.services.get_mut(&web().service).unwrap().overlap_updates = true;
+    assert_eq!(put.version(), 12);
+    put
+}
+
 /// The commands about failing requests, which version 12 brought, and a State with an incident.
 pub(super) fn incidents() -> (Vec<(&'static str, Command)>, State) {
     let mut put = release("app:3");

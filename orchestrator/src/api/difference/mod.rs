@@ -127,6 +127,8 @@ fn fields(service: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> BTre
     {
         files.into_iter().for_each(|file| insert_file(file, &mut all));
     }
+    // No key of a Compose file sets it.
+    spec.remove("overlap_updates");
     spec.remove("routes");
     let unset = written(&proto::route::Route::default());
     for route in &service.routes {

@@ -98,7 +98,8 @@ pub(super) fn admit(
     if source.take_if(|_| state.version() < RELEASE_SOURCES).is_some() {
         notices.push("the commit and message are not recorded until all servers are upgraded".to_owned());
     }
-    let spec = Box::new(spec.for_version(state.version()));
+    let mut spec = Box::new(spec.for_version(state.version()));
+    keep_unchanged_services(&mut spec, state);
     let command = match partial || source.is_some() {
         true => Command::PutRelease { spec, expected_release, omitted, source },
         false => Command::PutProject { spec, expected_release, prune },
@@ -115,6 +116,17 @@ pub(super) fn admit(
     }
     problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
+}
+
+/// Services that were applied before updates could overlap get that with their next change. Otherwise, a file that has
+/// not changed would make a release.
+fn keep_unchanged_services(spec: &mut ProjectSpec, state: &State) {
+    for stored in state.services_of(&spec.name).filter(|stored| !stored.spec.overlap_updates) {
+        if let Some(service) = spec.services.get_mut(&stored.key.service).filter(|service| service.overlap_updates) {
+            service.overlap_updates = false;
+            service.overlap_updates = *service != *stored.spec;
+        }
+    }
 }
 
 fn omitted(prune: bool, partial: bool) -> Result<Omitted, Status> {

@@ -108,3 +108,5 @@ pub const CONTENTS: u32 = 12;
 pub const DNS_ZONE: u32 = 12;
 /// Projects are deployed from Git repositories.
 pub const SOURCES: u32 = 12;
+/// An update can start the next replica while earlier ones are still monitored.
+pub const OVERLAP: u32 = 12;

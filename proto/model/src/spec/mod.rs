@@ -120,6 +120,9 @@ impl ProjectSpec {
         }
         let routes = self.services.values_mut().flat_map(|service| &mut service.routes);
         routes.filter(|_| version < versions::NEWER_ROUTES).for_each(|route| route.lower_to_state_10());
+        self.services
+            .values_mut()
+            .for_each(|service| service.overlap_updates &= version >= crate::compat::versions::OVERLAP);
         self
     }
 }
@@ -168,6 +171,9 @@ pub struct ServiceSpec {
     /// That time is the manifest's, though it is the default: it is not made longer for connections that are open.
     #[serde(default, skip_serializing_if = "is_default")]
     pub drain_fixed: bool,
+    /// Once one replica is updated, each further one begins when the one before it is ready, if a node has the capacity.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub overlap_updates: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failover: Failover,
     /// Host paths, and volumes by the manifest's names, that hold the same data on every node that has them.
@@ -467,6 +473,7 @@ impl Default for ServiceSpec {
             labels: BTreeMap::new(),
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
+            overlap_updates: false,
             shared_storage: BTreeSet::new(),
             routes: Vec::new(),
             job: None,

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::{FILE_TIMES, INCIDENTS, LAST_DAY};
+use crate::compat::versions::{FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -55,6 +55,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.failover", 10),
     ("services.*.job", 11),
     ("services.*.links", 10),
+    ("services.*.overlap_updates", OVERLAP),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
     ("services.*.restart.unless_stopped", UNLESS_STOPPED),

@@ -1,5 +1,5 @@
 //! An update takes at most `parallelism` slots at a time of those that serve, none while it is paused, and gives up only
-//! as its policy says.
+//! as its policy says. Where updates overlap, slots that are only monitored do not count once one has been updated.
 
 use orchestrator::engine::model::{RolloutState, Service};
 use orchestrator::engine::plan::Change;
@@ -35,9 +35,9 @@ impl Promise for Gradual {
         for planned in &plan.changes {
             match &planned.change {
                 Change::CreateTask { service, slot, .. } if matches!(planned.reason, Reason::SpecChanged) => {
-                    self.begins(state, service, *slot)?;
+                    self.begins(state, service, *slot, *now)?;
                 }
-                Change::PrepareTask { service, slot, .. } => self.begins(state, service, *slot)?,
+                Change::PrepareTask { service, slot, .. } => self.begins(state, service, *slot, *now)?,
                 Change::FailRollout { service } | Change::PauseRollout { service } => {
                     ends_badly(state, service, &planned.change)?;
                 }
@@ -58,7 +58,7 @@ impl Gradual {
         });
     }
 
-    fn begins(&mut self, state: &State, key: &ServiceKey, slot: Slot) -> Result<(), String> {
+    fn begins(&mut self, state: &State, key: &ServiceKey, slot: Slot, now: Time) -> Result<(), String> {
         let Some(service) = state.service(key) else { return Ok(()) };
         let served = state.tasks_of(key).any(|t| {
             t.slot == slot
@@ -76,11 +76,24 @@ impl Gradual {
         let slots = self.begun.entry((key.clone(), service.generation)).or_default();
         slots.insert(slot);
         let parallelism = service.policy().parallelism as usize;
-        if parallelism > 0 && slots.len() > parallelism {
+        if parallelism > 0 && slots.len() > parallelism && !may_overlap(state, service, slot, slots, now) {
             return Err(format!("{key} changes slots {slots:?} at once, and {parallelism} are allowed"));
         }
         Ok(())
     }
+}
+
+/// One new task has lasted, and the other slots in change each have both an old and a new task that are ready.
+fn may_overlap(state: &State, service: &Service, next: Slot, slots: &BTreeSet<Slot>, now: Time) -> bool {
+    let ready = |is_new: bool| {
+        state.tasks_of(&service.key).filter(move |t| t.is_satisfied() && (t.spec_hash == service.spec_hash) == is_new)
+    };
+    let has_lasted = |since: Time| now.since_ms(since) >= service.policy().monitor_ms;
+    let is_doubled = |slot: &Slot| [false, true].into_iter().all(|is_new| ready(is_new).any(|t| t.slot == *slot));
+    service.spec.overlap_updates
+        && service.rollout.as_ref().is_some_and(|rollout| rollout.back.is_none())
+        && ready(true).any(|t| t.is_complete() || t.ready_since.is_some_and(has_lasted))
+        && slots.iter().filter(|slot| **slot != next).all(is_doubled)
 }
 
 /// A new task is there and none has lasted, and its slot was not counted as failed. One that has lasted ends the slot's

@@ -264,6 +264,7 @@ impl World {
             service.failover.lost_after_ms = Some(self.rng.range(3, 20) * 1_000);
         }
         service.drain_ms = self.rng.range(0, 3) * 1_000;
+        service.overlap_updates = service.drain_ms != 1_000;
         service.restart = match self.rng.range(0, 9) {
             0 => RestartPolicy::No,
             1 => RestartPolicy::OnFailure { max: 3 },

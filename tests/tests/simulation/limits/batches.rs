@@ -9,7 +9,7 @@ use orchestrator::engine::model::{AlertChange, Service};
 use orchestrator::engine::preview::{IDLE_WAITS_MAX, PLANS_MAX, Preview, TASKS_LOOKED_AT_MAX, preview};
 use orchestrator::engine::projection::exports::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_SPAN_MAX_MS, next_events};
 use orchestrator::engine::rebalance::{self, MOVES_MAX};
-use orchestrator::engine::reconcile::PLAN_MAX_CHANGES;
+use orchestrator::engine::reconcile::{OVERLAPPING_SLOTS_MAX, PLAN_MAX_CHANGES};
 use proto::id::NodeId;
 use proto::load::LoadReport;
 use proto::node::{NodeConditions, NodeInfo};
@@ -134,6 +134,22 @@ fn preview_of_update(replicas: usize, update: UpdateSpec, others: usize) -> (Pre
         .expect("it is admitted");
     let is_done = !seen.end.service(&key("web")).is_some_and(|web| Service::is_updating(web));
     (seen, is_done)
+}
+
+#[test]
+fn only_so_many_slots_of_an_update_overlap() {
+    let (mut cluster, replicas) = (Cluster::with_nodes(2), OVERLAPPING_SLOTS_MAX + 5);
+    let web = ServiceSpec { update: watching(1_000), overlap_updates: true, ..service(replicas) };
+    cluster.accept(put_web(web.clone()));
+    cluster.start();
+    cluster.accept(put_web(with_image("app:2", web)));
+    let updated = [(); 3].map(|()| {
+        (0..replicas).for_each(|_| cluster.start());
+        let updated = cluster.state.tasks_of(&key("web")).filter(|task| task.container.image == "app:2").count();
+        cluster.pass(1_000);
+        updated
+    });
+    assert_eq!(updated, [1, 1 + OVERLAPPING_SLOTS_MAX, replicas]);
 }
 
 #[test]

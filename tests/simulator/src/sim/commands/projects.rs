@@ -71,7 +71,7 @@ fn add(draw: &Draw<'_>, project: &mut ProjectSpec, kind: &str) {
     let mut container =
         ContainerSpec { image: image(draw), stop_grace_ms: duration(draw, 10_000), ..Default::default() };
     let mut spec = ServiceSpec { update: policy(draw), rollback: policy(draw), ..ServiceSpec::default() };
-    spec.connectivity = Some(Connectivity::default());
+    (spec.connectivity, spec.overlap_updates) = (Some(Connectivity::default()), spec.update.parallelism == 1);
     // An older State refuses the whole project for one setting that it does not know.
     let is_new = draw.state.has_inventories() || draw.is_odd();
     match kind {

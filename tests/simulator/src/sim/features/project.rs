@@ -66,6 +66,7 @@ pub fn plain(project: &str, services: impl IntoIterator<Item = usize>) -> Projec
         connectivity: Some(Connectivity::default()),
         rollback: update.clone(),
         update,
+        overlap_updates: true,
         ..ServiceSpec::default()
     };
     let (volumes, directories, copies) = Default::default();
@@ -287,7 +288,7 @@ impl Edit {
                     deadline_ms: 60_000,
                     rollback_on_errors: self.service.is_multiple_of(2),
                 };
-                service.rollback = service.update.clone();
+                (service.rollback, service.overlap_updates) = (service.update.clone(), false);
                 (service.drain_ms, service.drain_fixed) = (self.one([0, 5_000]), true);
             }
             Feature::Health if !exits(&service.container) => {
