@@ -12,6 +12,7 @@ use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
 
 use super::beacon::Beacon;
+use super::commits::Commits;
 use super::conntrack;
 use super::entry_zones::EntryZones;
 use super::nftables::{self, Table};
@@ -43,8 +44,9 @@ pub struct Kernel {
     overlay: Overlay,
     /// Why the tunnels could not be set up. The node works without them.
     overlay_failure: Option<String>,
-    /// The nftables generation at which our tables were last known to be right.
-    verified: u32,
+    commits: Option<Commits>,
+    /// Another program may have changed our tables at the same time as we did.
+    is_in_doubt: bool,
 }
 
 #[derive(Debug)]
@@ -75,7 +77,8 @@ impl Kernel {
             loaded: None,
             overlay,
             overlay_failure: None,
-            verified: 0,
+            commits: None,
+            is_in_doubt: false,
         }
     }
 
@@ -84,7 +87,7 @@ impl Kernel {
         self.overlay.beacon = beacon;
     }
 
-    /// Returns `None` while the bridge does not exist. Runs no program unless the plan or the host's ruleset changed.
+    /// Returns `None` while the bridge does not exist. Runs no program unless the plan or our tables changed.
     pub fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> io::Result<Option<Reconciled>> {
         let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
             return Ok(None);
@@ -121,10 +124,11 @@ impl Kernel {
 
     /// Returns whether the tables had been tampered with.
     fn reconcile_rules(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone, bridge: &NetDevice) -> io::Result<bool> {
-        let generation = nftables::generation()?;
-        let is_damaged = |rules: &Ruleset| generation != self.verified && !rules.iter().all(Table::is_loaded);
+        let commits = self.commits.take().map_or_else(Commits::subscribe, Ok)?;
+        let commits = &*self.commits.insert(commits);
+        let was_touched = std::mem::take(&mut self.is_in_doubt) | (commits.take() > 0);
+        let is_damaged = |rules: &Ruleset| was_touched && !rules.iter().all(Table::is_loaded);
         let was_damaged = self.loaded.take_if(|(_, rules)| is_damaged(rules)).is_some();
-        self.verified = generation;
         let tunnels = &self.overlay.tunnels;
         if self
             .loaded
@@ -154,9 +158,7 @@ impl Kernel {
             Some(old) => nftables::update(&wanted, old)?,
             None => nftables::load(&wanted)?,
         };
-        if has_committed {
-            self.verified = generation.wrapping_add(1);
-        }
+        self.is_in_doubt = commits.take() > usize::from(has_committed);
         if let Some(ranges) = plan.table.ranges
             && (old.is_none() || lost_endpoint)
         {

@@ -5,6 +5,7 @@
 //! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
 pub mod beacon;
+mod commits;
 pub mod connections;
 mod conntrack;
 pub mod dial_log;

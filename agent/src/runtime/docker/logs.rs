@@ -12,6 +12,8 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use proto::log_lines::{Line, LogPosition, Resumption};
 use proto::revision::Wall;
+use std::path::PathBuf;
+use std::sync::PoisonError;
 use std::time::Duration;
 
 const LOGS: &str = "read a container's output";
@@ -28,7 +30,7 @@ impl DockerRuntime {
         let unknown = || RuntimeError::Precondition {
             cause: "cannot find Docker's data directory; check that `docker info` works on the node".to_owned(),
         };
-        let dir = self.engine_dir().await.ok_or_else(unknown)?.join("containers").join(&ours.id);
+        let dir = self.container_dir(&ours.id).await.ok_or_else(unknown)?;
         let files = LogFiles::locate(&dir, &log.driver, &log.config.unwrap_or_default());
         let run_of = labels.get(proto::label::RUN_OF).and_then(|name| name.parse().ok());
         Ok(Some(Source {
@@ -36,6 +38,17 @@ impl DockerRuntime {
             task: ours.task,
             files,
         }))
+    }
+
+    /// Docker runs several programs to say where its directory is, so it is asked only if the last answer does not fit.
+    async fn container_dir(&self, id: &str) -> Option<PathBuf> {
+        let remembered = || self.shared.containers_dir.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = remembered().as_ref().map(|all| all.join(id));
+        if let Some(known) = known.filter(|dir| dir.is_dir()) {
+            return Some(known);
+        }
+        let all = self.engine_dir().await?.join("containers");
+        Some(remembered().insert(all).join(id))
     }
 
     pub(super) async fn log_stream(

@@ -107,6 +107,8 @@ struct Shared {
     /// Whether Docker's default log settings have no size limit. Learned from the first container created, and reset on
     /// disconnect, since Docker may have been reconfigured.
     logs_without_end: Mutex<Option<bool>>,
+    /// Where Docker has last kept its containers' files.
+    containers_dir: Mutex<Option<std::path::PathBuf>>,
     /// Caches whether containers exited on their own, because Docker's event history is short.
     ends: Mutex<ends::Ends>,
     /// The containers of the last list, and those inspected since.
@@ -156,6 +158,7 @@ impl DockerRuntime {
                 cpus: std::sync::atomic::AtomicU64::new(0),
                 sees_bridge: Mutex::new(None),
                 logs_without_end: Mutex::new(None),
+                containers_dir: Mutex::default(),
                 ends: Mutex::default(),
                 last_seen: Mutex::default(),
                 created: Mutex::default(),
