@@ -118,7 +118,7 @@ impl Timing {
     }
 }
 
-fn drawn(min_ms: u64, max_ms: u64) -> Duration {
+pub(super) fn drawn(min_ms: u64, max_ms: u64) -> Duration {
     let span = max_ms.saturating_sub(min_ms) + 1;
     // If randomness is unavailable, the worst case is a split vote and a retry.
     let random = getrandom::u64().unwrap_or_default();

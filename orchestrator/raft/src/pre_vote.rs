@@ -15,13 +15,13 @@ use tokio::time::Instant;
 
 use super::last_contact::LastContact;
 use super::log_store::Reach;
-use super::options::Timing;
+use super::options::{Timing, drawn};
 use super::peer::Peer;
 use super::transport::Transport;
 use super::type_config::{Raft, Vote};
 use super::wire::PreVote;
 
-/// How often the election timer is checked.
+/// How often the election timer is checked while the leader's heartbeat is overdue.
 const LOOK: Duration = Duration::from_millis(25);
 
 /// This server's role and the current voters.
@@ -40,9 +40,18 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
     // Separate from `heard`: resetting that would make this server reject the pre-votes of others.
     let mut not_before = Instant::now();
     let mut was_overdue = false;
+    let overdue_after = Duration::from_millis(timing.tick_ms()) + LOOK / 2;
     loop {
-        tokio::time::sleep(LOOK).await;
-        let is_overdue = heard.silence() > Duration::from_millis(timing.tick_ms()) + LOOK / 2;
+        let pause = match heard.silence() {
+            // The random part keeps the followers, which hear the leader at the same time, out of step.
+            silence if silence < overdue_after.min(patience) => {
+                overdue_after.min(patience).saturating_sub(silence) + drawn(0, LOOK.as_millis() as u64)
+            }
+            silence if silence < patience => LOOK,
+            _ => not_before.saturating_duration_since(Instant::now()).max(LOOK),
+        };
+        tokio::time::sleep(pause).await;
+        let is_overdue = heard.silence() >= overdue_after;
         if !std::mem::replace(&mut was_overdue, is_overdue) && is_overdue && is_leader_down(&raft, &*transport).await {
             // Leaves the other followers two looks to notice it too, and so to grant a pre-vote.
             heard.backdate(patience.saturating_sub(heard.silence() + 2 * LOOK));

@@ -64,7 +64,7 @@ fn led_for(raft: &RaftHandle) -> Duration {
 pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
     let mut ticks = interval(LOOK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut led_since = None;
+    let (mut led_since, mut states) = (None, raft.state());
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
@@ -76,12 +76,16 @@ pub async fn keep(raft: RaftHandle, stop: CancellationToken) {
         }
         // A new leader must first give its followers time to respond.
         let since = *led_since.get_or_insert_with(Instant::now);
-        let state = raft.state().borrow().clone();
+        let state = states.borrow_and_update().clone();
         if state.servers().next().is_none() || since.elapsed() < ANSWERED_WITHIN {
             continue;
         }
         if let Err(error) = step(&raft, &state).await {
             tracing::warn!(%error, "cannot update the cluster's list of servers; retrying");
+        } else if state.servers().all(|server| server.info.id == raft.id()) && raft.metrics().members.len() == 1 {
+            // Only a change of State can give a single server anything to do.
+            drop(state);
+            stop.run_until_cancelled(states.changed()).await;
         }
     }
 }
