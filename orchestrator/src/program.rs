@@ -120,8 +120,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     if let Err(error) = proto::peer::keep_memory_to_itself() {
         tracing::warn!(%error, "cannot disable core dumps; a dump of this process would contain secrets");
     }
-    let ended = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
+    let ended = proto::heap::runtime_builder()
         .event_interval(POLL_SOCKETS_EVERY)
         .build()
         .map_err(anyhow::Error::from)

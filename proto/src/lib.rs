@@ -5,6 +5,8 @@
 pub mod convert;
 pub mod copies;
 pub mod dns_client;
+#[cfg(target_os = "linux")]
+pub mod heap;
 pub mod hello;
 pub mod host_routes;
 pub mod journal;

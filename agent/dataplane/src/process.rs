@@ -3,7 +3,8 @@
 use std::process::ExitCode;
 
 pub fn exit_code_of(program: impl Future<Output = anyhow::Result<()>>) -> ExitCode {
-    exit_code(tokio::runtime::Runtime::new().map_err(anyhow::Error::from).and_then(|runtime| runtime.block_on(program)))
+    let runtime = proto::heap::runtime_builder().build().map_err(anyhow::Error::from);
+    exit_code(runtime.and_then(|runtime| runtime.block_on(program)))
 }
 
 pub(crate) fn exit_code(outcome: anyhow::Result<()>) -> ExitCode {

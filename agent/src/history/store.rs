@@ -1,4 +1,4 @@
-//! Records by time in sled, the oldest pushed out. Opens at first use. All calls block.
+//! Records by time in sled, the oldest pushed out. All calls block.
 //!
 //! When space runs out, the largest service of the largest project loses its oldest record, so a rare job keeps its own.
 
@@ -82,6 +82,11 @@ impl Sizes {
 impl HistoryStore {
     pub fn new(dir: PathBuf) -> HistoryStore {
         HistoryStore { dir, max_bytes: KIND_MAX_BYTES, open: None, lost_at_ms: None }
+    }
+
+    /// Every other call does this too, if it is needed.
+    pub fn open(&mut self) -> io::Result<()> {
+        self.opened().map(drop)
     }
 
     /// `id` tells records of one millisecond apart.

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::store::RecordKind;
+use super::store::{HistoryStore, RecordKind};
 use super::{NodeHistory, kernel};
 use crate::view::View;
 
@@ -41,6 +41,8 @@ pub struct Sampler {
 
 impl Sampler {
     pub async fn run(self) {
+        // sled asks for 25 MiB of zeros and hardly touches them. On a heap that was in use, they would all be written.
+        let _ = self.history.with_store(HistoryStore::open).await;
         for round in 1.. {
             let (at_ms, frame) = (now_ms(), self.sample().await);
             if round % STORE_EVERY == 0 {
