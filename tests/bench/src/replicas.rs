@@ -32,11 +32,10 @@ pub fn run(report: &Report) {
     for host in &mut plain.hosts {
         host.engine.add_default_bridge();
         host.engine.docker(&["network", "create", "--subnet", "10.254.77.0/24", "plain"]);
-        std::fs::write(host.engine.beside().join("resolv.conf"), "nameserver 10.254.77.1\n").expect("writable");
     }
     let round = |()| {
-        let [a, b, c] = WIDTHS.map(|width| alone(&plain.hosts, width, "plain"));
-        (ours(&cluster.hosts), [a, b, c, alone(&plain.hosts, WIDTHS[1], "bridge")])
+        let [a, b, c] = WIDTHS.map(|width| alone(&plain.hosts, REPLICAS, width, "plain"));
+        (ours(&cluster.hosts), [a, b, c, on_default_bridge(&plain.hosts, REPLICAS)])
     };
     let rounds = [(); ROUNDS].map(round);
     let mine = Values::ms(&rounds.map(|round| round.0));
@@ -59,14 +58,21 @@ fn ours(hosts: &[Host]) -> Duration {
     took
 }
 
-fn alone(hosts: &[Host], width: usize, network: &str) -> Duration {
+pub fn on_default_bridge(hosts: &[Host], containers: usize) -> Duration {
+    alone(hosts, containers, WIDTHS[1], "bridge")
+}
+
+fn alone(hosts: &[Host], containers: usize, width: usize, network: &str) -> Duration {
+    hosts.iter().for_each(|host| host.write("resolv.conf", "nameserver 10.254.77.1\n"));
     let counters = [const { AtomicUsize::new(0) }; HOSTS];
-    let took = until_last_start(hosts, REPLICAS, || {
+    let took = until_last_start(hosts, containers, || {
         std::thread::scope(|scope| {
-            for (host, made) in hosts.iter().zip(&counters).cycle().take(HOSTS * width) {
+            for (host, made) in hosts.iter().zip(&counters).cycle().take(hosts.len() * width) {
                 let numbers = std::iter::repeat_with(|| made.fetch_add(1, Ordering::Relaxed));
                 scope.spawn(move || {
-                    numbers.take_while(|n| *n < REPLICAS / HOSTS).for_each(|n| create_and_start(host, n, network))
+                    numbers
+                        .take_while(|n| *n < containers / hosts.len())
+                        .for_each(|n| create_and_start(host, n, network))
                 });
             }
         });

@@ -15,6 +15,9 @@ pub trait Contender {
     /// Starts a service whose containers only sleep. It may return before they run.
     fn deploy(&self, replicas: usize);
 
+    /// Gives that service another variable, and returns when the orchestrator calls the update complete.
+    fn update(&self, replicas: usize);
+
     /// Removes that service.
     fn remove(&self);
 }

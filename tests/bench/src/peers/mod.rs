@@ -6,8 +6,9 @@ mod swarm;
 mod wherry;
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tests::docker::amount;
@@ -22,33 +23,73 @@ use crate::used::used;
 const REPLICAS: usize = 30;
 /// How long a cluster is left alone before its memory is read, or a fault is injected.
 const QUIET: Duration = Duration::from_secs(5);
+const IDLE_MEMORY: &str = "memory of an idle host";
+const START: &str = "30 replicas run";
+const RESTART: &str = "a killed container runs again";
 
 /// The values of all rounds, by what was measured and its unit.
 type Samples = BTreeMap<(&'static str, &'static str), Vec<f64>>;
+type Measurement = fn(&mut Samples);
 
-pub fn run(report: &Report) {
+pub fn run(report: &mut Report) {
     report.part("peers: three hosts, each a server that also runs containers");
-    report.alone("memory of a host with Docker alone", &Values::of([memory_mib(&bare_hosts())]), "MiB");
-    let ours = measure(&wherry::Wherry::start());
-    let compare = |name, theirs: Samples| {
-        for (key @ (what, unit), values) in theirs {
-            report.against(what, &Values::of(ours[&key].clone()), name, &Values::of(values), unit);
+    let ours = samples_of(report, "Wherry", |samples| measure(&wherry::Wherry::start(), samples));
+    let peers: [(&str, Measurement); 4] = [
+        ("Docker alone", measure_engines),
+        ("Swarm, overlay network", |samples| measure(&swarm::Swarm::with_overlay(), samples)),
+        ("Swarm, default bridge", |samples| measure(&swarm::Swarm::start(), samples)),
+        ("Nomad", |samples| measure(&nomad::Nomad::start(), samples)),
+    ];
+    for (name, measure) in peers {
+        for (key @ (what, unit), theirs) in samples_of(report, name, measure) {
+            match ours.get(&key) {
+                Some(own) => report.against(what, &Values::of(own.clone()), name, &Values::of(theirs), unit),
+                None => report.alone(&format!("{what}: {name}"), &Values::of(theirs), unit),
+            }
         }
-    };
-    compare("Docker Swarm", measure(&swarm::Swarm::start()));
-    compare("Nomad", measure(&nomad::Nomad::start()));
+    }
 }
 
-fn measure(contender: &dyn Contender) -> Samples {
-    let (cluster, mut samples) = (contender.cluster(), Samples::new());
+/// A contender that fails, for example by never electing a leader again, keeps what was measured until then.
+fn samples_of(report: &mut Report, name: &str, measure: Measurement) -> Samples {
+    let mut samples = Samples::new();
+    if catch_unwind(AssertUnwindSafe(|| measure(&mut samples))).is_err() {
+        report.leave_out(&format!("the rest of {name}"), "it has failed; see above");
+    }
+    samples
+}
+
+/// What no orchestrator can beat: containers that are created and started through Docker's API, on its default bridge.
+fn measure_engines(samples: &mut Samples) {
+    let cluster = bare_hosts();
+    let mut note = |what, unit, value| samples.entry((what, unit)).or_default().push(value);
+    note(IDLE_MEMORY, "MiB", memory_mib(&cluster));
+    for _ in 0..amount("WHERRY_ROUNDS", 3) {
+        note(START, "s", crate::replicas::on_default_bridge(&cluster.hosts, REPLICAS).as_secs_f64());
+        std::thread::sleep(QUIET);
+        note(RESTART, "s", crate::replicas::on_default_bridge(&cluster.hosts[..1], 1).as_secs_f64());
+    }
+}
+
+fn measure(contender: &dyn Contender, samples: &mut Samples) {
+    let cluster = contender.cluster();
     let mut note = |what, unit, value| samples.entry((what, unit)).or_default().push(value);
     let rounds = amount("WHERRY_ROUNDS", 3) as usize;
     contender.settle();
-    note("memory of an idle host", "MiB", memory_mib(cluster));
+    note(IDLE_MEMORY, "MiB", memory_mib(cluster));
     for _ in 0..rounds {
-        note("30 replicas run", "s", deploy(contender, REPLICAS).as_secs_f64());
+        note(START, "s", deploy(contender, REPLICAS).as_secs_f64());
         note("memory of a host with 10 containers", "MiB", memory_mib(cluster));
-        note("a killed container runs again", "s", kill_until_restarted(&cluster.hosts[0]).as_secs_f64());
+        note(RESTART, "s", kill_until_restarted(&cluster.hosts[0]).as_secs_f64());
+        remove(contender);
+    }
+    // Once each, since they are mostly timers.
+    for (what, replicas) in [("an update of 2 replicas", 2), ("an update of 10 replicas", 10)] {
+        deploy(contender, replicas);
+        std::thread::sleep(QUIET);
+        let begun = Instant::now();
+        contender.update(replicas);
+        note(what, "s", begun.elapsed().as_secs_f64());
         remove(contender);
     }
     for round in 0..2 * rounds {
@@ -67,7 +108,6 @@ fn measure(contender: &dyn Contender) -> Samples {
         contender.settle();
         remove(contender);
     }
-    samples
 }
 
 /// The time from the command until Docker has started the last replica.

@@ -23,6 +23,19 @@ impl Nomad {
         Nomad { _agents: cluster.hosts.iter().enumerate().map(start_agent).collect(), cluster }
     }
 
+    fn run_job(&self, replicas: usize, release: &str, options: &str) {
+        let task = json!({
+            "Name": "web",
+            "Driver": "docker",
+            "KillSignal": "SIGKILL",
+            "Env": {"RELEASE": release},
+            "Config": {"image": IMAGE, "entrypoint": ["sleep", "9000"], "healthchecks": [{"disable": true}]},
+        });
+        let job = json!({"Job": {"ID": "web", "TaskGroups": [{"Name": "web", "Count": replicas, "Tasks": [task]}]}});
+        self.cluster.hosts[0].write("job.json", &job.to_string());
+        self.nomad(0, &format!("job run {options} -json job.json")).expect("Nomad accepts the job");
+    }
+
     fn nomad(&self, at: usize, line: &str) -> Result<String, String> {
         let engine = &self.cluster.hosts[at].engine;
         let (dir, address) = (engine.beside().display(), Cluster::address(at));
@@ -56,15 +69,11 @@ impl Contender for Nomad {
     }
 
     fn deploy(&self, replicas: usize) {
-        let task = json!({
-            "Name": "web",
-            "Driver": "docker",
-            "KillSignal": "SIGKILL",
-            "Config": {"image": IMAGE, "entrypoint": ["sleep", "9000"], "healthchecks": [{"disable": true}]},
-        });
-        let job = json!({"Job": {"ID": "web", "TaskGroups": [{"Name": "web", "Count": replicas, "Tasks": [task]}]}});
-        self.cluster.hosts[0].write("job.json", &job.to_string());
-        self.nomad(0, "job run -detach -json job.json").expect("Nomad accepts the job");
+        self.run_job(replicas, "1", "-detach");
+    }
+
+    fn update(&self, replicas: usize) {
+        self.run_job(replicas, "2", "");
     }
 
     fn remove(&self) {

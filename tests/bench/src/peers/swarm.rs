@@ -1,4 +1,4 @@
-//! Docker Swarm with three managers. Its containers are on Docker's default bridge.
+//! Docker Swarm with three managers. Its containers are on Docker's default bridge, or on an overlay network.
 
 use tests::docker::IMAGE;
 use tests::docker::cluster::Cluster;
@@ -10,6 +10,8 @@ pub struct Swarm {
     cluster: Cluster,
     /// The image's id. With a name, each start would query a registry.
     image: String,
+    /// The options of `service create` that choose the network.
+    network: &'static str,
 }
 
 impl Swarm {
@@ -22,11 +24,18 @@ impl Swarm {
             host.engine.docker(&["swarm", "join", "--token", &token, &address]);
         }
         let image = first.docker(&["image", "inspect", "-f", "{{.Id}}", IMAGE]);
-        Swarm { cluster, image }
+        Swarm { cluster, image, network: "" }
+    }
+
+    /// As under `docker stack deploy`, but with addresses from DNS, because a virtual IP needs a kernel with IPVS.
+    pub fn with_overlay() -> Swarm {
+        let swarm = Swarm { network: "--network stack --endpoint-mode dnsrr", ..Swarm::start() };
+        swarm.docker(0, "network create --driver overlay stack").expect("Swarm creates the network");
+        swarm
     }
 
     fn docker(&self, at: usize, line: &str) -> Result<String, String> {
-        self.cluster.hosts[at].engine.attempt(&Vec::from_iter(line.split(' ')))
+        self.cluster.hosts[at].engine.attempt(&Vec::from_iter(line.split_whitespace()))
     }
 }
 
@@ -45,8 +54,15 @@ impl Contender for Swarm {
 
     fn deploy(&self, replicas: usize) {
         let options = "--detach --name web --no-resolve-image --no-healthcheck --stop-signal KILL --entrypoint sleep";
-        let line = format!("service create {options} --replicas {replicas} {} 9000", self.image);
+        let line = format!("service create {options} {} --replicas {replicas} {} 9000", self.network, self.image);
         self.docker(0, &line).expect("Swarm accepts the service");
+    }
+
+    fn update(&self, _: usize) {
+        self.docker(0, "service update --detach --no-resolve-image --env-add RELEASE=2 web").expect("Swarm accepts it");
+        // The CLI's own wait would add five seconds.
+        let state = || self.docker(0, "service inspect -f {{.UpdateStatus.State}} web");
+        eventually("Swarm completes the update", || state().as_deref() == Ok("completed"));
     }
 
     fn remove(&self) {

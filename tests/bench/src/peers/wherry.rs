@@ -12,6 +12,18 @@ impl Wherry {
     pub fn start() -> Wherry {
         Wherry(start_servers(bare_hosts()))
     }
+
+    fn apply(&self, replicas: usize, release: &str) {
+        let web = serde_json::json!({
+            "image": IMAGE,
+            "entrypoint": ["sleep", "9000"],
+            "healthcheck": {"disable": true},
+            "stop_signal": "SIGKILL",
+            "scale": replicas,
+            "environment": {"RELEASE": release},
+        });
+        self.0.hosts[0].apply(&format!("name: p\nservices:\n  web: {web}\n"));
+    }
 }
 
 impl Contender for Wherry {
@@ -25,14 +37,11 @@ impl Contender for Wherry {
     }
 
     fn deploy(&self, replicas: usize) {
-        let web = serde_json::json!({
-            "image": IMAGE,
-            "entrypoint": ["sleep", "9000"],
-            "healthcheck": {"disable": true},
-            "stop_signal": "SIGKILL",
-            "scale": replicas,
-        });
-        self.0.hosts[0].apply(&format!("name: p\nservices:\n  web: {web}\n"));
+        self.apply(replicas, "1");
+    }
+
+    fn update(&self, replicas: usize) {
+        self.apply(replicas, "2");
     }
 
     fn remove(&self) {
