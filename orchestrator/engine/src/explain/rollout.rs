@@ -95,8 +95,20 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     let next = next(state, service, rollout);
     let results = rollout.canary.iter().flat_map(|canary| &canary.results).filter(|line| !cause.ends_with(*line));
     let obstacle = obstacle(state, service).filter(|line| !rollout.is_done() && !cause.contains(line.as_str()));
-    let detail = results.cloned().chain(failures(service, rollout)).chain(obstacle).collect();
+    let failed = failures(service, rollout).into_iter().chain(failures_during_pause(state, service, rollout));
+    let detail = results.cloned().chain(failed).chain(obstacle).collect();
     Some(Explanation { now, cause, next, detail })
+}
+
+/// A paused rollout records no failures, and a resume ignores them.
+fn failures_during_pause(state: &State, service: &Service, rollout: &Rollout) -> Vec<String> {
+    let is_paused = matches!(rollout.state, RolloutState::Paused { .. });
+    let new = state.tasks_of(&service.key).filter(|t| is_paused && t.is_wanted() && t.spec_hash == service.spec_hash);
+    let line = |task: &Arc<Task>| {
+        let setback = task.setback.as_ref().filter(|setback| setback.revision > rollout.since)?;
+        Some(format!("{}.{} failed during the pause: {}", service.key.service, task.slot, setback.cause))
+    };
+    new.filter(|task| !rollout.failed.contains_key(&task.slot)).filter_map(line).collect()
 }
 
 /// What holds a rollout up from outside. The cause of a rollback or a failure is older, and does not say so.

@@ -174,7 +174,10 @@ fn advance(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slot
         start_prepared(draft, service, tasks);
         // If this plan marks the task's node up or down, leave the task to the next plan.
         if let Some(done) = tasks.done(service, now).filter(|t| !draft.liveness_changed.contains(&t.node)) {
-            stop_for(draft, service, tasks, done, now);
+            // Where updates overlap, most slots may have begun by the time somebody pauses.
+            if !(budget.is_paused && service.spec.overlap_updates) {
+                stop_for(draft, service, tasks, done, now);
+            }
             continue;
         }
         stop_never_ready(draft, service, tasks);

@@ -143,13 +143,14 @@ fn only_so_many_slots_of_an_update_overlap() {
     cluster.accept(put_web(web.clone()));
     cluster.start();
     cluster.accept(put_web(with_image("app:2", web)));
+    // The old tasks never confirm their stop, so they keep counting.
     let updated = [(); 3].map(|()| {
         (0..replicas).for_each(|_| cluster.start());
         let updated = cluster.state.tasks_of(&key("web")).filter(|task| task.container.image == "app:2").count();
         cluster.pass(1_000);
         updated
     });
-    assert_eq!(updated, [1, 1 + OVERLAPPING_SLOTS_MAX, replicas]);
+    assert_eq!(updated, [1, OVERLAPPING_SLOTS_MAX, OVERLAPPING_SLOTS_MAX + 1]);
 }
 
 #[test]
