@@ -44,7 +44,7 @@ mirror!(ServiceSpec {
     labels: same,
     drain_ms: via(drain_to, drain_from),
     drain_fixed: same,
-    overlap_updates: same,
+    overlap_updates: number,
     failover: part,
     shared_storage: set,
     links: via(links_to, links_from),

@@ -590,3 +590,21 @@ async fn a_reader_whom_the_ring_overtook_is_told_how_many_it_missed() {
     }
     assert!(missed > 0, "the ring overtook a reader that had {read} of {last}");
 }
+
+#[tokio::test]
+async fn an_unchanged_file_makes_no_release_whether_or_not_its_client_knows_overlapping_updates() {
+    let server = Server::new().await;
+    let mut control = server.control().await;
+    let steps = [
+        ("web:1", None, true),
+        ("web:1", Some(true), false),
+        ("web:2", Some(true), true),
+        ("web:2", None, false),
+        ("web:2", Some(false), true),
+    ];
+    for (sequence, (image, overlap_updates, is_change)) in (1..).zip(steps) {
+        let web = v1::ServiceSpec { overlap_updates, ..service(image) };
+        let applied = control.apply_project(apply(sequence, project(&[("web", web)]))).await.expect("it is admitted");
+        assert_eq!(applied.into_inner().changed, is_change, "step {sequence}");
+    }
+}

@@ -13,7 +13,7 @@ use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 50] = [
+const WORDS: [(&str, &str); 51] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
@@ -38,6 +38,7 @@ const WORDS: [(&str, &str); 50] = [
     ("update.deadline_ms", "x-wherry.update.deadline"),
     ("update.rollback_on_errors", "x-wherry.update.on_errors (rollback)"),
     ("update", "deploy.update_config"),
+    ("overlap_updates", "deploy.update_config (absent)"),
     ("rollback.delay_ms", "deploy.rollback_config.delay"),
     ("rollback.monitor_ms", "deploy.rollback_config.monitor"),
     ("rollback.on_failure", "deploy.rollback_config.failure_action"),
@@ -97,6 +98,11 @@ fn changes(old: &BTreeMap<String, Value>, new: &BTreeMap<String, Value>) -> Vec<
     if old.get("container.image") != new.get("container.image") {
         names.retain(|name| *name != "container.image_id");
     }
+    names.retain(|name| old.get(*name) != new.get(*name));
+    // It follows from the keys of `update_config`, which say more.
+    if names.len() > 1 {
+        names.retain(|name| *name != "overlap_updates");
+    }
     names.into_iter().filter_map(|name| change(name, old.get(name), new.get(name))).collect()
 }
 
@@ -127,8 +133,6 @@ fn fields(service: &ServiceSpec, volumes: &BTreeMap<String, VolumeSpec>) -> BTre
     {
         files.into_iter().for_each(|file| insert_file(file, &mut all));
     }
-    // No key of a Compose file sets it.
-    spec.remove("overlap_updates");
     spec.remove("routes");
     let unset = written(&proto::route::Route::default());
     for route in &service.routes {

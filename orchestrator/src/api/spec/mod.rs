@@ -24,6 +24,7 @@ use proto::release_source::ReleaseSource;
 use proto::route::FEWER_PATTERNS;
 use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
 use proto::v1;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -54,6 +55,8 @@ pub(super) fn admit(
     let mut source = source.filter(|source| !source.is_empty());
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
     let mut notices = fill_defaults(&mut wire);
+    let opted_out = wire.services.iter().filter(|(_, service)| service.overlap_updates == Some(false));
+    let opted_out = BTreeSet::from_iter(opted_out.map(|(name, _)| name.clone()));
     let mut problems = values::check(&wire);
     let mut spec: ProjectSpec = required("project", Some(wire.clone())).or_else(|error| {
         problems.extend(unreadable(error));
@@ -99,7 +102,7 @@ pub(super) fn admit(
         notices.push("the commit and message are not recorded until all servers are upgraded".to_owned());
     }
     let mut spec = Box::new(spec.for_version(state.version()));
-    keep_unchanged_services(&mut spec, state);
+    keep_unchanged_services(&mut spec, &opted_out, state);
     let command = match partial || source.is_some() {
         true => Command::PutRelease { spec, expected_release, omitted, source },
         false => Command::PutProject { spec, expected_release, prune },
@@ -118,13 +121,14 @@ pub(super) fn admit(
     Err(errors::invalid(problems))
 }
 
-/// Services that were applied before updates could overlap get that with their next change. Otherwise, a file that has
-/// not changed would make a release.
-fn keep_unchanged_services(spec: &mut ProjectSpec, state: &State) {
-    for stored in state.services_of(&spec.name).filter(|stored| !stored.spec.overlap_updates) {
-        if let Some(service) = spec.services.get_mut(&stored.key.service).filter(|service| service.overlap_updates) {
-            service.overlap_updates = false;
-            service.overlap_updates = *service != *stored.spec;
+/// An unchanged file must make no release, although older clients and the specs that they have stored know nothing of
+/// `overlap_updates`. Only an explicit false is a change by itself.
+fn keep_unchanged_services(spec: &mut ProjectSpec, opted_out: &BTreeSet<String>, state: &State) {
+    for stored in state.services_of(&spec.name).filter(|stored| !opted_out.contains(stored.key.service.as_str())) {
+        let Some(service) = spec.services.get_mut(&stored.key.service) else { continue };
+        let asked = std::mem::replace(&mut service.overlap_updates, stored.spec.overlap_updates);
+        if *service != *stored.spec {
+            service.overlap_updates = asked;
         }
     }
 }
