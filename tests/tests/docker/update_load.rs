@@ -80,7 +80,7 @@ fn no_request_fails_while_four_replicas_are_updated() {
 
 /// In release 2, the last replica exits three seconds after its start.
 fn without_update_config(project: &str, port: u16, release: usize) -> String {
-    let script = "[ $GREETING.$SLOT != release-2.10 ] || { sleep 3; kill $$; } & exec /shop hello";
+    let script = "[ $GREETING.$SLOT != release-2.10 ] || { /shop hello & sleep 3; exit 7; }; exec /shop hello";
     let more = format!(
         "    environment: {{GREETING: release-{release}, SLOT: '{{{{.Task.Slot}}}}'}}\n    ports: ['{port}:8080']\n    \
          healthcheck: {{test: [CMD, /shop, check], interval: 2s, timeout: 5s, retries: 5, start_interval: 200ms}}\n    \
