@@ -114,7 +114,8 @@ fn replicas_are_monitored_at_the_same_time_and_a_late_crash_rolls_all_back() {
     assert!((2..10).any(|slot| created(slot + 1) < created(slot) + 4_900), "no other has waited for that");
 
     assert!(apply(2, 5).err.contains("web.10"));
-    let answers = |task: &String| dev.ctl(&["exec", task, "--", "printenv", "GREETING"]).out.trim() == "release-1";
+    let answers =
+        |task: &String| dev.ctl(&["exec", task, "--", "sh", "-c", "echo $GREETING"]).out.trim() == "release-1";
     until_true("all run the earlier release", || {
         (1..=10).map(|slot| format!("{project}/web.{slot}")).all(|t| answers(&t))
     });

@@ -110,7 +110,11 @@ fn slot_problem(world: &World, service: &Service, slot: Slot, home: Option<NodeI
     let tasks: Vec<&Task> = tasks.map(|t| &**t).collect();
     let well = tasks.iter().filter(|t| t.spec_hash == service.spec_hash && t.is_satisfied()).count();
     if well > 0 {
-        return (tasks.len() > 1 && !may_stay_under_way(world, service))
+        // A paused update that overlaps keeps the old task beside the new one.
+        let is_paused = service.rollout.as_ref().is_some_and(|r| matches!(r.state, RolloutState::Paused { .. }));
+        let keeps_old =
+            is_paused && service.spec.overlap_updates && tasks.iter().any(|t| t.spec_hash != service.spec_hash);
+        return (tasks.len() > 1 + usize::from(keeps_old) && !may_stay_under_way(world, service))
             .then(|| format!("{}.{slot} has {} tasks", service.key, tasks.len()));
     }
     match excuse(world, service, slot, &tasks, home) {
