@@ -1,6 +1,6 @@
 //! Around adoption: a node's report as commands, who has not reported, and what adopting would change.
 //!
-//! `apply/recovery` does the adopting, and `preview::adoption` tries it on a copy of State.
+//! `apply/recovery` does the adopting, and `dry_run::adoption` tries it on a copy of State.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

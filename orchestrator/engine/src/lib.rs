@@ -16,7 +16,7 @@
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `admission`, `isolation`, `artifacts`, `pools` and `adoption`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
-//! 7. Views for operators: `explain`, `preview` and `host_paths`.
+//! 7. Views for operators: `explain`, `dry_run` and `host_paths`.
 
 pub mod admission;
 pub mod adoption;
@@ -26,6 +26,7 @@ pub mod certificates;
 pub mod command;
 pub mod copies;
 mod dependency;
+pub mod dry_run;
 pub mod explain;
 pub mod failover;
 pub mod host_paths;
@@ -41,7 +42,7 @@ pub mod outcome;
 pub mod placement;
 pub mod plan;
 pub mod pools;
-pub mod preview;
+
 pub mod projection;
 pub mod reason;
 pub mod rebalance;

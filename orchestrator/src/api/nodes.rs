@@ -10,7 +10,7 @@ use super::{Api, changes, field_paths};
 use crate::access::CallContext;
 use crate::engine::explain::lost_data;
 use crate::engine::outcome::FieldProblem;
-use crate::engine::{Command, Outcome, State, preview};
+use crate::engine::{Command, Outcome, State, dry_run};
 
 // === impl Api ===
 
@@ -60,7 +60,7 @@ impl Api {
         self.read_barrier().await?;
         let state = self.present();
         let (node, now) = (named(&state, node)?, self.raft.now().unwrap_or(state.clock()));
-        preview::dry_run(&state, Command::RemoveNode { node }, now, self.clock.wall())
+        dry_run::outcome(&state, Command::RemoveNode { node }, now, self.clock.wall())
             .map_err(|rejection| super::refusal::rejected(&rejection, "CheckNodeRemoval"))?;
         let mut warnings = lost_data::removal_warnings(&state, node);
         warnings.extend(self.zone_warnings_for_removal(node).await);

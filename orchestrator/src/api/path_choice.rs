@@ -13,7 +13,7 @@ use tonic::Status;
 use super::{Api, refusal};
 use crate::engine::command::VolumeAction;
 use crate::engine::model::VolumeKey;
-use crate::engine::{Command, State, preview};
+use crate::engine::{Command, State, dry_run};
 
 /// Until the new inventory is in State. An agent of 0.3.0 sends none.
 const RESCAN_WITHIN: Duration = Duration::from_secs(5);
@@ -66,7 +66,7 @@ impl Api {
         // The engine's own refusal comes first: the path may be mistyped, or its services may still run.
         if objection != Objection::Outdated {
             let command = Command::ChangeVolume { volume: key.clone(), action };
-            preview::dry_run(&state, command, state.clock(), state.wall())
+            dry_run::outcome(&state, command, state.clock(), state.wall())
                 .map_err(|rejection| refusal::rejected(&rejection, "ChangeVolume"))?;
         }
         Err(Status::failed_precondition(format!("host path {} on {host} {}", key.title(), objection.words())))

@@ -1,4 +1,4 @@
-//! `PlanProject`: a dry run of an apply, computed by the engine's `preview`.
+//! `PlanProject`: a dry run of an apply, computed by the engine's `dry_run`.
 //!
 //! Reads only this server's State and never proposes.
 
@@ -15,6 +15,7 @@ use tonic::Status;
 use super::changes::applied;
 use super::field_paths::APPLY;
 use super::{Api, difference, refusal, spec};
+use crate::engine::dry_run::{DryRun, Step, concerns, in_words, project_of, simulate};
 use crate::engine::explain::NoNode;
 use crate::engine::isolation::unknown_blobs;
 use crate::engine::model::SettingsChange;
@@ -22,7 +23,6 @@ use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
 use crate::engine::placement::data::DataRules;
 use crate::engine::plan::{Change, Planned};
-use crate::engine::preview::{Preview, Step, concerns, in_words, preview, project_of};
 use crate::engine::{Command, Outcome, State};
 use crate::errors;
 
@@ -63,8 +63,8 @@ impl Api {
         let foreseen = tokio::task::spawn_blocking(move || {
             let _turn = turn;
             let is_restricted = by.is_some();
-            let preview = preview(&state, by, before, command, &project, now, wall);
-            preview
+            let dry_run = simulate(&state, by, before, command, &project, now, wall);
+            dry_run
                 .map(|p| (response(&state, &p, &project, is_restricted), p.outcome))
                 .map_err(|r| refusal::rejected(&r, APPLY))
         });
@@ -91,17 +91,17 @@ impl Api {
     }
 }
 
-fn response(state: &State, preview: &Preview, project: &ProjectName, is_restricted: bool) -> v1::PlanProjectResponse {
+fn response(state: &State, dry_run: &DryRun, project: &ProjectName, is_restricted: bool) -> v1::PlanProjectResponse {
     let mut response = v1::PlanProjectResponse {
         present_release: state.project(project).map_or(0, |p| p.release),
         revision: state.revision().0,
-        differences: differences(state, preview, project),
-        unplaced: unplaced(preview, project),
-        cut: preview.is_cut,
-        nodes: nodes(&preview.end, project),
+        differences: differences(state, dry_run, project),
+        unplaced: unplaced(dry_run, project),
+        cut: dry_run.is_cut,
+        nodes: nodes(&dry_run.end, project),
         ..v1::PlanProjectResponse::default()
     };
-    for (index, step) in preview.steps.iter().enumerate() {
+    for (index, step) in dry_run.steps.iter().enumerate() {
         let changes = changes(step, u32::try_from(index + 1).unwrap_or(u32::MAX), project, is_restricted);
         if index == 0 {
             response.changes.extend(changes);
@@ -141,13 +141,13 @@ fn is_brief_hold(state: &State, planned: &Planned) -> bool {
     state.service(service).is_some_and(|service| DataRules::of(state, service).brief_wait(state).is_some())
 }
 
-fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
+fn unplaced(dry_run: &DryRun, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
     let mut slots = Vec::new();
     let mut judged: BTreeMap<&ServiceName, NoNode> = BTreeMap::new();
-    for unplaced in preview.unplaced.iter().filter(|u| u.service.project == *project) {
-        let Some(service) = preview.end.service(&unplaced.service) else { continue };
+    for unplaced in dry_run.unplaced.iter().filter(|u| u.service.project == *project) {
+        let Some(service) = dry_run.end.service(&unplaced.service) else { continue };
         // All slots of a service are unschedulable for the same reason, so compute it once.
-        let none = judged.entry(&unplaced.service.service).or_insert_with(|| NoNode::of(&preview.end, service, None));
+        let none = judged.entry(&unplaced.service.service).or_insert_with(|| NoNode::of(&dry_run.end, service, None));
         slots.push(v1::UnplacedSlot {
             service: Some((&unplaced.service).into()),
             slot: unplaced.slot.0,
@@ -168,13 +168,13 @@ fn unplaced(preview: &Preview, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
     slots
 }
 
-fn differences(state: &State, preview: &Preview, project: &ProjectName) -> Vec<v1::ServiceDifference> {
-    let Outcome::Project { services, .. } = &preview.outcome else { return Vec::new() };
+fn differences(state: &State, dry_run: &DryRun, project: &ProjectName) -> Vec<v1::ServiceDifference> {
+    let Outcome::Project { services, .. } = &dry_run.outcome else { return Vec::new() };
     let mut all = Vec::new();
     for (name, change) in services {
         let key = ServiceKey { project: project.clone(), service: name.clone() };
         let before = state.service(&key).filter(|_| *change != ServiceChange::Created);
-        let Some(after) = preview.applied.service(&key) else { continue };
+        let Some(after) = dry_run.applied.service(&key) else { continue };
         if matches!(change, ServiceChange::Unchanged | ServiceChange::Removed) {
             continue;
         }

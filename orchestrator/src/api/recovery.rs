@@ -8,7 +8,7 @@ use super::changes::changed;
 use super::{Answer, Api, Flow};
 use crate::access::{admit, admit_change};
 use crate::engine::model::RecoveryStep;
-use crate::engine::{Command, State, adoption, preview};
+use crate::engine::{Command, State, adoption, dry_run};
 use crate::restore::backup_file;
 
 const PART_BYTES: usize = 256 << 10;
@@ -32,7 +32,7 @@ impl Recovery for Api {
         admit(request)?;
         self.read_barrier().await?;
         let state = self.present();
-        let services = preview::adoption(&state).into_iter().map(|adopted| v1::AdoptedService {
+        let services = dry_run::adoption(&state).into_iter().map(|adopted| v1::AdoptedService {
             service: Some((&adopted.service).into()),
             nodes: adopted.nodes,
             difference: adopted.difference,

@@ -1,7 +1,7 @@
 //! The commands of a script that begin with `recovery`.
 
 use orchestrator::engine::model::{RecoveryStep, Volume};
-use orchestrator::engine::{Command, Leases, Outcome, State, adoption, assignments, endpoints, preview};
+use orchestrator::engine::{Command, Leases, Outcome, State, adoption, assignments, dry_run, endpoints};
 use proto::id::{ServerId, SessionId};
 
 use super::{Done, World};
@@ -26,7 +26,7 @@ impl World {
             ["report", ref names @ ..] => names.iter().try_for_each(|name| self.report_inventory(name, true))?,
             ["report-unlabelled", name] => self.report_inventory(name, false)?,
             ["list"] => {
-                for adopted in preview::adoption(&self.state) {
+                for adopted in dry_run::adoption(&self.state) {
                     self.say(
                         format!("{} [{}] {}", adopted.service, adopted.nodes.join(" "), adopted.difference).trim_end(),
                     );

@@ -1,7 +1,7 @@
 //! Nothing that an agent reports makes a server panic.
 
+use orchestrator::engine::dry_run::simulate;
 use orchestrator::engine::model::{Ranges, RecoveryStep};
-use orchestrator::engine::preview::preview;
 use orchestrator::engine::state::invariant::violations;
 use orchestrator::engine::{
     Command, Leases, Plan, STATE_VERSION, Stamped, State, adoption, apply, assignments, endpoints, explain, reconcile,
@@ -69,7 +69,7 @@ fn with_one_task(ports: Vec<PortSpec>, status: TaskStatus) -> State {
 #[test]
 fn a_preview_follows_a_status_with_the_highest_sequence_number() {
     let state = with_one_task(Vec::new(), TaskStatus { sequence: u64::MAX, ..TaskStatus::default() });
-    let seen = preview(&state, None, Vec::new(), put_web(Vec::new()), &web().project, Time(0), Wall(0)).unwrap();
+    let seen = simulate(&state, None, Vec::new(), put_web(Vec::new()), &web().project, Time(0), Wall(0)).unwrap();
     assert!(seen.end.task(TaskId(1)).unwrap().status.is_ready());
 }
 

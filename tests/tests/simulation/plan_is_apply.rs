@@ -2,8 +2,8 @@
 //!
 //! Random clusters, random specs; agents report one thing at a time in any order, as far as this test is concerned.
 
+use orchestrator::engine::dry_run::{DryRun, simulate};
 use orchestrator::engine::model::{Quota, Ranges, SettingsChange};
-use orchestrator::engine::preview::{Preview, preview};
 use orchestrator::engine::{Command, Leases, Outcome, STATE_VERSION, Stamped, State, apply, next_deadline, reconcile};
 use proptest::prelude::*;
 use proto::assignment::Desired;
@@ -180,9 +180,9 @@ fn put(spec: ProjectSpec, prune: bool) -> Command {
     Command::PutProject { spec: Box::new(spec), expected_release: None, prune }
 }
 
-fn foresee(cluster: &Cluster, command: Command) -> Result<Preview, orchestrator::engine::Rejection> {
+fn foresee(cluster: &Cluster, command: Command) -> Result<DryRun, orchestrator::engine::Rejection> {
     let shop: ProjectName = "shop".parse().expect("a name");
-    preview(&cluster.state, None, Vec::new(), command, &shop, cluster.now, Wall(cluster.now.0))
+    simulate(&cluster.state, None, Vec::new(), command, &shop, cluster.now, Wall(cluster.now.0))
 }
 
 /// What waits for something else to end first is foreseen, and not told as what happens at once.

@@ -1,12 +1,12 @@
 //! Limits on the work of one round. What is left over is done in the next, or is said to be left.
 
 use orchestrator::engine::Command;
+use orchestrator::engine::dry_run::{DryRun, IDLE_WAITS_MAX, PLANS_MAX, TASKS_LOOKED_AT_MAX, simulate};
 use orchestrator::engine::explain::alerts::{self, Condition, Conditions, Moment};
 use orchestrator::engine::load::{self, Observer};
 use orchestrator::engine::model::export::EventProgress;
 use orchestrator::engine::model::node::CLOSED_GRACE_MS;
 use orchestrator::engine::model::{AlertChange, Service};
-use orchestrator::engine::preview::{IDLE_WAITS_MAX, PLANS_MAX, Preview, TASKS_LOOKED_AT_MAX, preview};
 use orchestrator::engine::projection::exports::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_SPAN_MAX_MS, next_events};
 use orchestrator::engine::rebalance::{self, MOVES_MAX};
 use orchestrator::engine::reconcile::{OVERLAPPING_SLOTS_MAX, PLAN_MAX_CHANGES};
@@ -123,14 +123,14 @@ fn watching(monitor_ms: u64) -> UpdateSpec {
 }
 
 /// Beside `others` tasks of another project. Also says whether the update is seen to end.
-fn preview_of_update(replicas: usize, update: UpdateSpec, others: usize) -> (Preview, bool) {
+fn dry_run_of_update(replicas: usize, update: UpdateSpec, others: usize) -> (DryRun, bool) {
     let mut cluster = Cluster::with_nodes(2 + (replicas + others) / 100);
     let web = ServiceSpec { update, ..service(replicas) };
     cluster.accept(put_web(web.clone()));
     cluster.accept(put(project("other", [("web", service(others))])));
     cluster.start();
     let update = put_web(with_image("app:2", web));
-    let seen = preview(&cluster.state, None, Vec::new(), update, &name("shop"), cluster.now, cluster.wall())
+    let seen = simulate(&cluster.state, None, Vec::new(), update, &name("shop"), cluster.now, cluster.wall())
         .expect("it is admitted");
     let is_done = !seen.end.service(&key("web")).is_some_and(|web| Service::is_updating(web));
     (seen, is_done)
@@ -157,14 +157,14 @@ fn only_so_many_slots_of_an_update_overlap() {
 fn a_preview_is_cut_after_many_plans() {
     // Each replica takes at least two plans.
     let stop_first = UpdateSpec { order: Some(UpdateOrder::StopFirst), ..watching(0) };
-    let (seen, is_done) = preview_of_update(PLANS_MAX / 2 + 5, stop_first, 0);
+    let (seen, is_done) = dry_run_of_update(PLANS_MAX / 2 + 5, stop_first, 0);
     assert_eq!((seen.steps.len(), seen.is_cut, is_done), (PLANS_MAX, true, false));
 }
 
 #[test]
 fn a_preview_does_not_wait_for_ever() {
     let longest_ms = u64::from(IDLE_WAITS_MAX) * CLOSED_GRACE_MS;
-    assert_eq!([longest_ms / 2, longest_ms * 2].map(|ms| preview_of_update(1, watching(ms), 0).1), [true, false]);
+    assert_eq!([longest_ms / 2, longest_ms * 2].map(|ms| dry_run_of_update(1, watching(ms), 0).1), [true, false]);
 }
 
 #[test]
@@ -172,6 +172,6 @@ fn a_preview_is_cut_sooner_in_a_large_cluster() {
     // Each replica takes about this many rounds, most of which only wait.
     let rounds = IDLE_WAITS_MAX as usize - 4;
     let (seen, is_done) =
-        preview_of_update(60, watching(rounds as u64 * CLOSED_GRACE_MS), TASKS_LOOKED_AT_MAX / (50 * rounds));
+        dry_run_of_update(60, watching(rounds as u64 * CLOSED_GRACE_MS), TASKS_LOOKED_AT_MAX / (50 * rounds));
     assert!(seen.is_cut && !is_done && seen.steps.len() < PLANS_MAX, "{} steps", seen.steps.len());
 }

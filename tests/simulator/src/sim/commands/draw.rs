@@ -1,7 +1,7 @@
 //! Chooses the parts of a command: mostly what State has, and sometimes what it has not.
 
+use orchestrator::engine::dry_run;
 use orchestrator::engine::model::{Asker, Service, Volume};
-use orchestrator::engine::preview::dry_run;
 use orchestrator::engine::{Command, State};
 use proto::id::{BlobDigest, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
 use proto::revision::{Revision, Time, Wall};
@@ -68,7 +68,8 @@ impl<'a> Draw<'a> {
 
     /// The first of a few tries that State would accept, or else the last.
     pub(super) fn plausible(&self, make: &dyn Fn() -> Command) -> Command {
-        let is_accepted = |command: &Command| dry_run(self.state, command.clone(), self.now, self.wall).is_ok();
+        let is_accepted =
+            |command: &Command| dry_run::outcome(self.state, command.clone(), self.now, self.wall).is_ok();
         (0..self.range(0, 7)).map(|_| make()).find(is_accepted).unwrap_or_else(make)
     }
 

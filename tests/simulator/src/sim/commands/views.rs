@@ -7,8 +7,8 @@ use orchestrator::engine::model::copies::CopyKind;
 use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::{
-    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, explain,
-    images, jobs, pools, preview, rebalance, routes, shutdown, sources,
+    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, dry_run,
+    explain, images, jobs, pools, rebalance, routes, shutdown, sources,
 };
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;
@@ -38,7 +38,7 @@ impl Views {
         self.work.advance(state);
         next_deadline_listed(&self.work, leases, now);
         for planned in &plan.changes {
-            preview::in_words(state, &planned.change);
+            dry_run::in_words(state, &planned.change);
         }
     }
 
@@ -87,10 +87,10 @@ fn projects(state: &State, now: Time, wall: Wall) {
         explain::gateway_ports::notice(state, project.spec());
         copies::notices::of(state, project.spec());
     }
-    // A preview applies many plans, so it is made for one project, and not every time.
+    // A dry run applies many plans, so it is made for one project, and not every time.
     if let Some(project) = state.projects().nth(now.0 as usize % 12) {
         let undo = Command::UndoProject { project: project.name.clone(), to: None };
-        let _ = preview::preview(state, None, Vec::new(), undo, &project.name, now, wall);
+        let _ = dry_run::simulate(state, None, Vec::new(), undo, &project.name, now, wall);
     }
 }
 
@@ -138,6 +138,6 @@ fn cluster(state: &State, now: Time, wall: Wall) {
     gateway::unknown_ports(state);
     jobs::next_look_ms(state, wall);
     rebalance::plan(state, None);
-    preview::adoption(state);
+    dry_run::adoption(state);
     state.hash();
 }

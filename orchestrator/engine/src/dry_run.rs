@@ -33,7 +33,7 @@ pub const TASKS_LOOKED_AT_MAX: usize = 4_000_000;
 
 /// The predicted effects of a command.
 #[derive(Debug, Clone)]
-pub struct Preview {
+pub struct DryRun {
     pub outcome: Outcome,
     /// State right after the command.
     pub applied: State,
@@ -56,7 +56,7 @@ pub struct Step {
 }
 
 /// Simulates a command on one project. `before` are commands to apply first, such as blob uploads.
-pub fn preview(
+pub fn simulate(
     state: &State,
     by: Option<Asker>,
     before: Vec<Command>,
@@ -64,7 +64,7 @@ pub fn preview(
     project: &ProjectName,
     now: Time,
     wall: Wall,
-) -> Result<Preview, Rejection> {
+) -> Result<DryRun, Rejection> {
     let mut foresight = StateCopy { copy: state.clone(), born_from: state.next_task(), now, wall, project, by };
     for first in before {
         foresight.command(first);
@@ -78,7 +78,7 @@ pub fn preview(
     let mut steps = Vec::new();
     let mut unplaced = Vec::new();
     let is_cut = !foresight.look_ahead(&mut steps, &mut unplaced);
-    Ok(Preview { outcome, applied, steps, unplaced, end: foresight.copy, is_cut })
+    Ok(DryRun { outcome, applied, steps, unplaced, end: foresight.copy, is_cut })
 }
 
 /// A copy of State and its clock.
@@ -318,7 +318,7 @@ pub fn in_words(state: &State, change: &Change) -> String {
 }
 
 /// Applies a command to a copy of State, to find out whether it is refused.
-pub fn dry_run(state: &State, command: Command, now: Time, wall: Wall) -> Result<(), Rejection> {
+pub fn outcome(state: &State, command: Command, now: Time, wall: Wall) -> Result<(), Rejection> {
     let stamped = Stamped { at: now, wall, request: None, by: None, command };
     match apply(&mut state.clone(), &stamped) {
         Outcome::Rejected(rejection) => Err(rejection),
