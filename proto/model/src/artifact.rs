@@ -125,6 +125,15 @@ pub fn local_name(project: &ProjectName, id: &str) -> String {
     format!("{}:{}", repository(project), id.trim_start_matches("sha256:"))
 }
 
+/// The name that a build on a node has until it is imported.
+pub fn build_name(project: &ProjectName, random: u64) -> String {
+    format!("{}:build-{random:016x}", repository(project))
+}
+
+pub fn is_build_name(name: &str) -> bool {
+    is_shipped_name(name) && name.contains(":build-")
+}
+
 /// Whether an image with these names is in an engine only because it was shipped for other projects.
 pub fn belongs_to_others(names: &[String], project: &ProjectName) -> bool {
     let own = format!("{}:", repository(project));

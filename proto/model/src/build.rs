@@ -10,6 +10,8 @@ use std::path::PathBuf;
 use serde::{Serialize, Serializer};
 use zeroize::Zeroizing;
 
+use crate::digest::short_hash;
+use crate::id::ProjectName;
 use crate::spec::{HostEntry, Ulimit};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -59,6 +61,13 @@ pub struct BuildSpec {
 }
 
 impl BuildSpec {
+    /// Keeps others from reading and poisoning its cache. The first argument separates `RUN --mount=type=cache`. The second
+    /// is part of the cache key of every `RUN`, which the content of a secret is not.
+    pub fn use_cache_of(&mut self, owner: &ProjectName) {
+        self.args.insert("BUILDKIT_CACHE_MOUNT_NS".to_owned(), format!("wherry-{owner}"));
+        self.args.insert("BUILDKIT_SANDBOX_HOSTNAME".to_owned(), format!("wherry-{}", short_hash(owner)));
+    }
+
     /// The name that the service uses.
     pub fn tag(&self) -> &str {
         self.tags.first().map_or("", String::as_str)

@@ -30,6 +30,7 @@ pub mod needs;
 pub mod node;
 pub mod overlay;
 pub mod pool;
+pub mod preview;
 pub mod ranges;
 pub mod release_source;
 pub mod restic;

@@ -139,6 +139,21 @@ impl Rule {
     }
 }
 
+/// The text of a rule, with each matcher of hosts replaced by what `replacement` gives for it. The rest stays as written.
+pub fn replace_host_matchers(text: &str, mut replacement: impl FnMut(&Rule) -> Option<String>) -> String {
+    let (mut parser, mut replaced) = (Parser(text), String::new());
+    while let Some(start) = parser.0.find(|c: char| c.is_ascii_alphabetic()) {
+        let (before, rest) = parser.0.split_at(start);
+        parser.0 = rest;
+        let Ok(matcher) = parser.one(0) else { return text.to_owned() };
+        let written = &rest[..rest.len() - parser.0.len()];
+        let is_of_hosts = written.get(..4).is_some_and(|name| name.eq_ignore_ascii_case("host"));
+        replaced += before;
+        replaced += is_of_hosts.then(|| replacement(&matcher)).flatten().as_deref().unwrap_or(written);
+    }
+    replaced + parser.0
+}
+
 /// Whether a claim is neither a wildcard, nor a pattern, nor [`ANY_HOST`].
 pub fn is_one_host(claim: &str) -> bool {
     !claim.starts_with(['*', '~'])

@@ -110,3 +110,5 @@ pub const DNS_ZONE: u32 = 12;
 pub const SOURCES: u32 = 12;
 /// An update can start the next replica while earlier ones are still monitored.
 pub const OVERLAP: u32 = 12;
+/// Projects have previews.
+pub const PREVIEWS: u32 = 12;
