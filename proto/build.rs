@@ -20,6 +20,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry/v1/console.proto",
         "wherry/v1/export.proto",
         "wherry/v1/sources.proto",
+        "wherry/v1/previews.proto",
     ];
     let descriptors = protox::compile(files, ["."])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);

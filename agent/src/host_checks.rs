@@ -72,6 +72,13 @@ fn disk_warning(dir: &Path, was_filling: bool, remedy: &str) -> Option<String> {
         .then(|| format!("the disk of {} is running out of {what}; {remedy}", dir.display()))
 }
 
+/// Whether the seed of a preview would leave at least 15 % of the disk free, and so stay clear of `disk_warning`.
+pub(crate) fn has_room_for_seed(dir: &Path, bytes: u64) -> std::io::Result<bool> {
+    let disk = rustix::fs::statvfs(dir)?;
+    let reserve = (disk.f_blocks * disk.f_frsize).min(AMPLE_BYTES * 10) / 100 * 15;
+    Ok(disk.f_bavail * disk.f_frsize >= reserve.saturating_add(bytes))
+}
+
 /// Certificates are renewed at half of their life, so with a quarter left that has failed for a long time.
 fn certificate_problem(from_ms: u64, until_ms: u64, now_ms: u64) -> Option<String> {
     let left_ms = until_ms.saturating_sub(now_ms);

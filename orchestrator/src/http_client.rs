@@ -42,11 +42,25 @@ pub async fn send(
     request: Request<Bytes>,
     within: Duration,
 ) -> Result<Response<Bytes>, Failure> {
-    let answer = tokio::time::timeout(within, Box::pin(connect_and_send(tls, request))).await;
+    send_for_up_to(ANSWER_MAX_BYTES, tls, request, within).await
+}
+
+/// The same for a response that may be larger.
+pub async fn send_for_up_to(
+    max_bytes: usize,
+    tls: Option<TlsConnector>,
+    request: Request<Bytes>,
+    within: Duration,
+) -> Result<Response<Bytes>, Failure> {
+    let answer = tokio::time::timeout(within, Box::pin(connect_and_send(tls, request, max_bytes))).await;
     answer.unwrap_or_else(|_| Err(format!("no response within {} s", within.as_secs()).into()))
 }
 
-async fn connect_and_send(tls: Option<TlsConnector>, request: Request<Bytes>) -> Result<Response<Bytes>, Failure> {
+async fn connect_and_send(
+    tls: Option<TlsConnector>,
+    request: Request<Bytes>,
+    max_bytes: usize,
+) -> Result<Response<Bytes>, Failure> {
     let (mut head, body) = request.into_parts();
     let authority = head.uri.authority().ok_or("the URL has no host name")?.clone();
     head.uri = head.uri.path_and_query().ok_or("the URL has no path")?.clone().into();
@@ -56,17 +70,18 @@ async fn connect_and_send(tls: Option<TlsConnector>, request: Request<Bytes>) ->
     let socket =
         TcpStream::connect((host, authority.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }))).await?;
     match tls {
-        Some(tls) => exchange(tls.connect(host.to_owned().try_into()?, socket).await?, request).await,
-        None => exchange(socket, request).await,
+        Some(tls) => exchange(tls.connect(host.to_owned().try_into()?, socket).await?, request, max_bytes).await,
+        None => exchange(socket, request, max_bytes).await,
     }
 }
 
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     request: Request<Full<Bytes>>,
+    max_bytes: usize,
 ) -> Result<Response<Bytes>, Failure> {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
     let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok(Response::from_parts(head, Limited::new(body, ANSWER_MAX_BYTES).collect().await?.to_bytes()))
+    Ok(Response::from_parts(head, Limited::new(body, max_bytes).collect().await?.to_bytes()))
 }

@@ -27,6 +27,7 @@ mod metrics;
 mod not_leader;
 mod openid;
 pub mod pki;
+mod previews;
 pub mod program;
 mod registry_logins;
 mod rest;

@@ -95,6 +95,18 @@ impl Archive {
         self.writer_of(source)?.map_or(Ok(()), |writer| lock(&writer).save(now_ns))
     }
 
+    /// The names of the projects that it has logs of.
+    pub fn stored_projects(&self) -> io::Result<Vec<String>> {
+        Ok(subdirectories(&self.dir)?.filter_map(|dir| Some(dir.file_name()?.to_str()?.to_owned())).collect())
+    }
+
+    /// Deletes all logs of a project, unless one of them is still followed.
+    pub fn forget(&self, project: &ProjectName) -> io::Result<()> {
+        // A sweep would take the half-deleted logs for damaged ones.
+        let (_sweep, writers, dir) = (lock(&self.last_sweep), lock(&self.writers), self.dir.join(project.as_str()));
+        if dir.exists() && !writers.keys().any(|log| log.starts_with(&dir)) { fs::remove_dir_all(dir) } else { Ok(()) }
+    }
+
     fn writer_of(&self, source: &Source) -> io::Result<Option<Arc<Mutex<Writer>>>> {
         let dir = self.dir.join(source.origin.service.project.as_str()).join(&source.origin.container);
         let mut writers = lock(&self.writers);

@@ -199,6 +199,10 @@ impl Store {
                 fs::remove_file(path)?;
             }
         }
+        if fs::metadata(&self.dir)?.modified()?.elapsed().is_ok_and(|since| since >= age) {
+            // This succeeds only if nothing is left of the project.
+            let _ = fs::remove_dir(&self.dir);
+        }
         Ok(())
     }
 }

@@ -47,7 +47,7 @@ impl LogArchive {
         self.archive.as_ref().is_some_and(|archive| !archive.limits().keep_nothing())
     }
 
-    async fn call<T: Send + 'static>(
+    pub(super) async fn call<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Archive, u64) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {

@@ -5,6 +5,7 @@
 mod archive;
 pub(crate) mod kernel;
 mod logs;
+mod previews;
 mod store;
 mod timeline;
 mod traffic;

@@ -16,8 +16,10 @@ use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 
 use crate::artifacts::collection;
+use crate::history::NodeHistory;
 use crate::link::Link;
 use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::sources;
 
 const LOOK_EVERY: Duration = Duration::from_secs(600);
 /// How long an unused image is kept. A freshly built image is not part of a release yet.
@@ -94,19 +96,28 @@ impl OwnImages {
     }
 }
 
-/// Collects unused images and artifacts periodically until `stop`.
+/// The pause between collections, and how long what is unused is kept. Tests shorten both, in debug builds only.
+fn periods() -> (Duration, Duration) {
+    let of_test = std::env::var("WHERRY_TEST_COLLECT_MS").ok().filter(|_| cfg!(debug_assertions));
+    let of_test = of_test.and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    of_test.map_or((LOOK_EVERY, KEPT_FOR), |kept_for| (kept_for / 6, kept_for))
+}
+
+/// Collects unused images, artifacts, logs of Git sources and histories of previews periodically until `stop`.
 pub async fn keep(
     data_dir: PathBuf,
     runtime: Arc<dyn ContainerRuntime>,
     link: Link,
     node: NodeId,
+    history: NodeHistory,
     stop: CancellationToken,
 ) {
-    let own = OwnImages::of(&data_dir);
+    let (own, mut builds) = (OwnImages::of(&data_dir), collection::AbandonedBuilds::default());
+    let (look_every, kept_for) = periods();
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(look_every) => {}
         }
         let mut images = Vec::new();
         for (id, _) in own.all() {
@@ -116,16 +127,22 @@ pub async fn keep(
                 Err(_) => {}
             }
         }
-        let (artifacts, mut unused) = (collection::candidates(&data_dir), Vec::new());
-        if !images.is_empty() || !artifacts.is_empty() {
-            let asked = v1::FindUnusedImagesRequest { node: node.to_string(), images, artifacts };
+        let (artifacts, mut unused) = (collection::candidates(&data_dir, kept_for), Vec::new());
+        let source_logs = sources::projects_with_logs(&data_dir, kept_for);
+        let histories = history.possible_previews().await;
+        if !images.is_empty() || !artifacts.is_empty() || !source_logs.is_empty() || !histories.is_empty() {
+            let asked =
+                v1::FindUnusedImagesRequest { node: node.to_string(), images, artifacts, source_logs, histories };
             if let Ok(answer) = link.client().find_unused_images(asked).await.map(tonic::Response::into_inner) {
-                own.clear(&*runtime, &answer.ids, KEPT_FOR).await;
+                own.clear(&*runtime, &answer.ids, kept_for).await;
+                sources::remove_logs(&data_dir, &answer.source_logs, kept_for);
+                history.forget(&answer.histories).await;
                 unused = answer.artifacts;
             }
         }
         if let Some(engine) = runtime.engine() {
-            collection::remove(&data_dir, &engine, &unused).await;
+            collection::remove(&data_dir, &engine, &unused, kept_for).await;
+            builds.remove(&engine, kept_for).await;
         }
     }
 }

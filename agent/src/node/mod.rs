@@ -128,7 +128,7 @@ async fn run_with(
     tasks.spawn("response reporter", responses);
     let (log_spool, exports) = node.start_exports(sampler.clone(), &mut tasks);
     let conditions = node.start_conditions(&config, &network, exports, &mut tasks);
-    node.start_image_collection(&config, &mut tasks);
+    node.start_image_collection(&config, sampler.history.clone(), &mut tasks);
     let (inventory_tx, inventory) = watch::channel(None);
     tasks.spawn(
         "data watch",
@@ -317,9 +317,10 @@ impl Node {
         advertised
     }
 
-    fn start_image_collection(&self, config: &Config, tasks: &mut Tasks) {
+    fn start_image_collection(&self, config: &Config, history: NodeHistory, tasks: &mut Tasks) {
         let (dir, runtime, link) = (config.data_dir.clone(), Arc::clone(&self.runtime), self.link.clone());
-        tasks.spawn_graceful("image collection", |stop| garbage_collection::keep(dir, runtime, link, self.id, stop));
+        let keep = |stop| garbage_collection::keep(dir, runtime, link, self.id, history, stop);
+        tasks.spawn_graceful("image collection", keep);
     }
 
     /// Stops the containers while DNS still answers them, then the agent's tasks, then the data plane.

@@ -16,7 +16,7 @@ const TAIL_LINES: usize = 100;
 /// A longer line is broken.
 const LINE_MAX_BYTES: u64 = 2_000;
 const PAGE_MAX_BYTES: u64 = 128 << 10;
-/// This removes the logs of sources that are gone, or that build on another node now.
+/// This removes the logs of sources that build on another node now.
 const KEPT_FOR: Duration = Duration::from_secs(30 * 86_400);
 
 #[derive(Debug)]

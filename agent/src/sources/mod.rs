@@ -25,6 +25,7 @@ use log::AttemptLog;
 /// The child's unprivileged user cannot enter the agent's own directory. Checkouts go to the first, and credentials to
 /// the second, which is in memory.
 const SCRATCH_PARENTS: [&str; 2] = ["/var/tmp", "/dev/shm"];
+const LOGS: &str = "source-logs";
 const POLL_WITHIN: Duration = Duration::from_secs(15);
 /// For the fetch, all builds with their waits, and the rollout.
 const ATTEMPT_WITHIN: Duration = Duration::from_secs(2 * 3_600);
@@ -46,7 +47,7 @@ struct Running {
 
 impl SourceSteps {
     pub fn new(node: NodeId, data_dir: &Path) -> SourceSteps {
-        SourceSteps { node, logs: data_dir.join("source-logs") }
+        SourceSteps { node, logs: data_dir.join(LOGS) }
     }
 
     pub async fn take(&self, action: v1::SourceAction) -> io::Result<v1::SourceResult> {
@@ -121,6 +122,23 @@ fn ctl() -> PathBuf {
     let separate =
         std::env::current_exe().ok().filter(|own| own.ends_with("agent")).map(|own| own.with_file_name("ctl"));
     separate.filter(|ctl| ctl.is_file()).unwrap_or_else(|| "/proc/self/exe".into())
+}
+
+/// The projects whose logs were all begun at least `age` ago.
+pub fn projects_with_logs(data_dir: &Path, age: Duration) -> Vec<String> {
+    let is_old = |entry: &std::fs::DirEntry| {
+        entry.metadata().and_then(|found| found.modified()).is_ok_and(|at| at.elapsed().is_ok_and(|since| since >= age))
+    };
+    let entries = std::fs::read_dir(data_dir.join(LOGS)).into_iter().flatten().flatten();
+    entries.filter(is_old).filter_map(|entry| entry.file_name().into_string().ok()).collect()
+}
+
+/// For projects that no longer have a source. One that has got a new one since the question has a new log.
+pub fn remove_logs(data_dir: &Path, projects: &[String], age: Duration) {
+    for project in projects_with_logs(data_dir, age).into_iter().filter(|project| projects.contains(project)) {
+        // On failure the next collection tries again.
+        let _ = std::fs::remove_dir_all(data_dir.join(LOGS).join(project));
+    }
 }
 
 fn scratch_prefix(node: NodeId) -> String {

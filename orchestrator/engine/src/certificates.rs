@@ -35,7 +35,12 @@ pub fn wanted(state: &State) -> BTreeSet<String> {
         (hosts_with_secret(state), gateway.zone_wildcard().filter(|_| obstacles.https.is_none()));
     // A secret for the zone's wildcard would serve only its own project.
     with_secret.retain(|name| Some(name) != of_zone.as_ref());
-    let all: BTreeSet<String> = served.flat_map(|route| route.certificate_names()).chain(of_zone).collect();
+    // Otherwise each preview would use up one of the domain's rationed orders.
+    let has_wildcards = obstacles.https.is_none() && gateway.settings.acme.challenge == ChallengeKind::Dns;
+    let of_previews =
+        state.preview_policies().filter(|_| has_wildcards).map(|(_, it)| format!("*.{}", it.settings.domain));
+    let of_routes = served.flat_map(|route| route.certificate_names());
+    let all: BTreeSet<String> = of_routes.chain(of_zone).chain(of_previews).collect();
     let is_issued = |name: &String| gateway.certificates.get(name).is_some_and(|own| own.directory.is_some());
     let is_covered = |name: &String| {
         let wildcard = wildcard_of(name).filter(|wildcard| wildcard != name && all.contains(wildcard));

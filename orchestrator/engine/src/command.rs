@@ -19,6 +19,7 @@ use super::model::copies::CopyChange;
 use super::model::export::ExportChange;
 use super::model::gateway::GatewayChange;
 use super::model::job::JobStep;
+use super::model::preview::PreviewChange;
 use super::model::source::SourceChange;
 use super::model::{
     AlertChange, ArtifactChange, Asker, AuditNote, Authority, Content, Grant, Grantee, LifecycleAction, LoadStep,
@@ -27,9 +28,9 @@ use super::model::{
 use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
-    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PROGRAM_TOKENS, RECOVERY,
-    RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, SOURCES, UNDO_TO_SERVED,
-    UNREADABLE_METRICS, VARIABLES, WIREGUARD,
+    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PREVIEWS, PROGRAM_TOKENS,
+    RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, SOURCES,
+    UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -90,12 +91,15 @@ pub enum Command {
         /// Remove services that the spec does not name.
         prune: bool,
     },
-    /// `PutProject` with a source, or for only some services. Since State version 12.
+    /// `PutProject` with a source, for only some services, or for a preview. Since State version 12.
     PutRelease {
         spec: Box<ProjectSpec>,
         expected_release: Option<u64>,
         omitted: Omitted,
         source: Option<ReleaseSource>,
+        /// The id of the preview that it is meant for.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        preview: Option<Revision>,
     },
     /// Stops all services of a project, then removes it.
     DeleteProject {
@@ -240,6 +244,8 @@ pub enum Command {
     ChangeExport { name: String, change: Box<ExportChange> },
     /// Changes a project's Git source, or records its polls and attempts.
     ChangeSource { project: ProjectName, change: Box<SourceChange> },
+    /// Changes a project's policy for previews, or one of its previews.
+    ChangePreview { parent: ProjectName, change: Box<PreviewChange> },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -328,6 +334,7 @@ impl Command {
             }
             Command::ChangeAlerts { .. } => ALERTS,
             Command::ChangeSource { .. } => SOURCES,
+            Command::ChangePreview { .. } => PREVIEWS,
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,
             Command::ReportConditions { conditions, .. }

@@ -27,7 +27,7 @@ pub fn unknown_blobs(state: &State, spec: &ProjectSpec) -> BTreeSet<BlobDigest> 
     let is_uploaded = |digest: &BlobDigest| state.blob(digest).is_some_and(|b| b.uploaded_for.contains(&spec.name));
     let mut unknown = BTreeSet::from_iter(digests(spec).filter(|digest| !is_uploaded(digest)));
     let releases = state.project(&spec.name).into_iter().flat_map(|project| &project.releases);
-    let settings = [Some(&spec.name), None].into_iter().filter_map(|project| state.settings_of(project));
+    let settings = state.settings_scopes(&spec.name).filter_map(|project| state.settings_of(project));
     let secrets = settings.flat_map(|settings| settings.usable_blobs().cloned());
     if !unknown.is_empty() {
         for given in releases.flat_map(|release| digests(&release.spec)).chain(secrets) {
@@ -60,7 +60,8 @@ pub(crate) fn intrusions(before: &State, after: &State, project: &ProjectName) -
     let found = [
         change.label_proxy(),
         change.gateway_port(),
-        change.host(),
+        // An admin has given previews their domain, and they have no other hosts.
+        if after.is_preview(project) { None } else { change.host() },
         change.forward_auth(),
         change.network(),
         change.internal_network(),

@@ -11,8 +11,8 @@
 //! 1. Data: `model`, `outcome`, `words` and `state`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `lease`, `failover`, `moves`, `rebalance`, `shutdown`,
-//!    `slot_set`, `networks`, `routes`, `zone`, `certificates`, `images`, `dependency`, `jobs`, `copies`, `load` and
-//!    `sources`.
+//!    `slot_set`, `networks`, `routes`, `zone`, `certificates`, `images`, `dependency`, `jobs`, `copies`, `load`,
+//!    `sources` and `previews`.
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `admission`, `isolation`, `artifacts`, `pools` and `adoption`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
@@ -42,7 +42,7 @@ pub mod outcome;
 pub mod placement;
 pub mod plan;
 pub mod pools;
-
+pub mod previews;
 pub mod projection;
 pub mod reason;
 pub mod rebalance;

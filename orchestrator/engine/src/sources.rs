@@ -51,9 +51,19 @@ pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
     nodes.into_iter().map(|node| node.info.id).collect()
 }
 
-pub fn has_room(state: &State, node: NodeId) -> bool {
-    let building = state.sources().filter_map(|(_, source)| source.building());
-    building.filter(|attempt| attempt.node == node).count() < BUILDING_PER_NODE_MAX
+fn building_on(state: &State, node: NodeId) -> impl Iterator<Item = &ProjectName> {
+    let here = state.sources().filter(move |(_, source)| source.building().is_some_and(|one| one.node == node));
+    here.map(|(project, _)| project)
+}
+
+fn has_room(state: &State, node: NodeId) -> bool {
+    building_on(state, node).count() < BUILDING_PER_NODE_MAX
+}
+
+/// Previews take only one of a node's places, so that they cannot keep other projects out.
+pub fn has_room_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
+    let is_preview = |project| state.is_preview(project);
+    has_room(state, node) && !(is_preview(project) && building_on(state, node).any(is_preview))
 }
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
@@ -63,11 +73,15 @@ pub fn can_begin(state: &State, project: &ProjectName, source: &Source, node: No
         && source.due().is_some()
         && stopped_service(state, project).is_none()
         && state.is_node_up(node)
-        && has_room(state, node)
+        && has_room_for(state, project, node)
 }
 
-/// An apply would start it, while the person who has stopped it may be working on its data.
+/// An apply would start it, while the person who has stopped it may be working on its data. A preview that waits for its
+/// data stays stopped through an apply, and a new commit may be what its seed needs.
 pub fn stopped_service<'a>(state: &'a State, project: &'a ProjectName) -> Option<&'a ServiceKey> {
+    if state.preview(project).is_some_and(|preview| preview.waits_for_data()) {
+        return None;
+    }
     let mut services = state.services_of(project).filter(|service| !service.is_one_off() && !service.removing);
     services.find(|service| service.is_stopped()).map(|service| &service.key)
 }

@@ -71,6 +71,10 @@ impl Authenticator {
         on_behalf_of.map_or(Ok(caller), |asker| delegation::caller(asker, &state))
     }
 
+    pub(super) fn state(&self) -> Arc<State> {
+        self.state.borrow().clone()
+    }
+
     pub(super) fn bearer(&self, headers: &tonic::codegen::http::HeaderMap) -> Result<Option<Bearer>, Status> {
         if self.local { Ok(None) } else { Bearer::of(headers, &self.state.borrow()) }
     }

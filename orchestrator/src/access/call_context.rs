@@ -28,7 +28,8 @@ pub struct CallContext {
     /// The gRPC method path.
     path: String,
     caller: Caller,
-    /// The project that the request names, if the caller may make this call in several, but not in all.
+    /// The project that the request names, if the caller may make this call in several, but not in all; or if it is a
+    /// preview, to which even an admin is held.
     named_project: Option<ProjectName>,
     /// Counts instead of the certificate.
     bearer: Option<Bearer>,
@@ -135,7 +136,7 @@ impl CallContext {
 
     /// The projects in which the caller may make this call. If `asked` is not empty, only that one of them.
     pub fn projects(&self, asked: &str) -> ProjectSet {
-        match rights::projects_for(&self.caller, &self.path) {
+        match rights::projects_for(&self.caller, &self.path, &self.authenticator.state()) {
             allowed if asked.is_empty() => allowed,
             allowed => ProjectSet::Only(allowed.has(asked).then(|| asked.to_owned()).into_iter().collect()),
         }
@@ -143,7 +144,23 @@ impl CallContext {
 
     /// Whether the caller may make this call only in some projects.
     pub fn is_restricted(&self) -> bool {
-        !self.projects("").is_all()
+        !self.projects_of_roles().is_all()
+    }
+
+    /// `projects` without the previews that come with them.
+    pub(super) fn projects_of_roles(&self) -> ProjectSet {
+        rights::projects_of_roles(&self.caller, &self.path)
+    }
+
+    pub(super) fn is_preview(&self, project: &ProjectName) -> bool {
+        self.authenticator.state().is_preview(project)
+    }
+
+    /// Whether the caller may change the project, and so may see the values that are hidden from its viewers.
+    pub fn deploys(&self, project: &ProjectName) -> bool {
+        let state = self.authenticator.state();
+        let above = state.preview(project).into_iter().flat_map(|preview| [&preview.parent, &preview.group]);
+        above.chain([project]).any(|name| self.caller.deploys(name.as_str()))
     }
 
     pub(super) fn within(&self, project: ProjectName) -> CallContext {
@@ -153,7 +170,7 @@ impl CallContext {
     /// The project that a restricted caller acts as. It is one of the caller's even if the request names none, because
     /// the engine takes `None` for an unrestricted caller.
     fn acting_project(&self) -> Option<ProjectName> {
-        self.named_project.clone().or_else(|| match self.projects("") {
+        self.named_project.clone().or_else(|| match self.projects_of_roles() {
             ProjectSet::All => None,
             ProjectSet::Only(names) => names.first()?.parse().ok(),
         })

@@ -140,8 +140,7 @@ impl Caller {
         *self == Caller::Local || self.roles().in_all_projects() == Some(OperatorRole::Admin)
     }
 
-    /// Whether the caller may change the project, and so may see the values that are hidden from its viewers.
-    pub fn deploys(&self, project: &str) -> bool {
+    pub(super) fn deploys(&self, project: &str) -> bool {
         self.is_admin() || self.roles().in_project(project) == Some(OperatorRole::Deployer)
     }
 }

@@ -59,7 +59,7 @@ pub fn may_still(requester: &Requester, state: &State) -> Result<(), ForwardErro
     let authorized = caller(&asker, state).and_then(|caller| {
         let call = format!("/wherry.v1.Control/{}", requester.call);
         rights::allow(&caller, &call)?;
-        match rights::projects_for(&caller, &call)
+        match rights::projects_for(&caller, &call, state)
             .has(requester.project.as_ref().map_or("", |project| project.as_str()))
         {
             true => Ok(()),

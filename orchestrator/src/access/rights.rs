@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use tonic::Status;
 
 use super::{Caller, ProjectSet};
+use crate::engine::State;
 
 /// May a kind of caller make a call?
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +46,8 @@ pub enum About<'a> {
     /// Like `Filter`, but it stays empty for a caller with several projects. The answer must be limited to
     /// `CallContext::projects`.
     List(&'a mut String),
+    /// The previews of a project. A role for the project or for their group will do.
+    PreviewsOf(&'a str),
 }
 
 /// An operator API request that can name the projects it targets.
@@ -52,7 +55,7 @@ pub trait ScopedRequest {
     fn about(&mut self) -> About<'_>;
 }
 
-use About::{Filter, List, Nothing, One, Several};
+use About::{Filter, List, Nothing, One, PreviewsOf, Several};
 use Right::{No, Own, Yes};
 
 #[derive(Debug, Clone, Copy)]
@@ -93,7 +96,8 @@ macro_rules! calls {
 }
 
 // Columns: permission for server, agent, admin, deployer, viewer, anonymous; route; request type; targeted project.
-// PlanProject shares its request type with ApplyProject, WatchSnapshot with GetSnapshot, all of Tasks with Exec.
+// PlanProject shares its request type with ApplyProject, WatchSnapshot with GetSnapshot, all of Tasks with Exec,
+// ResetPreview and RemovePreview with OpenPreview. GetPreviews limits its answer itself.
 calls! {
     "wherry.v1.Enrolment" {
         Enrol                No  No  No  No  No  Yes Leader;
@@ -193,6 +197,14 @@ calls! {
         SteerSource          No  No  Yes Own No  No  Leader       SteerSourceRequest      |r| One(&r.project);
         GetSourceLog         No  No  Yes Own No  No  Leader       GetSourceLogRequest     |r| One(&r.project);
         NotifySource         No  No  Yes Yes Yes Yes Leader       NotifySourceRequest     |_| Nothing;
+    }
+    "wherry.v1.Previews" {
+        GetPreviews          No  No  Yes Own Own No  Leader       GetPreviewsRequest      |_| Nothing;
+        EnablePreviews       No  No  Yes No  No  No  Leader       EnablePreviewsRequest   |r| One(&r.project);
+        DisablePreviews      No  No  Yes No  No  No  Leader       DisablePreviewsRequest  |r| One(&r.project);
+        OpenPreview          No  No  Yes Own No  No  Leader       PreviewRequest          |r| PreviewsOf(&r.project);
+        ResetPreview         No  No  Yes Own No  No  Leader;
+        RemovePreview        No  No  Yes Own No  No  Leader;
     }
     "wherry.v1.Copies" {
         MoveVolumes          No  No  Yes No  No  No  LeaderWatch  MoveVolumesRequest      |r| One(&r.project);
@@ -348,8 +360,24 @@ impl Row {
     }
 }
 
-/// The projects in which a caller may make a call that `allow` has let through.
-pub fn projects_for(caller: &Caller, call: &str) -> ProjectSet {
+/// The projects in which a caller may make a call that `allow` has let through. A role in a project also holds in the
+/// group of its previews, and a role in either holds in each preview.
+pub fn projects_for(caller: &Caller, call: &str, state: &State) -> ProjectSet {
+    let mut names = match projects_of_roles(caller, call) {
+        // A source deploys one project. Previews have no backups, and each name would cost a run of restic.
+        ProjectSet::Only(names) if !matches!(caller, Caller::Source { .. }) && !call.contains(".Copies/") => names,
+        all => return all,
+    };
+    let groups = state.preview_policies().filter(|(parent, _)| names.contains(parent.as_str()));
+    let previews =
+        state.previews().filter(|(_, it)| [&it.parent, &it.group].iter().any(|p| names.contains(p.as_str())));
+    let more = groups.map(|(_, policy)| &policy.group).chain(previews.map(|(project, _)| project));
+    names.extend(Vec::from_iter(more.map(ToString::to_string)));
+    ProjectSet::Only(names)
+}
+
+/// Those of them that its roles name.
+pub fn projects_of_roles(caller: &Caller, call: &str) -> ProjectSet {
     let (roles, row) = (caller.roles(), row(call));
     let suffices = |role: OperatorRole| row.is_some_and(|row| row.of_role(role) != No);
     if roles.0.is_empty() || roles.in_all_projects().is_some_and(suffices) {

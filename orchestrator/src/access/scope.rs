@@ -3,6 +3,7 @@
 //! Every operator API call goes through `admit`, so a request type with no scope in `rights` does not compile.
 
 use proto::id::ProjectName;
+use proto::preview::group_of;
 use std::sync::Arc;
 use tonic::{Request, Status};
 
@@ -34,18 +35,36 @@ pub fn admit_part<T: ScopedRequest>(
     Ok((within.unwrap_or(call), message))
 }
 
-/// Returns the project that a caller with several acts as.
+/// Returns the project that a caller with several acts as, or the preview that any caller is held to.
 fn confine(call: &CallContext, about: About<'_>) -> Result<Option<ProjectName>, Status> {
     let allowed = call.projects("");
     if allowed.is_all() {
-        return Ok(None);
+        let named = match about {
+            About::One(project) => project,
+            About::Filter(project) => project.as_str(),
+            _ => "",
+        };
+        return Ok(named.parse().ok().filter(|project| call.is_preview(project)));
     }
-    let own = allowed.filters();
+    let of_roles = call.projects_of_roles();
+    let (own, of_roles) = (allowed.filters(), of_roles.filters());
     let named = match about {
         About::Filter(project) | About::List(project) if !project.is_empty() => vec![project.as_str()],
-        About::Filter(project) | About::List(project) if own.len() == 1 => {
+        // An older ctl names no project, and must keep working when its project gets previews.
+        About::Filter(project) if of_roles.len() == 1 => {
+            project.push_str(of_roles[0]);
+            Vec::new()
+        }
+        About::List(project) if own.len() == 1 => {
             project.push_str(own[0]);
             Vec::new()
+        }
+        About::PreviewsOf(parent) => {
+            let group = parent.parse().ok().and_then(|parent| group_of(&parent).ok());
+            if let Some(group) = group.filter(|group| allowed.has(group.as_str())) {
+                return Ok(Some(group));
+            }
+            vec![parent]
         }
         About::Filter(_) => {
             return Err(Status::invalid_argument(format!(

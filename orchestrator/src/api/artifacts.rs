@@ -162,13 +162,17 @@ impl Api {
         let project: ProjectName = parsed("project", project).map_err(invalid)?;
         // A source's token never leaves the ctl that its node has started, and that ctl confines its builds.
         let is_source = matches!(call.caller(), Caller::Source { .. });
-        if is_source || call.caller().is_admin() || self.present().granted(&project).contains(&Permission::Build) {
-            return Ok(project);
-        }
-        let why = format!(
-            "project {project} may not build on nodes; ask an admin to run `{}`",
-            command!("ctl permission grant build -p {}", project)
-        );
+        let state = self.present();
+        let is_trusted = call.caller().is_admin() || state.granted(&project).contains(&Permission::Build);
+        let why = match state.is_preview(&project) {
+            _ if is_source => return Ok(project),
+            true => format!("only a Git source may build the preview {project} on a node; build it on your machine"),
+            false if is_trusted => return Ok(project),
+            false => format!(
+                "project {project} may not build on nodes; ask an admin to run `{}`",
+                command!("ctl permission grant build -p {}", project)
+            ),
+        };
         Err(call.refused(project.as_str(), String::new(), Status::permission_denied(why)))
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
     let volumes: BTreeSet<&String> = state.volumes_in(project).filter(|v| !v.removing).map(|v| &v.key.name).collect();
     // The project's own come last, and so win.
     let mut usable = ProjectSettings { granted: state.granted(project).clone(), ..ProjectSettings::default() };
-    for settings in [None, Some(project)].into_iter().filter_map(|scope| state.settings_of(scope)) {
+    for settings in state.settings_scopes(project).rev().filter_map(|scope| state.settings_of(scope)) {
         usable.logins.extend(settings.logins.clone());
         usable.secrets.extend(settings.secrets.clone());
         usable.variables.extend(settings.variables.clone());
@@ -34,8 +34,10 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         volumes: volumes.into_iter().cloned().collect(),
         artifacts: artifacts.into_iter().map(without_layers).collect(),
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
-        settings: Some(settings_view(state, Some(project), &usable, true)),
-        is_admin,
+        settings: Some(settings_view(state, Some(state.settings_owner(project)), &usable, true)),
+        // An admin can do no more in a preview than its deployers.
+        is_admin: is_admin && !state.is_preview(project),
+        preview: state.preview_terms(project).map(Into::into),
         state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),

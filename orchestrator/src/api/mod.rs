@@ -28,6 +28,7 @@ pub mod metrics;
 mod nodes;
 mod path_choice;
 mod plan;
+mod previews;
 mod projects;
 mod pull;
 mod recovery;

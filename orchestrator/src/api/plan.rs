@@ -36,13 +36,15 @@ impl Api {
     pub(super) async fn plan(
         &self,
         call: &CallContext,
-        request: v1::ApplyProjectRequest,
+        mut request: v1::ApplyProjectRequest,
     ) -> Result<v1::PlanProjectResponse, Status> {
         let turn = PLANNING.acquire().await;
         let state = self.present();
         let now = self.raft.now().unwrap_or(state.clock());
         let wall = self.clock.wall();
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
+        let named = request.project.as_ref().and_then(|spec| spec.name.parse().ok());
+        request.preview_id = named.and_then(|project| state.preview(&project)).map_or(0, |preview| preview.id.0);
         let (command, mut notices) = spec::admit(request, &state, call, self.place.dev)?;
         notices.extend(spec::advice(&command, &state, self.place.dev));
         let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = &command else {

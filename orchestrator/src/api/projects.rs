@@ -106,7 +106,7 @@ impl Projects for Api {
         let (call, request) = admit_change(request)?;
         let (project, state) = (project(&request.project)?, self.present());
         let registry = registry("registry", &request.registry)?;
-        let own = || state.settings_of(Some(&project))?.logins.get(&registry);
+        let own = || state.settings_of(Some(state.settings_owner(&project)))?.logins.get(&registry);
         let login = match if call.caller().is_admin() { state.login(&project, &registry) } else { own() } {
             Some(stored) => {
                 Some(self.logins(&call, &project).reveal(&registry, stored, "for a build".to_owned()).await?)

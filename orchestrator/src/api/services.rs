@@ -95,7 +95,7 @@ impl Services for Api {
         let key: ServiceKey = required("service", request.service).map_err(invalid)?;
         let spec = self.present().service(&key).map(|service| service.spec.container.clone());
         let spec = spec.ok_or_else(|| Status::not_found(format!("service `{key}` does not exist")))?;
-        let is_viewer = !call.caller().deploys(key.project.as_str());
+        let is_viewer = !call.deploys(&key.project);
         let (mut entrypoint, mut command) =
             (spec.entrypoint.clone().unwrap_or_default(), spec.command.clone().unwrap_or_default());
         for word in entrypoint.iter_mut().chain(&mut command).filter(|_| is_viewer) {

@@ -199,8 +199,12 @@ impl Copier {
         let _claim = self.claims.try_claim(&mirror.name).ok_or_else(busy)?;
         progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, self.state().node_name(mirror.node)));
         let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
-        let download =
-            Restic::Restore(v1::ResticRestore { snapshot: snapshot.id, directories, generation: mirror.generation.0 });
+        let download = Restic::Restore(v1::ResticRestore {
+            snapshot: snapshot.id,
+            directories,
+            generation: mirror.generation.0,
+            seed_bytes: 0,
+        });
         progress.cancellable(self.follow(mirror.node, &mirror.name, self.restic(&target, download)?, progress)).await?;
         // The download may have taken hours.
         match destination(Some(mirror.node))?.replaced {

@@ -15,6 +15,7 @@ mod listing;
 mod progress;
 mod restore_test;
 mod schedule;
+mod seed;
 mod snapshot_tags;
 mod switch;
 mod transfer;

@@ -49,7 +49,12 @@ impl Copier {
         progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, state.node_name(node)));
         let about =
             |status: Status| Status::new(status.code(), format!("snapshot {:.8}: {}", snapshot.id, status.message()));
-        let download = v1::ResticRestore { snapshot: snapshot.id.clone(), directories: volumes.clone(), generation };
+        let download = v1::ResticRestore {
+            snapshot: snapshot.id.clone(),
+            directories: volumes.clone(),
+            generation,
+            seed_bytes: 0,
+        };
         self.follow(node, &mirror, self.restic(&target, Restic::Restore(download))?, progress).await.map_err(about)?;
         drop(repository);
         let step = v1::TestStep { volumes, generation, checks: hooks(&self.state(), group, &checks)? };

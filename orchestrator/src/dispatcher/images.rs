@@ -10,6 +10,7 @@ use tonic::Status;
 use super::Inner;
 use crate::access::CallContext;
 use crate::engine::model::{ArtifactKey, Task};
+use crate::engine::previews::was_preview;
 use crate::engine::state::SHIPPING;
 use crate::engine::{artifacts, images};
 use crate::registry_logins::RegistryLogins;
@@ -60,7 +61,11 @@ impl Inner {
                 && artifacts::needed_on(&state, &key, node).is_none()
         };
         let artifacts = request.artifacts.into_iter().filter(|asked| is_complete && is_unused(asked)).collect();
-        Ok(v1::FindUnusedImagesResponse { ids, artifacts })
+        let mut source_logs = request.source_logs;
+        source_logs.retain(|name| is_complete && project(name).is_ok_and(|project| state.source(&project).is_none()));
+        let mut histories = request.histories;
+        histories.retain(|name| is_complete && project(name).is_ok_and(|project| was_preview(&state, &project)));
+        Ok(v1::FindUnusedImagesResponse { ids, artifacts, source_logs, histories })
     }
 }
 

@@ -13,6 +13,7 @@ use proto::v1::copies_server::CopiesServer;
 use proto::v1::enrolment_server::EnrolmentServer;
 use proto::v1::exports_server::ExportsServer;
 use proto::v1::history_server::HistoryServer;
+use proto::v1::previews_server::PreviewsServer;
 use proto::v1::projects_server::ProjectsServer;
 use proto::v1::recovery_server::RecoveryServer;
 use proto::v1::servers_server::ServersServer;
@@ -199,6 +200,7 @@ fn with_api(routes: Routes, api: Api) -> Routes {
     let routes = routes.add_service(ExportsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes =
         routes.add_service(SourcesServer::new(api.clone()).max_decoding_message_size(SOURCES_MESSAGE_MAX_BYTES));
+    let routes = routes.add_service(PreviewsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(AlertsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
     let routes =

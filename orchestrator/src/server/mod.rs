@@ -286,6 +286,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(crate::image_ports::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(images::run(raft.clone(), switchboard.clone(), stop.clone())),
         tokio::spawn(crate::artifacts::run(artifacts, stop.clone())),
+        tokio::spawn(crate::previews::run(raft.clone(), copier.clone(), clock.clone(), stop.clone())),
         tokio::spawn(copier.run(stop.clone())),
         tokio::spawn(load.run(stop.clone())),
         tokio::spawn(sources.run(stop.clone())),

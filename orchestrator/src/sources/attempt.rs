@@ -85,6 +85,7 @@ impl Driver {
             servers: self.own_address().into_iter().collect(),
             node: control.state().node_name(node),
             release: attempt.release,
+            parent: control.state().preview(&self.project).map(|it| it.parent.to_string()).unwrap_or_default(),
         };
         let asked = async {
             let (project, remote) = (self.project.to_string(), Some(control.remote(settings)?));

@@ -6,6 +6,7 @@
 mod attempt;
 mod forge;
 mod poll;
+mod pull_requests;
 mod statuses;
 
 use std::collections::BTreeMap;
@@ -47,8 +48,14 @@ pub struct SourceControl {
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
-    /// Wakes a source's task for a poll.
-    wakers: Arc<Mutex<BTreeMap<ProjectName, Arc<Notify>>>>,
+    wakers: Arc<Mutex<BTreeMap<ProjectName, Arc<Wakers>>>>,
+}
+
+/// They wake a source's task.
+#[derive(Debug, Default)]
+struct Wakers {
+    poll: Notify,
+    list: Notify,
 }
 
 /// What the task of one source works with.
@@ -90,24 +97,31 @@ impl SourceControl {
     }
 
     fn start(&self, project: &ProjectName, earlier: u32) -> AbortOnDropHandle<()> {
-        let (driver, waker) = (Driver { control: self.clone(), project: project.clone() }, Arc::<Notify>::default());
+        let (driver, waker) = (Driver { control: self.clone(), project: project.clone() }, Arc::<Wakers>::default());
         self.wakers().insert(project.clone(), waker.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             tokio::time::sleep(STARTS_APART * earlier).await;
             tokio::select! {
-                () = Box::pin(driver.keep_polling(&waker)) => {}
+                () = Box::pin(driver.keep_polling(&waker.poll)) => {}
+                () = Box::pin(driver.keep_listing(&waker.list)) => {}
                 () = Box::pin(driver.keep_reporting()) => {}
             }
         }))
     }
 
-    fn wakers(&self) -> MutexGuard<'_, BTreeMap<ProjectName, Arc<Notify>>> {
+    fn wakers(&self) -> MutexGuard<'_, BTreeMap<ProjectName, Arc<Wakers>>> {
         self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Any number of calls during a poll lead to one more poll.
     pub fn poll_soon(&self, project: &ProjectName) {
-        self.wakers().get(project).into_iter().for_each(|waker| waker.notify_one());
+        self.wakers().get(project).into_iter().for_each(|waker| waker.poll.notify_one());
+        self.list_soon(project);
+    }
+
+    /// The same for the list of its pull requests.
+    pub fn list_soon(&self, project: &ProjectName) {
+        self.wakers().get(project).into_iter().for_each(|waker| waker.list.notify_one());
     }
 
     fn state(&self) -> Arc<State> {

@@ -1,7 +1,7 @@
 //! Polls a source's branch, and begins an attempt for a commit that is due.
 //!
 //! An attempt begins only right after a poll, and on the node that made it. So its commit is the newest, and its node is
-//! known to reach the repository.
+//! known to reach the repository. The source of a preview takes the commit that the forge has named for its pull request.
 
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::Driver;
 use super::forge::Forge;
 use crate::engine::State;
 use crate::engine::model::source::{Source, SourceChange};
+use crate::engine::previews::{commit_of, poll_of_preview};
 use crate::engine::sources::{build_nodes, can_begin, is_news, poll_in_ms, retry_in_ms, says_more};
 
 /// Between the starts of two polls, however many webhooks arrive.
@@ -34,6 +35,7 @@ impl Driver {
             let Some(before) = state.source(&self.project).cloned() else { return };
             let is_paused = |state: &State, source: &Source| state.is_paused() || source.is_paused;
             let was_paused = is_paused(&state, &before);
+            let named = commit_of(&state, &self.project).cloned();
             drop(state);
             let polled = if was_paused { None } else { self.poll(&before).await };
             // The node for which something other than time or checks holds the commit back.
@@ -50,6 +52,7 @@ impl Driver {
             let is_changed = |state: &State, source: &Source| {
                 source.configured != before.configured
                     || source.sync.is_some()
+                    || commit_of(state, &self.project) != named.as_ref()
                     || is_paused(state, source) != was_paused
                     || held_on.is_some_and(|node| can_begin(state, &self.project, source, node))
             };
@@ -78,6 +81,9 @@ impl Driver {
 
     async fn newest_commit(&self, source: &Source) -> Result<(NodeId, String), Status> {
         let (control, end) = (&self.control, Instant::now() + SESSIONS_BACK_WITHIN);
+        if let Some(found) = poll_of_preview(&control.state(), &self.project) {
+            return found.map_err(Status::failed_precondition);
+        }
         loop {
             let (nodes, remote) = (build_nodes(&control.state(), Some(source)), control.remote(&source.settings)?);
             match control.ask_any(&nodes, &self.project, Some(remote), Step::Poll(true)).await {

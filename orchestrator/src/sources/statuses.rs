@@ -10,6 +10,7 @@ use tokio::time::sleep;
 use super::Driver;
 use super::forge::{CommitStatus, Forge, Verdict, status_name};
 use crate::engine::model::source::{Attempt, Source, SourceChange};
+use crate::engine::previews;
 use crate::engine::projection::console;
 use crate::engine::sources::unreported;
 use crate::http_client::Failure;
@@ -54,7 +55,12 @@ impl Driver {
     async fn post(&self, attempt: &Attempt) -> Result<(), Failure> {
         // Read anew, since the token may have been corrected after the last try.
         let source = self.source().ok_or("the source was removed")?;
+        let state = self.control.state();
+        let of_preview = previews::link(&state, &self.project).filter(|_| attempt.state == AttemptState::Deployed);
         let (verdict, description) = match attempt.state {
+            AttemptState::Deployed if state.is_preview(&self.project) => {
+                (Verdict::Passed, "The preview is ready".to_owned())
+            }
             AttemptState::Building | AttemptState::RollingOut => (Verdict::Running, "Deploying".to_owned()),
             AttemptState::Deployed => {
                 (Verdict::Passed, format!("Deployed as release {}", attempt.release.unwrap_or_default()))
@@ -66,8 +72,11 @@ impl Driver {
             other => (Verdict::Cancelled, format!("Attempt {} was {other}", attempt.number)),
         };
         let page = |url| format!("{url}#/sources/{}?attempt={}", self.project, attempt.number);
-        let link = console::url(&self.control.state()).map(page);
-        let status = CommitStatus { name: status_name(&self.project), verdict, description, link };
+        let link = of_preview.or_else(|| console::url(&state).map(page));
+        // All previews have one name, which a forge can require.
+        let status =
+            CommitStatus { name: status_name(state.settings_owner(&self.project)), verdict, description, link };
+        drop(state);
         Box::pin(Forge::of(&self.control, &source.settings)?.post(&attempt.commit, &status)).await
     }
 }

@@ -138,6 +138,13 @@ impl Engine {
         }))
     }
 
+    /// The names of all images, as `REPOSITORY:TAG`.
+    pub async fn image_names(&self) -> Result<Vec<String>, EngineError> {
+        let images = self.json(request(Method::GET, "/images/json", None)?, LOOK_WITHIN).await?;
+        let tags = images.as_array().into_iter().flatten().filter_map(|image| image["RepoTags"].as_array());
+        Ok(tags.flatten().map(text).collect())
+    }
+
     /// `name` is `REPOSITORY:TAG`.
     pub async fn tag(&self, reference: &str, name: &str) -> Result<(), EngineError> {
         let (repository, tag) = proto_model::image_name::split_tag(name);

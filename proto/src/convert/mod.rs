@@ -63,6 +63,7 @@ mod export;
 mod inventory;
 mod load;
 mod node;
+mod preview;
 mod release_source;
 mod route;
 mod schedules;

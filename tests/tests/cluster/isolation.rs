@@ -15,20 +15,20 @@ async fn deployer(site: &Site) -> Control {
     ControlClient::new(channel_as(&site.operator("dan", "deployer", "shop").await, site.operators()))
 }
 
-async fn put(control: &mut Control, content: &str, digest_only: bool) -> String {
+pub async fn put(control: &mut Control, content: &str, digest_only: bool) -> String {
     let (kind, content) = (v1::BlobKind::Secret.into(), content.into());
     let request = v1::PutBlobRequest { kind, content, digest_only, ..Default::default() };
     control.put_blob(request).await.expect("it is taken").into_inner().digest
 }
 
-fn with_secret(project: &str, digest: &str) -> v1::ApplyProjectRequest {
+pub fn with_secret(project: &str, digest: &str) -> v1::ApplyProjectRequest {
     let (kind, name, target) = (v1::BlobKind::Secret.into(), "pin".to_owned(), "/run/secrets/pin".to_owned());
     let file = v1::FileMount { kind, name, digest: digest.to_owned(), target, mode: 0o444, ..Default::default() };
     let project = v1::ProjectSpec { name: project.to_owned(), ..shop(vec![file]) };
     v1::ApplyProjectRequest { project: Some(project), ..Default::default() }
 }
 
-fn words<T>(answer: Result<T, Status>) -> String {
+pub fn words<T>(answer: Result<T, Status>) -> String {
     answer.map_or_else(|status| status.message().to_owned(), |_| "done".to_owned())
 }
 

@@ -18,6 +18,7 @@ mod node_pools;
 mod node_removal;
 mod pools;
 mod power_cuts;
+mod previews;
 mod rights;
 mod rotation;
 mod screens;

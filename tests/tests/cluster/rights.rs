@@ -65,10 +65,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             let spec = v1::ProjectSpec { name: project.into(), ..Default::default() };
             v1::ResolveImagesRequest { project: Some(spec) }.encode_to_vec()
         }
-        "FindUnusedImages" => {
-            v1::FindUnusedImagesRequest { node: node.into(), images: Vec::new(), artifacts: Default::default() }
-                .encode_to_vec()
-        }
+        "FindUnusedImages" => v1::FindUnusedImagesRequest { node: node.into(), ..Default::default() }.encode_to_vec(),
         "DeleteProject" => v1::DeleteProjectRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "DeleteService" => v1::DeleteServiceRequest { service, ..Default::default() }.encode_to_vec(),
         "ScaleService" => v1::ScaleServiceRequest { service, ..Default::default() }.encode_to_vec(),

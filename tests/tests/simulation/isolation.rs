@@ -56,7 +56,7 @@ const KEYS: [&[(&str, &str)]; 4] = [
     ],
 ];
 
-fn say(state: &mut State, by: Option<&str>, command: Command) -> Outcome {
+pub fn say(state: &mut State, by: Option<&str>, command: Command) -> Outcome {
     let project = by.map(|project| project.parse().expect("a name"));
     let by = Some(Asker { who: "operator/dan".to_owned(), from: String::new(), project });
     apply(state, &Stamped { at: Time(0), wall: Wall(0), request: None, by, command })
@@ -68,7 +68,7 @@ fn plan(state: &mut State, change: Change) -> Outcome {
     say(state, None, Command::ApplyPlan { plan })
 }
 
-fn put(project: &str, manifest: &str, prune: bool) -> Command {
+pub fn put(project: &str, manifest: &str, prune: bool) -> Command {
     let inputs = vec![Input::Text { name: "-".to_owned(), bytes: manifest.into() }];
     let (profiles, env, project_name) = (Vec::new(), Default::default(), Some(project.into()));
     let options = LoadOptions { inputs, profiles, project_name, env, working_dir: "/nonexistent".into() };

@@ -17,6 +17,7 @@ mod migrations;
 mod odd_reports;
 mod persistent_maps;
 mod plan_is_apply;
+mod previews;
 mod scaling_sim;
 mod scenarios;
 mod sim;

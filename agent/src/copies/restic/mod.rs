@@ -118,6 +118,12 @@ async fn restore(restic: &Restic, mirror: &Mirror, wanted: &ResticRestore) -> Re
 
 async fn download(restic: &Restic, dir: &Path, wanted: &ResticRestore) -> Result<()> {
     create_dir(dir)?;
+    if wanted.seed_bytes > 0 && !crate::host_checks::has_room_for_seed(dir, wanted.seed_bytes)? {
+        let size = proto::size::with_unit(wanted.seed_bytes);
+        return Err(problem(format!(
+            "{size} would leave less than 15% of Docker's disk free; free some space, or use a smaller seed"
+        )));
+    }
     let includes = Vec::from_iter(wanted.directories.iter().map(|name| format!("--include=/{name}")));
     let mut words = vec!["restore", &wanted.snapshot, "--no-lock", "--verify", "--target=."];
     words.extend(includes.iter().map(String::as_str));

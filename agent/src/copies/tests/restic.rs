@@ -81,7 +81,7 @@ async fn a_backup_replaces_older_ones_of_its_series_and_is_restored() {
 
     let restore = |second: &str| {
         let (snapshot, directories) = (made.snapshots[0].id.clone(), vec!["a".into(), second.into()]);
-        run(dir, Command::Restore(ResticRestore { snapshot, directories, generation: 9 }))
+        run(dir, Command::Restore(ResticRestore { snapshot, directories, generation: 9, seed_bytes: 0 }))
     };
     assert_fails(restore("absent").await, "has no volume `absent`");
     assert!(!data.exists());

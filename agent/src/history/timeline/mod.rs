@@ -9,7 +9,7 @@ mod sums;
 #[cfg(test)]
 mod tests;
 
-use proto::id::ServiceKey;
+use proto::id::{ProjectName, ServiceKey};
 use proto::peer::now_ms;
 use proto::route::traffic::{PathLimits, RouteTraffic};
 use proto::traffic::PATHS_IN_RESPONSE;
@@ -101,6 +101,18 @@ impl Timeline {
                 return;
             }
         }
+    }
+
+    /// The names of the projects that it has files of. It blocks.
+    pub(super) fn stored_projects(&self) -> io::Result<Vec<String>> {
+        locked(&self.files).projects()
+    }
+
+    /// Deletes the files of a project. It blocks.
+    pub(super) fn forget(&self, project: &ProjectName) -> io::Result<()> {
+        let files = locked(&self.files);
+        let dir = files.dir.join(project.as_str());
+        if dir.exists() { std::fs::remove_dir_all(dir) } else { Ok(()) }
     }
 
     fn save(&self, ended_by_ms: u64) -> io::Result<()> {

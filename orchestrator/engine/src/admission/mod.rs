@@ -21,6 +21,7 @@ use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
 use proto_model::endpoint::OPEN_NETWORK;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::limits::{REPLICAS_MAX, SERVICES_PER_PROJECT_MAX};
+use proto_model::preview::{Violation, violations};
 use proto_model::spec::{
     MountSource, PortMode, PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec, scaling_problems,
 };
@@ -47,6 +48,8 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
         admit_service(state, spec, name, service, &mut problems);
     }
     problems.extend(scaling_problems(spec).iter().map(|found| problem(&found.field(), &found.message, &found.hint)));
+    let of_preview = state.preview_terms(&spec.name).into_iter().flat_map(|terms| violations(spec, &terms));
+    problems.extend(of_preview.map(|found| problem(&found.field, &found.message, Violation::HINT)));
     scale_with_data(state, spec, &mut problems);
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);

@@ -104,7 +104,7 @@ pub fn admit_uploads(
         let hint = format!(
             "they are removed an hour after their upload, unless a container of `ctl run` still mounts them; wait, or \
              {}",
-            raise(project, Pool::Files)
+            raise(state, project, Pool::Files)
         );
         problem("content", &message, &hint)
     })
@@ -125,8 +125,8 @@ pub fn mounted_secrets_used(state: &State, project: &ProjectName) -> u64 {
 }
 
 /// The end of a hint, after "or".
-pub fn raise(project: Option<&ProjectName>, pool: Pool) -> String {
-    let command = match project {
+fn raise(state: &State, project: Option<&ProjectName>, pool: Pool) -> String {
+    let command = match project.map(|project| state.settings_owner(project)) {
         Some(project) => command!("ctl quota set {} --limit {}=SIZE", project, pool),
         None => command!("ctl quota set --all-projects --limit {}=SIZE", pool),
     };
@@ -143,9 +143,9 @@ pub(crate) fn tighter_limit(
 ) -> (String, String) {
     let (share, limit) = (state.share(project, pool), state.pool_limit(pool));
     if share.saturating_sub(used) <= limit.saturating_sub(by_all) {
-        (format!("the project's share of {}", Bytes(share)), raise(Some(project), pool))
+        (format!("the project's share of {}", Bytes(share)), raise(state, Some(project), pool))
     } else {
-        (format!("the limit of {} for all projects", Bytes(limit)), raise(None, pool))
+        (format!("the limit of {} for all projects", Bytes(limit)), raise(state, None, pool))
     }
 }
 
@@ -162,14 +162,14 @@ fn admit_growth(
     };
     if let Some(share) = project.map(|project| state.share(project, pool)).filter(|share| wanted > *share) {
         let message = format!("the project would have {} of {what}, but its share is {}", Bytes(wanted), Bytes(share));
-        return Some(problem("services", &message, &format!("{remedy}, or {}", raise(project, pool))));
+        return Some(problem("services", &message, &format!("{remedy}, or {}", raise(state, project, pool))));
     }
     let others = state.project_names().into_iter().filter(|other| Some(*other) != project);
     let shared = if pool == Pool::Files && project.is_some() { files_used(state, None) } else { 0 };
     let total = others.map(|other| measure(state, other, present(state, other))).fold(shared, u64::saturating_add);
     (total.saturating_add(wanted) > state.pool_limit(pool)).then(|| {
         let message = format!("all projects together would have more than {} of {what}", Bytes(state.pool_limit(pool)));
-        problem("services", &message, &format!("{remedy}, or {}", raise(None, pool)))
+        problem("services", &message, &format!("{remedy}, or {}", raise(state, None, pool)))
     })
 }
 

@@ -83,7 +83,7 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
         let message = format!("the project could use {}, but its quota is {}", in_words(total), in_words(allowed));
         let hint = format!(
             "request fewer resources, or ask an admin to raise the quota with `{}`",
-            command!("ctl quota set {} --{} LIMIT", project, name)
+            command!("ctl quota set {} --{} LIMIT", state.settings_owner(project), name)
         );
         Some(problem("services", &message, &hint))
     })

@@ -123,6 +123,10 @@ fn what(command: &Command) -> Option<What> {
             let (call, detail) = super::source::describe(change)?;
             about(call, project.as_str(), "source".to_owned(), detail)
         }
+        Command::ChangePreview { parent, change } => {
+            let (call, object, detail) = super::preview::describe(change)?;
+            about(call, parent.as_str(), object, detail)
+        }
         Command::ChangeConsole { change } => {
             let (call, object, detail) = super::console::describe(change);
             about(call, "", object, detail)

@@ -24,7 +24,7 @@ pub(super) fn record(state: &mut State, by: &Asker, command: &Command, before: O
     }
 }
 
-fn project_of(command: &Command) -> Option<&ProjectName> {
+pub(super) fn project_of(command: &Command) -> Option<&ProjectName> {
     match command {
         Command::PutProject { spec, .. } | Command::PutRelease { spec, .. } => Some(&spec.name),
         Command::ChangeLifecycle { project, .. } | Command::UndoProject { project, .. } => Some(project),

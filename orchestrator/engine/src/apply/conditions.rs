@@ -39,6 +39,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     }
     if known.conditions.disk_warning.is_empty() && !conditions.disk_warning.is_empty() {
         state.record(subject.clone(), "disk-filling", conditions.disk_warning.clone());
+        super::preview::stop_on(state, id);
     }
     if known.conditions.certificate_problem != conditions.certificate_problem {
         match conditions.certificate_problem.as_str() {

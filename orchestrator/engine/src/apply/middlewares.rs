@@ -1,5 +1,6 @@
 //! Defines and removes the cluster's named middlewares.
 
+use proto_model::command;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::route::{Middleware, check_named};
 use std::collections::{BTreeMap, BTreeSet};
@@ -139,9 +140,16 @@ fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) ->
 pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
     let (mut gateway, users) = ((*state.gateway).clone(), users_of(state));
     for name in names {
-        let fault = match (gateway.middlewares.remove(name), users.get(name.as_str()).and_then(BTreeSet::first)) {
-            (None, _) => problem(name, "there is no such middleware".to_owned(), "see `ctl gateway middleware list`"),
-            (_, Some(user)) => problem(
+        let policy = state.preview_policies().find(|(_, policy)| policy.settings.login.as_ref() == Some(name));
+        let fault = match (gateway.middlewares.remove(name), policy, users.get(name.as_str()).and_then(BTreeSet::first))
+        {
+            (None, ..) => problem(name, "there is no such middleware".to_owned(), "see `ctl gateway middleware list`"),
+            (_, Some((parent, _)), _) => {
+                let hint =
+                    format!("first choose another with `{}`", command!("ctl preview enable {} --login NAME", parent));
+                problem(name, format!("it is the login of the previews of project {parent}"), &hint)
+            }
+            (.., Some(user)) => problem(
                 name,
                 format!("a route of `{user}` uses this middleware"),
                 "first remove the middleware from that route and apply",

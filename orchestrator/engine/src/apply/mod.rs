@@ -50,6 +50,7 @@ mod partial;
 mod plan;
 #[cfg(test)]
 mod pool_tests;
+mod preview;
 mod project;
 mod project_settings;
 mod recovery;
@@ -118,7 +119,10 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     let services = state.services.clone();
     let release = author::release_of(state, &stamped.command);
     let refusal = refuse_upload(state, stamped).or_else(|| source::refuse_outdated(state, stamped));
-    let outcome = refusal.unwrap_or_else(|| match stamped.by.as_ref().and_then(|by| by.project.as_ref()) {
+    // Whoever changes a preview is held to it, because its file is the work of anybody who can push.
+    let preview = author::project_of(&stamped.command).filter(|project| state.is_preview(project));
+    let within = preview.or(stamped.by.as_ref().and_then(|by| by.project.as_ref()));
+    let outcome = refusal.unwrap_or_else(|| match within {
         Some(project) => restricted::within(state, project, &stamped.command, dispatch),
         None => dispatch(state, &stamped.command),
     });
@@ -154,7 +158,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
     if state.version < STATE_VERSION && command.version() > state.version {
         return Outcome::Rejected(Rejection::TooNew { needed: command.version(), present: state.version });
     }
-    if let Some(refusal) = recovery::refuse_while_paused(state, command) {
+    if let Some(refusal) = recovery::refuse_while_paused(state, command).or_else(|| preview::refuse(state, command)) {
         return refusal;
     }
     match command {
@@ -185,11 +189,15 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::PutProject { spec, expected_release, prune } => {
             project::put(state, spec, *expected_release, Omitted::of_prune(*prune), None)
         }
-        Command::PutRelease { spec, expected_release, omitted, source } => {
-            project::put(state, spec, *expected_release, *omitted, source.as_ref())
+        Command::PutRelease { spec, expected_release, omitted, source, .. } => {
+            let outcome = project::put(state, spec, *expected_release, *omitted, source.as_ref());
+            if matches!(outcome, Outcome::Project { .. }) {
+                preview::after_release(state, &spec.name);
+            }
+            outcome
         }
         Command::DeleteProject { project, volumes, expected_release } => {
-            project::delete(state, project, *volumes, *expected_release)
+            preview::delete(state, project, *volumes, *expected_release)
         }
         Command::DeleteService { service } => {
             jobs::cancel(state, service).unwrap_or_else(|| project::delete_service(state, service))
@@ -205,7 +213,13 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::UndoProject { project, to } => undo::project(state, project, *to),
         Command::ChangeAlerts { change } => alerts::change(state, change),
         Command::ChangeExport { name, change } => exports::change(state, name, change),
-        Command::ChangeSource { project, change } => source::change(state, project, change),
+        Command::ChangeSource { project, change } => {
+            let before = state.source(project).cloned();
+            let outcome = source::change(state, project, change);
+            before.iter().for_each(|before| preview::follow_source(state, project, before));
+            outcome
+        }
+        Command::ChangePreview { parent, change } => preview::change(state, parent, change),
         Command::ChangeConsole { change } => console::change(state, change),
         Command::StepJobs { steps } => jobs::step(state, steps),
         Command::ChangeCopies { change } => volume::change_copies(state, change),

@@ -73,7 +73,7 @@ fn refuse_put(present: Option<&Project>, spec: &ProjectSpec, expected: Option<u6
     other_release(&spec.name, present, expected)
 }
 
-fn other_release(name: &ProjectName, project: Option<&Project>, expected: Option<u64>) -> Option<Rejection> {
+pub(super) fn other_release(name: &ProjectName, project: Option<&Project>, expected: Option<u64>) -> Option<Rejection> {
     let present = project.map_or(0, |project| project.release);
     let expected = expected.filter(|expected| *expected != present)?;
     Some(Rejection::ReleaseMoved { project: name.clone(), present, expected })

@@ -38,6 +38,7 @@ fn content(command: &Command) -> u64 {
         | Command::Recover { .. }
         | Command::GrantVolume { .. }
         | Command::ChangeCopies { .. }
+        | Command::ChangePreview { .. }
         | Command::ChangeVolume { .. } => hash_encoded(command),
         // The digest of a password is salted.
         Command::ChangeSettings { project, change: SettingsChange::PutLogin { registry, login } } => {

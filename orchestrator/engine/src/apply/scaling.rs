@@ -22,10 +22,11 @@ pub(super) fn scale(state: &mut State, service: &Service, [from, to]: [u32; 2], 
 pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleSpec, to: u32) -> Outcome {
     let key = &service.key;
     if scale.limit(to) != to {
-        let hint = format!(
-            "for a count outside that range, change `x-wherry.scale` and apply. To stop the service, run `{}`",
-            command!("ctl stop {}", key)
-        );
+        let remedy = match state.is_preview(&key.project) {
+            true => "a preview has at most one replica",
+            false => "for a count outside that range, change `x-wherry.scale` and apply",
+        };
+        let hint = format!("{remedy}. To stop the service, run `{}`", command!("ctl stop {}", key));
         return refusal::refused(
             key,
             &format!("the service is autoscaled between {} and {} replicas", scale.min, scale.max),

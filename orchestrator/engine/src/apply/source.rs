@@ -90,7 +90,9 @@ fn add_if_absent(
     match state.source(project) {
         Some(_) if replace => Ok(()),
         Some(_) => Err(format!("project {project} already has a source; use --replace to change it")),
-        None if state.sources.len() >= SOURCES_MAX => {
+        None if !state.is_preview(project)
+            && state.sources.keys().filter(|other| !state.is_preview(other)).count() >= SOURCES_MAX =>
+        {
             Err(format!("at most {SOURCES_MAX} sources are allowed; remove a source first"))
         }
         None => {
@@ -300,7 +302,7 @@ pub(super) fn refuse_outdated(state: &State, stamped: &Stamped) -> Option<Outcom
 }
 
 /// A person who applies gets a notice about this, but nobody reads the log of an attempt that succeeds. A source prunes
-/// only in the preview of an outline, which lacks some mounts.
+/// only in the dry run of an outline, which lacks some mounts, and in a preview, whose data is disposable.
 fn refuse_other_data(state: &State, spec: &ProjectSpec, prunes: bool) -> Option<Outcome> {
     let hint = "a source leaves no data behind; if the change is intended, apply this commit once from a clone";
     let problem = |message| FieldProblem { field: "services".to_owned(), message, hint: hint.to_owned() };
@@ -341,11 +343,17 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
 /// A backup does not know what people have done since, such as an undo, so a person must resume each source.
 pub(super) fn pause_after_restore(state: &mut State) {
     for project in Vec::from_iter(state.sources.keys().cloned()) {
-        if let Some(mut edit) = Edit::of(state, &project) {
-            edit.pause();
-            edit.end(AttemptState::Cancelled, "the cluster was restored");
-            edit.store();
-        }
+        halt(state, &project, "the cluster was restored");
+    }
+}
+
+/// Ends the running attempt, and pauses the source.
+pub(super) fn halt(state: &mut State, project: &ProjectName, cause: &str) {
+    if let Some(mut edit) = Edit::of(state, project) {
+        edit.cancel_build(cause);
+        edit.end(AttemptState::Cancelled, cause);
+        edit.pause();
+        edit.store();
     }
 }
 

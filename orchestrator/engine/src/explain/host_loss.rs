@@ -61,7 +61,8 @@ fn replicas(state: &State) -> Vec<Finding> {
 
 fn data(state: &State) -> Vec<Finding> {
     let mut only: BTreeMap<(NodeId, &str), BTreeSet<String>> = BTreeMap::new();
-    for volume in state.volumes().filter(|volume| is_needed(state, volume) && !has_copy(state, volume)) {
+    let lasting = state.volumes().filter(|volume| !state.is_preview(&volume.key.project));
+    for volume in lasting.filter(|volume| is_needed(state, volume) && !has_copy(state, volume)) {
         let remedy = if volume.key.slot().is_some() {
             "make each a named volume, with its present Docker name as `name`, and give it a standby copy. For a \
              cache, set `x-wherry: {on_lost: replace}` in the service, which discards the data when the host is lost"

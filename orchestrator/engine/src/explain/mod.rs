@@ -38,6 +38,7 @@ pub mod lost_data;
 mod migrations;
 pub mod node;
 mod ports;
+pub mod preview;
 pub mod project;
 pub mod reach;
 pub mod rollout;

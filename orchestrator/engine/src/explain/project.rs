@@ -6,7 +6,9 @@ use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
+use super::preview::PreviewStatus;
 use super::{Explanation, NOTHING_TO_DO, Summary, service as summarize_service};
+use crate::model::preview::Preview;
 use crate::model::{Origin, Project, Service};
 use crate::state::State;
 use crate::words::ago;
@@ -91,7 +93,16 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let mut told = Explanation { now, cause, next, detail };
     super::migrations::add_to_project(&mut told, state, name);
     super::source::add_to_project(&mut told, state, name, wall);
+    super::preview::add_to_project(&mut told, state, name, wall);
     Some(told)
+}
+
+pub fn of_preview(state: &State, name: &ProjectName, preview: &Preview, wall: Wall) -> PreviewStatus {
+    super::preview::status(state, name, preview, wall).unwrap_or_else(|| {
+        let word = state.project(name).map_or(ServiceState::Waiting, |project| summarize(state, project).state);
+        let Explanation { cause, next, .. } = why(state, name, wall).unwrap_or_default();
+        PreviewStatus { state: super::preview::with_sleep(state, name, word).as_str(), cause, next }
+    })
 }
 
 /// A service's `cause` and `next` lines, prefixed with its name.

@@ -8,7 +8,7 @@ use proto_model::states::{AttemptState, ServiceState, SourceState};
 use super::{Explanation, NOTHING_TO_DO};
 use crate::model::Origin;
 use crate::model::source::{Attempt, Head, Intent, Source};
-use crate::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room, stopped_service};
+use crate::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room_for, stopped_service};
 use crate::state::State;
 use crate::words::{ago, span};
 
@@ -50,7 +50,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
                     format!("{key} is stopped, and an apply would start it"),
                     format!("it will be deployed after `{}`", command!("ctl start {}", key)),
                 ),
-                None => (delay(state, source, head), "it will be deployed as soon as that changes".to_owned()),
+                None => (delay(state, project, source, head), "it will be deployed as soon as that changes".to_owned()),
             };
             (SourceState::Waiting, format!("commit {:.7} on {branch} is not deployed yet: {why}", head.commit), next)
         }
@@ -62,12 +62,14 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
     SourceStatus { state: word, cause, next }
 }
 
-fn delay(state: &State, source: &Source, head: &Head) -> String {
+fn delay(state: &State, project: &ProjectName, source: &Source, head: &Head) -> String {
     match (build_nodes(state, Some(source)).first(), source.attempts.last()) {
         (None, _) => NO_BUILD_NODE.to_owned(),
         _ if !head.awaited.is_empty() => head.awaited.clone(),
         (_, Some(last)) if head.interruptions > 0 => format!("attempt {} was interrupted: {}", last.number, last.cause),
-        (Some(node), _) if !has_room(state, *node) => format!("{} is busy with other builds", state.node_name(*node)),
+        (Some(node), _) if !has_room_for(state, project, *node) => {
+            format!("{} is busy with other builds", state.node_name(*node))
+        }
         _ => "its attempt has not begun".to_owned(),
     }
 }

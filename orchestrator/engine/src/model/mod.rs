@@ -16,6 +16,7 @@ pub mod job;
 mod lifecycle;
 pub mod network;
 pub mod node;
+pub mod preview;
 pub mod project;
 mod project_settings;
 mod queue;

@@ -29,7 +29,8 @@ pub fn find<'a>(
     leaving: &BTreeSet<TaskId>,
 ) -> Option<Preemption<'a>> {
     let own = state.quota(&service.key.project).priority;
-    if own == 0 && state.all_settings().all(|(_, settings)| settings.quota.priority >= 0) {
+    let has_lower = || state.previews().next().is_some() || state.all_settings().any(|(_, it)| it.quota.priority < 0);
+    if own == 0 && !has_lower() {
         return None;
     }
     let wanted = TaskRequirements::of(state, service);
@@ -89,7 +90,7 @@ pub(super) fn can_yield(state: &State, task: &Task) -> bool {
     let keeps_running = |s: &Service| {
         s.is_active() && !s.is_global() && !s.is_one_off() && !state.must_complete(s) && s.spec.restart.starts_again(1)
     };
-    task.written().is_none()
+    (task.written().is_none() || state.is_preview(&task.service.project))
         && !task.is_complete()
         && state.service(&task.service).is_some_and(|service| keeps_running(service))
 }

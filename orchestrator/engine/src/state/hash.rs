@@ -59,8 +59,11 @@ impl State {
             of(&self.alerts),
             of_all(jobs),
             of_all(self.backup_targets.iter()),
-            // In one item, so that a cluster without sources has the hash that earlier releases compute.
-            of_all(self.exports().map(|(name, export)| (name, &export.settings))) + &of_all(self.sources()),
+            // In one item, so that a cluster without sources and previews has the hash that earlier releases compute.
+            of_all(self.exports().map(|(name, export)| (name, &export.settings)))
+                + &of_all(self.sources())
+                + &of_all(self.preview_policies())
+                + &of_all(self.previews()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

@@ -32,6 +32,7 @@ pub fn violations(state: &State) -> Vec<String> {
     only_last_incidents_are_open(state, &mut found);
     dns_records_have_settings(state, &mut found);
     attempts_are_sound(state, &mut found);
+    previews_are_confined(state, &mut found);
     found.extend(state.audit.violations());
     found
 }
@@ -49,6 +50,17 @@ fn attempts_are_sound(state: &State, found: &mut Vec<String>) {
             head.is_some_and(|head| head.commit == attempt.commit)
         };
         check(source.building().is_none_or(is_wanted), "a commit is built that is not the newest, or not wanted");
+    }
+}
+
+fn previews_are_confined(state: &State, found: &mut Vec<String>) {
+    for (project, preview) in state.previews() {
+        let mut check = |holds: bool, rule: &str| found.extend((!holds).then(|| format!("preview {project}: {rule}")));
+        let has_policy = state.preview_policy(&preview.parent).is_some();
+        check(has_policy || preview.is_removing(), "it has no policy");
+        check(state.granted(project).is_empty(), "it has permissions");
+        let is_built = state.source(project).is_some_and(|source| source.running().is_some());
+        check(!(preview.is_removing() && is_built), "it is built while it is removed");
     }
 }
 

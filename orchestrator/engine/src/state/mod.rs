@@ -13,6 +13,7 @@ mod history;
 pub mod invariant;
 mod ownership;
 mod pools;
+mod previews;
 pub(crate) mod requests;
 mod schedules;
 mod sealing;
@@ -36,6 +37,7 @@ use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::job::JobRecord;
+use super::model::preview::{Preview, PreviewPolicy};
 use super::model::source::Source;
 use super::model::{
     Alerts, Artifact, ArtifactKey, Authority, Blob, ClusterSettings, Event, Identity, Node, Project, ProjectSettings,
@@ -102,6 +104,10 @@ pub struct State {
     pub(crate) exports: OrdMap<String, Arc<StoredExport>>,
     /// A source can exist before its project, and outlast it.
     pub(crate) sources: OrdMap<ProjectName, Arc<Source>>,
+    /// By parent.
+    pub(crate) preview_policies: OrdMap<ProjectName, Arc<PreviewPolicy>>,
+    /// By their own projects.
+    pub(crate) previews: OrdMap<ProjectName, Arc<Preview>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -160,6 +166,8 @@ impl State {
             backup_targets: OrdMap::new(),
             exports: OrdMap::new(),
             sources: OrdMap::new(),
+            preview_policies: OrdMap::new(),
+            previews: OrdMap::new(),
         }
     }
 

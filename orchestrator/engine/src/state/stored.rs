@@ -17,6 +17,7 @@ use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
 use crate::model::job::JobRecord;
+use crate::model::preview::{Preview, PreviewPolicy};
 use crate::model::source::Source;
 use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
 use crate::model::{
@@ -94,6 +95,10 @@ pub(super) struct StoredState {
     sources: OrdMap<ProjectName, Arc<Source>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     event_numbers: Vec<u64>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    preview_policies: OrdMap<ProjectName, Arc<PreviewPolicy>>,
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    previews: OrdMap<ProjectName, Arc<Preview>>,
 }
 
 /// Omits a zero event count, so that older encodings do not change.
@@ -145,6 +150,8 @@ impl From<State> for StoredState {
             backup_targets: s.backup_targets,
             exports: s.exports,
             sources: s.sources,
+            preview_policies: s.preview_policies,
+            previews: s.previews,
         }
     }
 }
@@ -207,6 +214,8 @@ impl From<StoredState> for State {
             backup_targets: s.backup_targets,
             exports: s.exports,
             sources: s.sources,
+            preview_policies: s.preview_policies,
+            previews: s.previews,
             by_service,
             by_node,
             by_address,

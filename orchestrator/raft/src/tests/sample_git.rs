@@ -8,7 +8,7 @@ use proto::states::ForgeKind;
 
 use super::sample::{digest, every_command, node, sealed};
 
-fn settings() -> SourceSettings {
+pub(super) fn settings() -> SourceSettings {
     let words = |word: &str| vec![word.to_owned()];
     let api_url = "https://api.github.com".to_owned();
     SourceSettings {

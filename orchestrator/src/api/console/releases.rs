@@ -27,9 +27,7 @@ pub(super) fn newest(state: &State, request: &v1::GetReleasesRequest, call: &Cal
     // The releases of one project are in the order of their numbers, whatever the clock did.
     all.sort_by_key(|(p, place)| Reverse((p.releases[..=*place].iter().map(|release| release.at).max(), *place)));
     all.truncate(if request.limit == 0 { RELEASES_DEFAULT } else { request.limit.min(RELEASES_MAX) } as usize);
-    all.into_iter()
-        .map(|(project, place)| view(state, project, place, !call.caller().deploys(project.name.as_str())))
-        .collect()
+    all.into_iter().map(|(project, place)| view(state, project, place, !call.deploys(&project.name))).collect()
 }
 
 fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::ProjectRelease {

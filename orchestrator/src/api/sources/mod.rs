@@ -50,7 +50,9 @@ impl Sources for Api {
             v1::SteerSourceAction::Resume => SourceChange::Resume,
             v1::SteerSourceAction::Unspecified => return Err(missing("action")),
         };
-        self.change_source(&call, request.request, &request.project, change).await.map(Response::new)
+        let answer = self.change_source(&call, request.request, &request.project, change).await?;
+        request.project.parse().iter().for_each(|project| self.sources.list_soon(project));
+        Ok(Response::new(answer))
     }
 
     async fn get_source_log(&self, request: Request<v1::GetSourceLogRequest>) -> Answer<v1::GetSourceLogResponse> {

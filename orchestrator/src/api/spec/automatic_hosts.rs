@@ -12,9 +12,13 @@ use crate::engine::outcome::FieldProblem;
 /// So that the same file works under `ctl dev`.
 const DEV_ZONE: &str = "localhost";
 
+pub(in crate::api) fn zone(state: &State, is_dev: bool) -> Option<&str> {
+    state.gateway().settings.zone.as_deref().or(is_dev.then_some(DEV_ZONE))
+}
+
 /// Returns a problem for each service that cannot get a name.
 pub(super) fn fill(spec: &mut ProjectSpec, state: &State, is_dev: bool) -> Vec<FieldProblem> {
-    let zone = state.gateway().settings.zone.as_deref().or(is_dev.then_some(DEV_ZONE));
+    let zone = zone(state, is_dev);
     let (placeholder, mut owners, mut problems) = (format!("`{AUTOMATIC_HOST}`"), BTreeMap::new(), Vec::new());
     let is_unnamed = |service: &ServiceSpec| service.routes.iter().any(|route| route.rule.contains(&placeholder));
     for (name, service) in spec.services.iter_mut().filter(|(_, service)| is_unnamed(service)) {

@@ -21,6 +21,7 @@ use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
 use proto::release_source::ReleaseSource;
+use proto::revision::Revision;
 use proto::route::FEWER_PATTERNS;
 use proto::spec::{ContainerSpec, ProjectSpec, Reservations, ServiceMode, ServiceSpec};
 use proto::v1;
@@ -31,6 +32,7 @@ use tonic::Status;
 use super::{field_paths, refusal};
 use crate::engine::{Command, Outcome, Rejection, Stamped, State, apply, copies};
 use crate::errors;
+pub(super) use automatic_hosts::zone;
 pub(super) use defaults::fill_defaults;
 pub(super) use routes::admit_middlewares;
 use routes::fits_gateway;
@@ -48,6 +50,7 @@ pub(super) fn admit(
 ) -> Result<(Command, Vec<String>), Status> {
     let caller = call.caller();
     let knows_variables = request.knows_variables;
+    let preview = Some(Revision(request.preview_id)).filter(|id| id.0 != 0);
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, partial, source, .. } = request;
     let omitted = omitted(prune, partial)?;
     let source = source.map(|source| required("source", Some(source))).transpose();
@@ -67,6 +70,9 @@ pub(super) fn admit(
             "the project has stored variables, which this client would ignore; upgrade ctl, or set `knows_variables` \
              in your own request",
         ));
+    }
+    if let Some(terms) = state.preview_terms(&spec.name).filter(|_| problems.is_empty()) {
+        notices.extend(proto::preview::adapt(&mut spec, &terms).changes);
     }
     let unnamed = automatic_hosts::fill(&mut spec, state, is_dev);
     if !unnamed.is_empty() {
@@ -103,8 +109,8 @@ pub(super) fn admit(
     }
     let mut spec = Box::new(spec.for_version(state.version()));
     keep_unchanged_services(&mut spec, &opted_out, state);
-    let command = match partial || source.is_some() {
-        true => Command::PutRelease { spec, expected_release, omitted, source },
+    let command = match partial || source.is_some() || preview.is_some() {
+        true => Command::PutRelease { spec, expected_release, omitted, source, preview },
         false => Command::PutProject { spec, expected_release, prune },
     };
     let bytes = crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))?;
@@ -247,10 +253,12 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
     })
 }
 
-/// The notices about a port that the gateway needs, and about databases without a copy, except on a laptop.
+/// The notices about a port that the gateway needs, and about databases without a copy, except on a laptop and in
+/// a preview.
 pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
     let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return Vec::new() };
-    let mut notices = if is_dev { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
+    let is_disposable = is_dev || state.is_preview(&spec.name);
+    let mut notices = if is_disposable { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
     notices.extend(gateway_ports::notice(state, spec));
     notices
 }

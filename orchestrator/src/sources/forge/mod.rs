@@ -1,7 +1,9 @@
-//! The calls to GitHub, GitLab and Gitea: posts commit statuses, and reads the checks of a commit by their names.
+//! The calls to GitHub, GitLab and Gitea: posts commit statuses, reads the checks of a commit by their names, and lists
+//! pull requests.
 //!
 //! A commit's combined status is of no use: Wherry's own keeps it pending, and it is empty before CI has started.
 
+mod pull_requests;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +26,8 @@ use crate::engine::model::source::SourceSettings;
 use crate::http_client::{self, Failure};
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
-/// Small enough for the limit on a response, since each status names its author in full.
+/// A pull request comes with its description, and with two repositories in full.
+const PAGE_MAX_BYTES: usize = 8 << 20;
 const PER_PAGE: usize = 20;
 const PAGES_MAX: usize = 25;
 
@@ -119,7 +122,7 @@ impl Forge {
             ForgeKind::Gitea => (format!("/commits/{commit}/statuses?limit"), "", "context", "status"),
             ForgeKind::GitLab => (format!("/repository/commits/{commit}/statuses?per_page"), "", "name", "status"),
         };
-        let mut all = self.list(&path, list).await?;
+        let mut all = self.list(&path, list, "statuses").await?;
         all.sort_by_key(|one| one["id"].as_u64());
         let text = |one: &Value, field: &str| one[field].as_str().unwrap_or_default().to_owned();
         Ok(all.iter().map(|one| (text(one, name), verdict(&text(one, state)))).collect())
@@ -128,12 +131,12 @@ impl Forge {
     /// GitHub Actions report check runs. If several workflows have a job of this name, all must pass.
     async fn check_runs(&self, commit: &str, name: &str) -> Result<Option<Verdict>, Failure> {
         let path = format!("/commits/{commit}/check-runs?check_name={}&per_page", encoded(name));
-        let runs = self.list(&path, "/check_runs").await?;
+        let runs = self.list(&path, "/check_runs", "check runs").await?;
         Ok(runs.iter().map(|run| verdict(run["conclusion"].as_str().unwrap_or("pending"))).min())
     }
 
     /// All pages of a list. `path` ends with the parameter for a page's size, and `pointer` finds the list in a response.
-    async fn list(&self, path: &str, pointer: &str) -> Result<Vec<Value>, Failure> {
+    async fn list(&self, path: &str, pointer: &str, items_are: &str) -> Result<Vec<Value>, Failure> {
         let mut all = Vec::new();
         for page in 1..=PAGES_MAX {
             let answer = self.call(Method::GET, &format!("{path}={PER_PAGE}&page={page}"), Bytes::new()).await?;
@@ -143,7 +146,7 @@ impl Forge {
                 return Ok(all);
             }
         }
-        Err(format!("the commit has {} statuses or more", PAGES_MAX * PER_PAGE).into())
+        Err(format!("the forge lists {} {items_are} or more", PAGES_MAX * PER_PAGE).into())
     }
 
     async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {
@@ -153,7 +156,8 @@ impl Forge {
             .header(AUTHORIZATION, format!("Bearer {}", *self.token))
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/json");
-        let answer = http_client::send(self.tls.clone(), request.body(body)?, ANSWER_WITHIN).await;
+        let answer =
+            http_client::send_for_up_to(PAGE_MAX_BYTES, self.tls.clone(), request.body(body)?, ANSWER_WITHIN).await;
         let answer = answer.map_err(|error| format!("cannot reach {}: {error}", self.repository))?;
         let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
         let said = json["message"].as_str().unwrap_or_default().replace(&*self.token, "(token)").replace('`', "'");

@@ -115,3 +115,56 @@ async fn a_forge_that_fails_lets_no_commit_through_and_reveals_no_token() {
     assert!(error("secret", |_| (302, json!([]))).await.contains("302"));
     assert!(error("secret", |_| (200, vec![json!({}); PER_PAGE].into())).await.contains("500 statuses or more"));
 }
+
+fn pull_request(number: u64, state: &str, head_repository: Value) -> Value {
+    let head = json!({"sha": number.to_string().repeat(40), "ref": "fix", "repo": head_repository});
+    json!({"number": number, "state": state, "head": head, "base": {"repo": {"id": 1}}, "body": "x".repeat(65_000)})
+}
+
+/// The numbers, each with the first digit of its commit.
+async fn open(forge: &Forge, with_preview: &[u64]) -> Result<String, String> {
+    let known = with_preview.iter().map(|number| (*number, "0".repeat(40))).collect();
+    let open = forge.pull_requests(known).await.map_err(|error| error.to_string())?;
+    Ok(Vec::from_iter(open.iter().map(|(number, commit)| format!("{number}:{commit:.1}"))).join(" "))
+}
+
+#[tokio::test]
+async fn forks_are_left_out_and_only_the_forges_word_closes_a_pull_request() {
+    let (github, _) = mock(ForgeKind::GitHub, "secret", |line| {
+        let own = |number, state| pull_request(number, state, json!({"id": 1}));
+        let (fork, deleted_fork) = (pull_request(2, "open", json!({"id": 9})), pull_request(3, "open", Value::Null));
+        match line.trim_start_matches("GET /api/repos/ada/shop/pulls") {
+            "?state=open&per_page=20&page=1" => (200, json!([own(1, "open"), fork, deleted_fork])),
+            "/4" => (200, own(4, "closed")),
+            "/5" => (200, own(5, "open")),
+            "/6" => (404, json!({})),
+            _ => (200, json!({})),
+        }
+    })
+    .await;
+    assert_eq!(open(&github, &[1, 4, 5, 6, 7]).await.unwrap(), "1:1 5:5 6:0 7:0");
+
+    let (gitlab, _) = mock(ForgeKind::GitLab, "secret", |line| {
+        let one = |iid: u64, state, source| {
+            let sha = iid.to_string().repeat(40);
+            json!({"iid": iid, "state": state, "sha": sha, "source_project_id": source, "target_project_id": 1})
+        };
+        match line.trim_start_matches("GET /api/projects/team%2Fada%2Fshop/merge_requests") {
+            "?state=opened&per_page=20&page=1" => (200, json!([one(1, "opened", 1), one(2, "opened", 9)])),
+            "/3" => (200, one(3, "merged", 1)),
+            _ => (200, one(4, "locked", 1)),
+        }
+    })
+    .await;
+    assert_eq!(open(&gitlab, &[3, 4]).await.unwrap(), "1:1 4:0");
+}
+
+#[tokio::test]
+async fn a_listing_that_breaks_off_is_no_listing() {
+    let (forge, _) = mock(ForgeKind::GitHub, "secret", |line| match line.ends_with("page=1") {
+        true => (200, vec![pull_request(1, "open", json!({"id": 1})); PER_PAGE].into()),
+        false => (500, json!({})),
+    })
+    .await;
+    assert!(open(&forge, &[2]).await.unwrap_err().contains("500"));
+}

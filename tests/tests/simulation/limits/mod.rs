@@ -4,6 +4,7 @@ mod batches;
 mod histories;
 mod incidents;
 mod jobs;
+mod previews;
 mod sizes;
 mod sources;
 mod tables;

@@ -19,7 +19,13 @@ fn shop(images: &[(&str, &str)]) -> ProjectSpec {
 
 fn apply_only(spec: ProjectSpec, message: &str) -> Command {
     let source = Some(ReleaseSource { message: message.to_owned(), ..ReleaseSource::default() });
-    Command::PutRelease { spec: Box::new(spec), expected_release: None, omitted: Omitted::Untouched, source }
+    Command::PutRelease {
+        spec: Box::new(spec),
+        expected_release: None,
+        omitted: Omitted::Untouched,
+        source,
+        preview: None,
+    }
 }
 
 /// The present release, and the source of each service.

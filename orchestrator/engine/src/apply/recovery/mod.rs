@@ -74,6 +74,7 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::StepJobs { .. }
             | Command::StepLoad { .. }
             | Command::ChangeCopies { .. }
+            | Command::ChangePreview { .. }
     );
     let why =
         "the cluster was restored and has not taken over the running containers yet; run `ctl cluster adopt` first";
@@ -98,6 +99,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     // These may have been used or revoked since.
     state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
     super::source::pause_after_restore(state);
+    super::preview::extend_after_restore(state);
     // These may have joined again since, and would be told to stop their containers.
     state.removed_nodes.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.

@@ -137,7 +137,7 @@ fn responses(draw: &Draw<'_>) -> Vec<RouteResponses> {
 }
 
 /// What a node tells a restored cluster, if `lost` gave it its last assignments.
-pub(super) fn what_runs(restored: &State, lost: &State, node: &Node) -> Vec<Command> {
+pub fn what_runs(restored: &State, lost: &State, node: &Node) -> Vec<Command> {
     let Some(set) = assignments(lost, node.info.id, SessionId(1)) else { return Vec::new() };
     let statuses = lost.tasks_on(node.info.id).map(|task| (task.id, task.status.clone())).collect();
     adoption::report(restored, (*node.info).clone(), &set, &endpoints(lost), &statuses, &BTreeMap::new())

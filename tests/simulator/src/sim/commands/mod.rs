@@ -16,6 +16,7 @@ mod data;
 mod draw;
 mod leader;
 mod members;
+mod previews;
 mod projects;
 mod settings;
 mod sources;
@@ -42,7 +43,9 @@ use draw::Draw;
 use variants::Variant;
 use views::Views;
 
+pub use agents::what_runs;
 pub use members::capable_node;
+pub use previews::{due_for_previews, preview_settings};
 pub use settings::{alert, channel};
 pub use sources::source_settings;
 
@@ -52,7 +55,7 @@ const FIRST_WALL: Wall = Wall(1_700_000_000_000);
 /// Makes up a command about one topic.
 type Topic = fn(&Draw<'_>) -> Command;
 
-const TOPICS: [Topic; 23] = [
+const TOPICS: [Topic; 24] = [
     projects::put,
     projects::put,
     projects::put,
@@ -72,6 +75,7 @@ const TOPICS: [Topic; 23] = [
     settings::alerts,
     settings::export,
     sources::change,
+    previews::change,
     leader::job,
     leader::load,
     leader::errors,
@@ -227,7 +231,7 @@ impl CommandWorld {
             (is_watched && !tracked.is_empty())
                 .then_some(Command::ChangeAlerts { change: AlertChange::Track(tracked) }),
         ];
-        for command in due.into_iter().flatten() {
+        for command in due.into_iter().flatten().chain(due_for_previews(&self.state, self.wall)) {
             self.send(self.stamp(command))?;
         }
         Ok(())

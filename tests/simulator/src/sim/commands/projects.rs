@@ -43,9 +43,18 @@ pub(super) fn put(draw: &Draw<'_>) -> Command {
         let source = draw.maybe(800, || {
             ReleaseSource { commit: draw.hex(), message: draw.text(), ..ReleaseSource::default() }.bounded()
         });
-        return Command::PutRelease { spec: Box::new(spec), expected_release, omitted, source };
+        return Command::PutRelease { spec: Box::new(spec), expected_release, omitted, source, preview: None };
     }
     Command::PutProject { spec: Box::new(spec.for_version(draw.state.version())), expected_release, prune: draw.flip() }
+}
+
+/// A new project with a volume, and up to two more services.
+pub(super) fn with_database(draw: &Draw<'_>, project: &ProjectName) -> ProjectSpec {
+    let mut spec = empty(project);
+    for kind in ["db", draw.one(&KINDS), draw.one(&KINDS)] {
+        add(draw, &mut spec, kind);
+    }
+    spec
 }
 
 fn empty(project: &ProjectName) -> ProjectSpec {

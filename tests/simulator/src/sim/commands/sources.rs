@@ -5,7 +5,7 @@ use orchestrator::engine::model::source::{
     AttemptToken, Ending, ForgeSettings, SourceChange, SourceSettings, caller_name,
 };
 use orchestrator::engine::{Command, sources};
-use proto::id::BlobDigest;
+use proto::id::{BlobDigest, ProjectName};
 use proto::states::ForgeKind;
 use std::sync::Arc;
 
@@ -31,10 +31,14 @@ pub fn source_settings(blob: &BlobDigest) -> Arc<SourceSettings> {
     })
 }
 
+pub(super) fn put(draw: &Draw<'_>, project: &ProjectName) -> Command {
+    let change = SourceChange::Put { settings: source_settings(&draw.blob()), replace: draw.flip() };
+    Command::ChangeSource { project: project.clone(), change: Box::new(change) }
+}
+
 pub(super) fn change(draw: &Draw<'_>) -> Command {
-    let put = || SourceChange::Put { settings: source_settings(&draw.blob()), replace: draw.flip() };
     let Some((project, source)) = draw.known(draw.state.sources()).filter(|_| !draw.is_odd()) else {
-        return Command::ChangeSource { project: draw.known_project(), change: Box::new(put()) };
+        return put(draw, &draw.known_project());
     };
     let (configured, token) =
         (draw.revision(source.configured), AttemptToken { id: draw.range(1, 1 << 40), hash: draw.hex() });
@@ -42,7 +46,8 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
     let commit = source.head.as_ref().filter(|_| !draw.is_odd()).map_or_else(any_commit, |head| head.commit.clone());
     let attempt = draw.revision(source.attempts.last().map_or(configured, |last| last.id));
     let change = match (draw.range(0, 19), source.running()) {
-        (0, _) => draw.one(&[put(), SourceChange::Remove]),
+        (0, _) if draw.flip() => return put(draw, project),
+        (0, _) => SourceChange::Remove,
         (1, _) => SourceChange::Pause,
         (2..12, _) if source.is_paused => SourceChange::Resume,
         (2, _) => SourceChange::Sync,
@@ -66,7 +71,10 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
     Command::ChangeSource { project: project.clone(), change: Box::new(change) }
 }
 
-fn release(draw: &Draw<'_>, project: &proto::id::ProjectName) -> Command {
+fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
+    if draw.state.is_preview(project) {
+        return super::previews::release(draw, project);
+    }
     let Some(present) = draw.state.project(project) else { return super::projects::put(draw) };
     Command::PutProject { spec: Box::new((**present.spec()).clone()), expected_release: None, prune: false }
 }

@@ -6,6 +6,7 @@ use orchestrator::engine::model::copies::{CopyChange, CopyKind, SwitchCause};
 use orchestrator::engine::model::export::ExportChange;
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::job::JobStep;
+use orchestrator::engine::model::preview::PreviewChange;
 use orchestrator::engine::model::source::{Ending, SourceChange};
 use orchestrator::engine::model::{
     AlertChange, AlertStep, ArtifactChange, CanaryStep, ErrorStep, Grant, Grantee, LifecycleAction, LoadStep,
@@ -52,6 +53,7 @@ impl Kind for Variant {
             all_of::<JobStep>,
             all_of::<LifecycleAction>,
             all_of::<LoadStep>,
+            all_of::<PreviewChange>,
             all_of::<RecoveryStep>,
             all_of::<SealedPart>,
             all_of::<SettingsChange>,
@@ -126,6 +128,7 @@ fn within(command: &Command) -> Vec<Variant> {
         Command::ChangeArtifact { change, .. } => vec![of(change)],
         Command::ChangeSettings { change, .. } => vec![of(change)],
         Command::ChangeExport { change, .. } => vec![of(change)],
+        Command::ChangePreview { change, .. } => vec![of(change)],
         Command::ChangeSource { change, .. } => match &**change {
             SourceChange::End { ending, .. } => vec![of(change), of(ending)],
             _ => vec![of(change)],

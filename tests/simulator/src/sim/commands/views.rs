@@ -8,7 +8,7 @@ use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::{
     AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, dry_run,
-    explain, images, jobs, pools, rebalance, routes, shutdown, sources,
+    explain, images, jobs, pools, previews, rebalance, routes, shutdown, sources,
 };
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;
@@ -129,6 +129,15 @@ fn cluster(state: &State, now: Time, wall: Wall) {
         explain::project::why(state, project, wall);
         sources::poll_in_ms(source, wall);
         sources::unreported(source);
+    }
+    for (parent, policy) in state.preview_policies() {
+        explain::preview::notices(state, parent, policy);
+    }
+    for (project, preview) in state.previews() {
+        explain::project::why(state, project, wall);
+        previews::link(state, project);
+        previews::poll_of_preview(state, project);
+        previews::seed_nodes(state, project, &previews::seed_volumes(state, &preview.parent, &preview.parent));
     }
     let silent_servers = state.servers().map(|server| server.info.id).collect();
     alerts::conditions(state, &Moment { now, wall, silent_servers });

@@ -1,0 +1,117 @@
+//! Keeps a preview for each open pull request. Each has a Git source of its own, which follows that of the parent.
+
+use proto_model::id::ProjectName;
+use proto_model::preview::{PULL_REQUESTS_MAX, name_of_pull_request, project_of};
+use proto_model::revision::Revision;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::life;
+use crate::apply::source;
+use crate::model::preview::{PreviewPolicy, PullRequest};
+use crate::model::source::{Source, SourceChange, SourceSettings};
+use crate::previews::listed_source;
+use crate::sources::bounded;
+use crate::state::State;
+
+fn policy<'a>(state: &'a mut State, parent: &ProjectName) -> Option<&'a mut PreviewPolicy> {
+    state.preview_policies.get_mut(parent).map(Arc::make_mut)
+}
+
+pub(super) fn listed(
+    state: &mut State,
+    parent: &ProjectName,
+    configured: Revision,
+    open: &Result<BTreeMap<u64, String>, String>,
+) -> Result<(), String> {
+    let is_current = listed_source(state, parent).is_some_and(|it| it.configured == configured && !it.is_paused);
+    let policy = policy(state, parent).filter(|_| is_current).ok_or("the source has changed in the meantime")?;
+    match open {
+        Err(why) => policy.listing_problem = bounded(why),
+        Ok(open) if open.len() > PULL_REQUESTS_MAX => {
+            policy.listing_problem = format!("more than {PULL_REQUESTS_MAX} pull requests are open");
+        }
+        Ok(open) => {
+            let known = |(number, commit): (&u64, &String)| {
+                let same = policy.pull_requests.get(number).filter(|known| known.commit == *commit).cloned();
+                (*number, same.unwrap_or_else(|| PullRequest { commit: commit.clone(), is_dismissed: false }))
+            };
+            (policy.pull_requests, policy.listing_problem) = (open.iter().map(known).collect(), String::new());
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether the project is that of an open pull request, which may now have a preview again.
+pub(super) fn bring_back(state: &mut State, parent: &ProjectName, project: &ProjectName) -> bool {
+    let is_it = |number: u64| project_of(parent, &name_of_pull_request(number)).is_ok_and(|own| own == *project);
+    let found = policy(state, parent).and_then(|it| it.pull_requests.iter_mut().find(|(number, _)| is_it(**number)));
+    found.is_some_and(|(_, pull_request)| std::mem::take(&mut pull_request.is_dismissed))
+}
+
+/// After a change of the parent's source, which was `before`.
+pub(in crate::apply) fn follow_source(state: &mut State, parent: &ProjectName, before: &Source) {
+    let now = listed_source(state, parent).filter(|now| now.settings.url == before.settings.url);
+    match now.map(|now| now.is_paused) {
+        None => detach(state, parent),
+        Some(is_paused) if is_paused != before.is_paused => {
+            let change = if is_paused { SourceChange::Pause } else { SourceChange::Resume };
+            for (project, _) in followed(state, parent) {
+                source::change(state, &project, &change);
+            }
+        }
+        Some(_) => {}
+    }
+    settle(state, parent);
+}
+
+/// Without their repository, nobody can tell whether the pull requests are open. So their previews stay until they expire.
+fn detach(state: &mut State, parent: &ProjectName) {
+    for (project, _) in followed(state, parent) {
+        state.sources.remove(&project);
+        life::edit(state, &project, |preview| preview.pull_request = None);
+    }
+    policy(state, parent).into_iter().for_each(|it| (it.pull_requests, it.listing_problem) = Default::default());
+}
+
+/// The previews that follow a pull request, with its number.
+fn followed(state: &State, parent: &ProjectName) -> Vec<(ProjectName, u64)> {
+    let live = state.previews_of(parent).filter(|(_, preview)| !preview.is_removing());
+    live.filter_map(|(project, preview)| Some((project.clone(), preview.pull_request?))).collect()
+}
+
+/// Closes the previews of closed pull requests, and opens those of the newest others while there is room.
+pub(super) fn settle(state: &mut State, parent: &ProjectName) {
+    let Some(policy) = state.preview_policy(parent).cloned() else { return };
+    let of_parent = listed_source(state, parent).map(|source| (source.settings.clone(), source.is_paused));
+    for (project, number) in followed(state, parent) {
+        if !policy.pull_requests.contains_key(&number) {
+            life::close(state, &project, "its pull request is not open");
+        }
+    }
+    let Some((settings, is_paused)) = of_parent else { return };
+    for (number, pull_request) in policy.pull_requests.iter().rev() {
+        let Ok(project) = project_of(parent, &name_of_pull_request(*number)) else { continue };
+        let is_followed = match state.preview(&project) {
+            Some(known) if known.is_removing() || known.parent != *parent => false,
+            Some(known) => known.pull_request.is_some() || !is_paused,
+            None => !is_paused && !pull_request.is_dismissed && life::open(state, parent, &policy, &project).is_ok(),
+        };
+        if is_followed {
+            attach(state, &project, *number, &settings, policy.settings.expire_after_ms);
+        }
+    }
+}
+
+/// A preview does not wait for checks: a forge may name them otherwise for a pull request, or not run them.
+fn attach(state: &mut State, project: &ProjectName, number: u64, of_parent: &SourceSettings, lifetime_ms: u64) {
+    if state.preview(project).is_some_and(|preview| preview.pull_request.is_none()) {
+        life::edit(state, project, |preview| preview.pull_request = Some(number));
+        life::keep_for(state, project, lifetime_ms);
+    }
+    let mut settings = SourceSettings { branch: format!("pull/{number}"), ..of_parent.clone() };
+    settings.forge.iter_mut().for_each(|forge| forge.checks.clear());
+    if state.source(project).is_none_or(|source| *source.settings != settings) {
+        source::change(state, project, &SourceChange::Put { settings: Arc::new(settings), replace: true });
+    }
+}

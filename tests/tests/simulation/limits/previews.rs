@@ -1,0 +1,325 @@
+//! The limits of previews, and what ends or holds one.
+
+use orchestrator::engine::command::Omitted;
+use orchestrator::engine::explain::alerts::{self, Moment};
+use orchestrator::engine::explain::preview::notices;
+use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
+use orchestrator::engine::model::source::SourceChange;
+use orchestrator::engine::model::{LifecycleAction, RecoveryStep};
+use orchestrator::engine::sources::stopped_service;
+use orchestrator::engine::{Command, Outcome, Rejection, assignments, explain};
+use proto::assignment::Desired;
+use proto::id::{NodeId, ServerId, SessionId};
+use proto::inventory::Inventory;
+use proto::node::NodeConditions;
+use proto::preview::{POLICIES_MAX, PREVIEWS_MAX, PREVIEWS_PER_PROJECT_MAX, PULL_REQUESTS_MAX, adapt};
+use proto::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
+use proto::task_state::{Phase, TaskStatus};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tests::sim::commands::{due_for_previews, preview_settings, source_settings, what_runs};
+
+use super::{Cluster, name, project, put, service};
+
+const DEMO: &str = "shop-demo";
+
+fn of(parent: impl AsRef<str>, change: PreviewChange) -> Command {
+    Command::ChangePreview { parent: name(parent), change: Box::new(change) }
+}
+
+fn enable(parent: impl AsRef<str>, settings: PreviewSettings) -> Command {
+    of(parent, PreviewChange::Enable { settings, replace: false })
+}
+
+fn open(project: impl AsRef<str>) -> Command {
+    of(project.as_ref().split('-').next().expect("a word"), PreviewChange::Open(name(&project)))
+}
+
+fn with_data(project_name: &str) -> ProjectSpec {
+    let (mut db, source) = (service(1), MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None });
+    let mount = Mount { source, target: "/data".to_owned(), read_only: false, selinux: None };
+    Arc::make_mut(&mut db.container).mounts.push(mount);
+    ProjectSpec { volumes: [("data".to_owned(), VolumeSpec::default())].into(), ..project(project_name, [("db", db)]) }
+}
+
+impl Cluster {
+    /// One node, on which `shop` runs with its data.
+    fn with_previews(settings: PreviewSettings) -> Cluster {
+        let mut cluster = Cluster::with_nodes(1);
+        cluster.accept(put(with_data("shop")));
+        cluster.accept(enable("shop", settings));
+        cluster.run();
+        cluster
+    }
+
+    /// The release for the preview that has this spec's name now.
+    fn release(&self, mut spec: ProjectSpec) -> Command {
+        let terms = self.state.preview_terms(&spec.name).expect("it is open");
+        adapt(&mut spec, &terms);
+        let (spec, preview) = (Box::new(spec), Some(terms.id));
+        Command::PutRelease { spec, expected_release: None, omitted: Omitted::Pruned, source: None, preview }
+    }
+
+    fn deploy(&mut self, spec: ProjectSpec) {
+        self.accept(open(spec.name.as_str()));
+        self.accept(self.release(spec));
+        self.run();
+    }
+
+    /// The leader and the nodes do all that is due.
+    fn run(&mut self) {
+        for _ in 0..8 {
+            for command in due_for_previews(&self.state, self.wall()) {
+                self.accept(command);
+            }
+            let asked = assignments(&self.state, NodeId(1), SessionId(1)).map(|set| set.asked_data);
+            if let Some(inventory) = asked.map(|asked| Box::new(Inventory { asked, ..Inventory::default() })) {
+                self.accept(Command::ReportInventory { node: NodeId(1), inventory });
+            }
+            self.start();
+            let ended = TaskStatus { phase: Phase::Stopped, ..TaskStatus::default() };
+            self.report(|task| {
+                (task.desired != Desired::Run && task.status.phase != Phase::Stopped).then(|| ended.clone())
+            });
+            let removing = self.state.volumes().filter(|volume| volume.removing);
+            let removed_volumes = Vec::from_iter(removing.map(|volume| volume.docker_name.clone()));
+            if !removed_volumes.is_empty() {
+                self.accept(conditions(NodeConditions { removed_volumes, ..NodeConditions::default() }));
+                self.settle();
+                self.accept(conditions(NodeConditions::default()));
+            }
+            self.pass(2_000);
+        }
+    }
+
+    fn previews(&self) -> Vec<String> {
+        self.state.previews().map(|(project, _)| project.to_string()).collect()
+    }
+
+    /// The projects with a running task, and those with a volume.
+    fn present(&self) -> [Vec<String>; 2] {
+        let running = self.state.tasks().filter(|task| task.desired == Desired::Run);
+        let volumes = self.state.volumes().map(|volume| volume.key.project.to_string());
+        [running.map(|task| task.service.project.to_string()).collect(), volumes.collect()]
+    }
+
+    fn follow_forge(&mut self) {
+        let change = Box::new(SourceChange::Put { settings: source_settings(&self.blob()), replace: false });
+        self.accept(Command::ChangeSource { project: name("shop"), change });
+    }
+
+    fn list(&mut self, open: Result<BTreeMap<u64, String>, String>) {
+        let configured = self.state.source(&name("shop")).expect("it has one").configured;
+        self.accept(of("shop", PreviewChange::Listed { configured, open }));
+        self.run();
+    }
+
+    fn notices(&self) -> String {
+        notices(&self.state, &name("shop"), self.state.preview_policy(&name("shop")).expect("a policy")).join("\n")
+    }
+}
+
+fn conditions(conditions: NodeConditions) -> Command {
+    Command::ReportConditions { node: NodeId(1), conditions }
+}
+
+fn pull_requests(numbers: impl IntoIterator<Item = u64>, commit: &str) -> Result<BTreeMap<u64, String>, String> {
+    Ok(numbers.into_iter().map(|number| (number, commit.repeat(40))).collect())
+}
+
+#[test]
+fn projects_with_previews() {
+    let refused = Cluster::of_version(11).ask(None, enable("shop", preview_settings(1)));
+    assert!(matches!(refused, Outcome::Rejected(Rejection::TooNew { .. })), "{refused:?}");
+    let (add, remove) =
+        (|n| enable(format!("p{n}"), preview_settings(1)), |n| of(format!("p{n}"), PreviewChange::Disable));
+    Cluster::new().fill_twice(POLICIES_MAX, "projects with previews are allowed", &add, &remove);
+}
+
+#[test]
+fn previews_of_a_project_and_of_all() {
+    let (mut cluster, each) = (Cluster::new(), PREVIEWS_PER_PROJECT_MAX as usize);
+    for n in 0..=PREVIEWS_MAX / each {
+        cluster.accept(enable(format!("p{n}"), preview_settings(PREVIEWS_PER_PROJECT_MAX)));
+    }
+    (0..PREVIEWS_MAX).for_each(|n| _ = cluster.accept(open(format!("p{}-v{n}", n / each))));
+    cluster.restart();
+    cluster.refuse(open("p0-more"), "may have at most 100 previews");
+    cluster.refuse(open("p3-more"), "previews are allowed in a cluster");
+    (0..each).for_each(|n| _ = cluster.accept(of("p0", PreviewChange::Remove(name(format!("p0-v{n}"))))));
+    cluster.refuse(open("p0-more"), "are still being removed");
+    cluster.run();
+    cluster.accept(open("p0-more"));
+}
+
+#[test]
+fn the_newest_pull_requests_get_the_places_and_a_failed_listing_removes_nothing() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.follow_forge();
+    cluster.list(pull_requests(1..=3, "a"));
+    assert!(
+        cluster.notices().contains("no preview for pr-1: project shop may have at most 2"),
+        "{}",
+        cluster.notices()
+    );
+    let too_many = pull_requests(10..=10 + PULL_REQUESTS_MAX as u64, "a");
+    for (listing, cause) in [(Err("502".to_owned()), "502"), (too_many, "more than 500 pull requests")] {
+        cluster.list(listing);
+        assert_eq!(cluster.previews(), ["shop-pr-2", "shop-pr-3"]);
+        assert!(cluster.notices().contains(cause), "{}", cluster.notices());
+    }
+    cluster.list(pull_requests([1, 3], "a"));
+    assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-3"]);
+}
+
+#[test]
+fn an_expired_preview_returns_only_with_a_commit_or_a_reset() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.follow_forge();
+    cluster.list(pull_requests([1, 2], "a"));
+    cluster.pass(86_400_000);
+    cluster.list(pull_requests([1, 2], "a"));
+    assert_eq!(cluster.previews(), [""; 0]);
+    cluster.accept(of("shop", PreviewChange::Reset(name("shop-pr-1"))));
+    assert_eq!(cluster.previews(), ["shop-pr-1"]);
+    cluster.list(pull_requests([1, 2], "b"));
+    assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-2"]);
+}
+
+#[test]
+fn previews_outlast_the_source_of_their_pull_requests() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.follow_forge();
+    cluster.list(pull_requests([1], "a"));
+    cluster.accept(Command::ChangeSource { project: name("shop"), change: Box::new(SourceChange::Remove) });
+    cluster.run();
+    assert_eq!((cluster.previews(), cluster.state.sources().count()), (vec!["shop-pr-1".to_owned()], 0));
+    cluster.follow_forge();
+    cluster.list(pull_requests([1], "a"));
+    cluster.list(pull_requests([], "a"));
+    assert_eq!(cluster.previews(), [""; 0]);
+}
+
+#[test]
+fn a_restored_preview_does_not_capture_a_later_project_of_its_name() {
+    for is_replaced in [false, true] {
+        let mut cluster = Cluster::with_previews(preview_settings(2));
+        cluster.deploy(with_data(DEMO));
+        let backup = cluster.state.clone();
+        if is_replaced {
+            cluster.accept(of("shop", PreviewChange::Remove(name(DEMO))));
+            cluster.run();
+            cluster.accept(put(with_data(DEMO)));
+        }
+        cluster.deploy(with_data("shop-other"));
+        let lost = std::mem::replace(&mut cluster.state, backup);
+        cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
+        let reports = what_runs(&cluster.state, &lost, lost.node(NodeId(1)).expect("it has joined"));
+        for command in reports.into_iter().chain([Command::Recover { step: RecoveryStep::Adopt { force: false } }]) {
+            cluster.accept(command);
+        }
+        assert_eq!(cluster.state.is_preview(&name(DEMO)), !is_replaced);
+        cluster.pass(2 * 86_400_000);
+        cluster.run();
+        let has_data = cluster.state.volumes_in(&name(DEMO)).any(|volume| volume.docker_name == "shop-demo_data");
+        assert_eq!([cluster.state.project(&name(DEMO)).is_some(), has_data], [is_replaced; 2]);
+    }
+}
+
+#[test]
+fn a_late_release_brings_no_preview_back() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.deploy(with_data(DEMO));
+    assert_eq!(cluster.present(), [["shop", DEMO]; 2]);
+    let late = cluster.release(with_data(DEMO));
+    cluster.accept(of("shop", PreviewChange::Remove(name(DEMO))));
+    cluster.refuse(late.clone(), "was removed while this release was prepared");
+    cluster.run();
+    assert_eq!((cluster.previews().len(), cluster.present()), (0, [0, 1].map(|_| vec!["shop".to_owned()])));
+    cluster.refuse(late.clone(), "was removed while this release was prepared");
+    cluster.accept(open(DEMO));
+    cluster.refuse(late, "was removed while this release was prepared");
+}
+
+#[test]
+fn previews_and_other_projects_keep_their_names() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.accept(put(with_data("shop-staging")));
+    cluster.refuse(open("shop-staging"), "belongs to a project");
+    cluster.refuse(of("shop", PreviewChange::Remove(name("shop-staging"))), "there is no preview");
+    for reserved in ["shop-pr-7", "shop-previews"] {
+        cluster.refuse(put(with_data(reserved)), "is reserved for the previews");
+    }
+    cluster.deploy(with_data(DEMO));
+    cluster.refuse(put(with_data(DEMO)), "ctl apply --preview demo -p shop");
+    cluster.refuse(enable(DEMO, preview_settings(1)), "a preview cannot have previews");
+}
+
+#[test]
+fn a_seeded_preview_starts_only_on_its_data() {
+    let seeded = |seed: &str, login: Option<&str>| PreviewSettings {
+        seed: Some(name(seed)),
+        login: login.map(str::to_owned),
+        ..preview_settings(2)
+    };
+    let mut cluster = Cluster::with_previews(seeded("staging", Some("team")));
+    cluster.refuse(enable("shop", seeded("shop", Some("team"))), "cannot be the project itself");
+    cluster.refuse(enable("shop", seeded("staging", None)), "need a login");
+    cluster.deploy(with_data(DEMO));
+    cluster.refuse(enable("shop", seeded("other", Some("team"))), "add --replace");
+    let since = |cluster: &Cluster| cluster.state.preview(&name(DEMO)).expect("it is open").since;
+    let done = |since| of("shop", PreviewChange::Seeded { preview: name(DEMO), since, outcome: Ok(String::new()) });
+    let mut earlier = None;
+    for _ in 0..2 {
+        assert_eq!(cluster.present(), [["shop"]; 2]);
+        assert_eq!(cluster.state.preview(&name(DEMO)).map(|preview| preview.phase), Some(PreviewPhase::Seeding));
+        let start =
+            Command::ChangeLifecycle { project: name(DEMO), services: [].into(), action: LifecycleAction::Start };
+        cluster.refuse(start, "is waiting for its data");
+        assert_eq!(stopped_service(&cluster.state, &name(DEMO)), None, "that would keep a new commit out");
+        let told = format!("{:?}", explain::project::why(&cluster.state, &name(DEMO), cluster.wall()));
+        assert!(!told.contains("an operator") && !told.contains("ctl apply"), "{told}");
+        if let Some(earlier) = earlier.replace(since(&cluster)) {
+            cluster.refuse(done(earlier), "has changed in the meantime");
+        }
+        cluster.accept(done(since(&cluster)));
+        cluster.run();
+        assert_eq!(cluster.present(), [["shop", DEMO]; 2]);
+        cluster.accept(of("shop", PreviewChange::Reset(name(DEMO))));
+        cluster.run();
+    }
+}
+
+#[test]
+fn a_preview_yields_to_production_and_raises_no_alert() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    let memory_bytes = cluster.state.node(NodeId(1)).expect("it has joined").info.memory_bytes / 3 * 2;
+    let large = |mut spec: ProjectSpec| {
+        spec.services
+            .values_mut()
+            .for_each(|service: &mut ServiceSpec| service.reservations.memory_bytes = memory_bytes);
+        spec
+    };
+    cluster.deploy(large(with_data(DEMO)));
+    cluster.accept(put(large(project("blog", [("web", service(1))]))));
+    cluster.run();
+    assert_eq!(cluster.present()[0], ["shop", "blog"]);
+
+    cluster.accept(put(large(project("wiki", [("web", service(1))]))));
+    cluster.run();
+    cluster.pass(3_600_000);
+    let moment = Moment { now: cluster.now, wall: cluster.wall(), silent_servers: [].into() };
+    let found = format!("{:?}", alerts::conditions(&cluster.state, &moment));
+    assert!(found.contains("wiki") && !found.contains(DEMO), "{found}");
+}
+
+#[test]
+fn previews_leave_a_disk_that_is_filling_up() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.deploy(with_data(DEMO));
+    for (warning, running) in [("it is running out of space", &["shop"][..]), ("", &["shop", DEMO])] {
+        cluster.accept(conditions(NodeConditions { disk_warning: warning.to_owned(), ..NodeConditions::default() }));
+        cluster.run();
+        assert_eq!(cluster.present()[0], running);
+    }
+}
