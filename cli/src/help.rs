@@ -14,6 +14,7 @@ pub const GROUPS: &[(&str, &[&str])] = &[
             "config",
             "env",
             "source",
+            "preview",
             "build",
             "pull",
             "rollout",

@@ -27,6 +27,7 @@ pub mod name;
 pub mod output;
 pub mod paths;
 mod platform;
+mod preview_loader;
 mod private_file;
 #[cfg(target_os = "linux")]
 pub mod process;
@@ -145,6 +146,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Console(args) => Box::pin(command::console::run(session, args)).await,
         Command::Export(args) => Box::pin(command::export::run(session, &args.command)).await,
         Command::Source(args) => Box::pin(command::source::run(session, &args.command)).await,
+        Command::Preview(args) => Box::pin(command::preview::run(session, &args.command)).await,
         Command::Alert(args) => Box::pin(command::alert::run(session, &args.command)).await,
         Command::Registry(args) => Box::pin(command::registry::run(session, &args.command)).await,
         Command::Env(args) => Box::pin(command::env::run(session, &args.command)).await,

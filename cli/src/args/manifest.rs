@@ -29,6 +29,9 @@ pub struct ApplyArgs {
     /// Fail unless the current release is N, as shown by `ctl plan` (0 means a new project)
     #[arg(long, value_name = "N")]
     pub expect_release: Option<u64>,
+    /// Deploy a preview of the project with this name, such as pr-12, and leave the project itself alone
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["dry_run", "take_over", "allow", "with_registry_auth"])]
+    pub preview: Option<String>,
     /// Record this text with the release, beside its Git commit
     #[arg(long, short, value_name = "TEXT")]
     pub message: Option<String>,
@@ -65,7 +68,7 @@ impl ApplyArgs {
 pub struct PlanArgs {
     #[command(flatten)]
     pub manifest: ManifestArgs,
-    /// Preview the removal of services that are no longer in the Compose file
+    /// Plan the removal of services that are no longer in the Compose file
     #[arg(long)]
     pub prune: bool,
     /// Preview a take-over of the project's containers and data from Docker Compose
@@ -235,6 +238,7 @@ EXAMPLES
   ctl apply -f shop.yaml -f prod.yaml --timeout 2m
   ctl apply --profile debug    also start the services of the debug profile
   ctl apply --prune            also remove services no longer in the file
+  ctl apply --preview pr-12    deploy a temporary copy of the project
   ctl apply --directory ./data=fill --allow host-paths
   cat shop.yaml | ctl apply -f - -p shop --no-wait";
 
@@ -252,7 +256,7 @@ EXAMPLES
 
 const PLAN_HELP: &str = "\
 EXAMPLES
-  ctl plan                     preview the Compose file in this directory
+  ctl plan                     show what the Compose file in this directory changes
   ctl plan -f shop.yaml --prune -o wide
   ctl plan --exit-code         exit with 1 if there are changes, or 0 if not
 

@@ -16,6 +16,7 @@ mod host;
 mod maintenance;
 mod manifest;
 mod options;
+mod preview;
 mod project;
 mod query;
 mod quota;
@@ -47,6 +48,7 @@ pub use host::*;
 pub use maintenance::*;
 pub use manifest::*;
 pub use options::*;
+pub use preview::*;
 pub use project::*;
 pub use query::*;
 pub use quota::*;
@@ -101,7 +103,7 @@ pub enum Command {
     /// Print a Compose file in canonical form, after merging and interpolation
     #[command(visible_alias = "convert")]
     Config(ConfigArgs),
-    /// Preview the changes that `ctl apply` would make
+    /// Show the changes that `ctl apply` would make
     Plan(PlanArgs),
     /// Build and upload a Compose file's images, without deploying them
     Build(BuildArgs),
@@ -153,6 +155,8 @@ pub enum Command {
     Export(ExportArgs),
     /// Deploy each push to a branch of a Git repository
     Source(SourceArgs),
+    /// Run a temporary copy of a project for each pull request
+    Preview(PreviewArgs),
     /// Log the cluster in to image registries
     Registry(RegistryArgs),
     /// Manage the secrets and configs that Compose files declare as `external: true`

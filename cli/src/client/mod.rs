@@ -32,6 +32,7 @@ mod failover;
 mod hosts;
 mod images;
 pub mod logs;
+mod previews;
 mod projects;
 mod recovery;
 pub mod rest;

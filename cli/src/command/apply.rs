@@ -12,7 +12,7 @@ use proto::spec::{DependencyCondition, HealthSpec, ProjectSpec, RestartPolicy, S
 use proto::states::{ServiceChange, ServiceState};
 use proto::{command, v1};
 
-use crate::args::{ApplyArgs, DataFormat, ShipArgs, Waiting};
+use crate::args::{ApplyArgs, DataFormat, ManifestArgs, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
@@ -21,24 +21,31 @@ use crate::session::Session;
 use crate::ship::{Purpose, submit};
 use crate::wait::readiness::{ONCE_MS, WaitGoal};
 use crate::wait::{self, WaitOutcome, report};
-use crate::{checkout, manifest_loader};
+use crate::{checkout, manifest_loader, preview_loader};
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
     if args.dry_run {
         return super::plan::run(session, &args.plan()).await;
     }
-    let (loaded, client) = manifest_loader::connect(session, &args.ship.with_profiles(&args.manifest)).await?;
+    let manifest = args.ship.with_profiles(&args.manifest);
+    let (loaded, client, preview_id) = match &args.preview {
+        Some(name) => Box::pin(open_preview(session, &manifest, name, args.waiting)).await?,
+        None => manifest_loader::connect(session, &manifest).await.map(|(loaded, client)| (loaded, client, None))?,
+    };
     // Before the build, during which the user may go on working.
     let source = checkout::source(&loaded.dir, &session.env, args.message.as_deref().unwrap_or_default());
     let asked = ApplyOptions {
         waiting: args.waiting,
-        prune: args.prune,
+        prune: args.prune || preview_id.is_some() && args.ship.services.is_empty(),
+        preview_id,
         expected_release: args.expect_release,
         after: args.output.format.map_or(After::Return, After::Report),
         cluster_since_unix_ms: None,
     };
     if !args.take_over {
-        return Box::pin(send(session, &client, loaded, &args.ship, source, asked)).await;
+        // An image that has the name already is production's, or another branch's.
+        let build = args.ship.build || preview_id.is_some() && !args.ship.no_build;
+        return Box::pin(send(session, &client, loaded, &ShipArgs { build, ..args.ship.clone() }, source, asked)).await;
     }
     let (spec, answer, retired) = Box::pin(take_over::begin(session, &client, loaded, args, source)).await?;
     match Box::pin(await_release(session, &client, &spec, &answer, asked)).await {
@@ -47,11 +54,29 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
     }
 }
 
+async fn open_preview(
+    session: &mut Session,
+    manifest: &ManifestArgs,
+    name: &str,
+    waiting: Waiting,
+) -> Result<(Loaded, Client, Option<u64>), Failure> {
+    let options = manifest_loader::options(session, manifest)?;
+    let parent = preview_loader::parent(&options)?;
+    let project = proto::preview::project_of(&parent, name).map_err(Failure::usage)?;
+    let client = session.client().await?;
+    wait::preview::until_removed(&mut session.terminal, &client, project.as_str(), waiting.timeout).await?;
+    let id = client.open_preview(parent.as_str(), name).await?.id;
+    let (loaded, _) = preview_loader::load(session, &client, options, &parent, &project).await?;
+    Ok((loaded, client, Some(id)))
+}
+
 #[derive(Debug, Clone, Copy)]
 pub struct ApplyOptions {
     pub waiting: Waiting,
     /// Services that the file no longer has are removed.
     pub prune: bool,
+    /// The preview that the release is meant for.
+    pub preview_id: Option<u64>,
     /// Fail unless this is the project's current release.
     pub expected_release: Option<u64>,
     pub after: After,
@@ -87,10 +112,15 @@ pub async fn send(
         prepared.grant(session, client).await?;
     }
     let ApplyOptions { prune, expected_release, .. } = asked;
-    let request = v1::ApplyProjectRequest { prune, expected_release, ..prepared.request(session, source) };
+    let preview_id = asked.preview_id.unwrap_or_default();
+    let request = v1::ApplyProjectRequest { prune, expected_release, preview_id, ..prepared.request(session, source) };
     let mut answer = client.apply(request).await.map_err(|error| submit::locate(error, &loaded))?;
     prepared.omit_unselected(&mut answer);
     session.terminal.server_notes(&answer.notices);
+    if asked.preview_id.is_some() && !asked.waiting.no_wait {
+        let (project, timeout) = (prepared.spec.name.as_str(), asked.waiting.timeout);
+        Box::pin(wait::preview::until_data(&mut session.terminal, client, project, timeout)).await?;
+    }
     await_release(session, client, &prepared.spec, &answer, asked).await
 }
 
@@ -111,6 +141,7 @@ async fn await_release(
         if exit == Exit::Done
             && answer.changed
             && !waiting.no_wait
+            && asked.preview_id.is_none()
             && let Ok(snapshot) = client.snapshot(spec.name.as_str(), 0).await
         {
             data_notes::say(&mut session.terminal, spec, answer, &snapshot);
@@ -134,7 +165,9 @@ async fn await_release(
     if let WaitOutcome::Done(snapshot) = &ended {
         let routed = Box::pin(super::get::routes::urls(session, client, spec)).await;
         show_result(session, snapshot, &[views::urls(snapshot, client.socket().is_some()), routed].concat())?;
-        data_notes::say(&mut session.terminal, spec, answer, snapshot);
+        if asked.preview_id.is_none() {
+            data_notes::say(&mut session.terminal, spec, answer, snapshot);
+        }
         wait::say_killed(&mut session.terminal, snapshot, answer.revision);
         if answer.changed && spec.services.values().any(|service| !service.routes.is_empty()) {
             Box::pin(wait::errors::warn(&mut session.terminal, client, spec.name.as_str(), answer.release)).await;

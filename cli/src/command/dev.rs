@@ -33,6 +33,7 @@ use crate::time::now_ms;
 use crate::wait::{self, WaitOutcome};
 
 const OPTIONS: ApplyOptions = ApplyOptions {
+    preview_id: None,
     waiting: Waiting { no_wait: false, timeout: Duration::from_secs(300) },
     prune: false,
     expected_release: None,

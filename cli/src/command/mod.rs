@@ -33,6 +33,7 @@ pub mod operator;
 pub mod permission;
 pub mod plan;
 pub mod port_forward;
+pub mod preview;
 pub mod pull;
 pub mod quota;
 pub mod registry;

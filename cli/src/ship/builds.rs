@@ -8,7 +8,7 @@ use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
 use builder::{BuildEngine, BuildError, BuildLine, build_image, familiar};
-use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, local_name, repository};
+use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, build_name, local_name};
 use proto::build::BuildSpec;
 use proto::command;
 use proto::id::ServiceName;
@@ -26,6 +26,7 @@ use super::build_slot::BuildSlot;
 use super::cluster::DeploymentNode;
 use super::logins::{BuildLogins, docker_config};
 use super::node_engine::NodeEngine;
+use super::preview_engine::PreviewEngine;
 use super::{Shipment, upload};
 use crate::exit::{Exit, Failure};
 use crate::output::Terminal;
@@ -105,13 +106,31 @@ pub async fn build(
     builds: &[SharedBuild],
     project: &ProjectSpec,
 ) -> Result<Vec<Option<String>>, Failure> {
-    let mut ids = vec![None; builds.len()];
     if shipment.cluster.is_dev {
-        for (build, id) in builds.iter().zip(&mut ids) {
-            *id = Some(for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await?);
+        let mut ids = Vec::new();
+        for build in builds {
+            ids.push(Some(for_dev_cluster(session, shipment, local.as_ref().map_err(Failure::refused)?, build).await?));
         }
         return Ok(ids);
     }
+    let mut preview =
+        local.as_ref().ok().filter(|_| shipment.cluster.is_preview).map(|it| PreviewEngine::of(&it.engine));
+    let ids = Box::pin(build_and_send(session, shipment, local, preview.as_mut(), builds, project)).await;
+    if let Some(preview) = preview {
+        preview.clean_up().await;
+    }
+    ids
+}
+
+async fn build_and_send(
+    session: &mut Session,
+    shipment: Shipment<'_>,
+    local: &Result<LocalEngine, String>,
+    mut preview: Option<&mut PreviewEngine<'_>>,
+    builds: &[SharedBuild],
+    project: &ProjectSpec,
+) -> Result<Vec<Option<String>>, Failure> {
+    let mut ids = vec![None; builds.len()];
     let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
     let shipped = Vec::from_iter(builds.iter().map(|build| architectures(shipment, build, project, native)));
     let needed = needed_architectures(builds, &shipped);
@@ -129,7 +148,7 @@ pub async fn build(
             match &mut builder {
                 Builder::Node(node) => stored.extend(is_shipped.then_some(on_node(session, node, build).await?)),
                 Builder::Here(local) => {
-                    let id = on_this_machine(session, shipment, local, build, arch).await?;
+                    let id = on_this_machine(session, shipment, local, preview.as_deref_mut(), build, arch).await?;
                     if is_shipped && shipped.len() == 1 {
                         ids[index] = kept(shipment, &id).await;
                     }
@@ -242,7 +261,9 @@ fn architectures(
 fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentNode, String> {
     let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
     let own = shipment.args.source_node.as_ref();
-    if own.is_none() && !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
+    if own.is_none() && cluster.is_preview {
+        return Err("deploy the preview from a Git source, whose builds on a node are confined".to_owned());
+    } else if own.is_none() && !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
         return Err(format!(
             "ask an admin to run `{}`, so that a node can build the image",
             command!("ctl permission grant build -p {}", cluster.project)
@@ -263,6 +284,7 @@ async fn on_this_machine(
     session: &mut Session,
     shipment: Shipment<'_>,
     local: &LocalEngine,
+    preview: Option<&mut PreviewEngine<'_>>,
     build: &SharedBuild,
     arch: &str,
 ) -> Result<String, Failure> {
@@ -274,8 +296,15 @@ async fn on_this_machine(
     // BuildKit reads these names in any case, and gives a step both spellings.
     args.retain(|name, _| !build.spec.args.keys().any(|own| own.eq_ignore_ascii_case(name)));
     args.extend(build.spec.args.clone());
-    run(session, shipment, &local.engine, build, BuildSpec { platform, args, ..build.spec.clone() }, &place).await?;
-    Ok(local.built(build.spec.tag()).await?.id)
+    let spec = BuildSpec { platform, args, ..build.spec.clone() };
+    let Some(preview) = preview else {
+        run(session, shipment, &local.engine, build, spec, &place).await?;
+        return Ok(local.built(build.spec.tag()).await?.id);
+    };
+    let name = preview.new_name(&shipment.cluster.project);
+    run(session, shipment, &*preview, build, BuildSpec { tags: vec![name.clone()], ..spec }, &place).await?;
+    preview.note_built(&build.spec, &name);
+    Ok(local.built(&name).await?.id)
 }
 
 async fn on_node(
@@ -286,7 +315,7 @@ async fn on_node(
     let (shipment, node) = (engine.shipment, engine.node);
     // The image gets none of its own names there: they could be those of other projects' images.
     let project = &shipment.cluster.project;
-    let built_as = format!("{}:build-{:016x}", repository(project), getrandom::u64().unwrap_or_default());
+    let built_as = build_name(project, getrandom::u64().unwrap_or_default());
     let mut slot = match shipment.args.limit_builds {
         true => Box::pin(BuildSlot::take(&mut session.terminal, engine)).await?,
         false => BuildSlot::default(),
@@ -316,7 +345,7 @@ async fn for_dev_cluster(
     build: &SharedBuild,
 ) -> Result<String, Failure> {
     let before = crate::dev::built::ImagesBefore::of(&dev_endpoint(shipment).unwrap_or_default()).await;
-    let id = on_this_machine(session, shipment, local, build, &local.facts.arch).await?;
+    let id = on_this_machine(session, shipment, local, None, build, &local.facts.arch).await?;
     if let Some(dir) = shipment.client.socket().and_then(std::path::Path::parent) {
         before.note_new(dir, &id);
     }

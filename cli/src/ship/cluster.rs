@@ -36,6 +36,9 @@ pub struct Deployment {
     /// The digests of stored secrets, by name.
     pub secrets: BTreeMap<String, String>,
     pub is_admin: bool,
+    pub is_preview: bool,
+    /// The name for which its secrets and logins are stored: its own, or that of its group of previews.
+    pub settings_owner: String,
     /// A release with more bytes of configs and secrets is refused.
     pub files_max_bytes: Option<u64>,
 }
@@ -78,6 +81,8 @@ impl Deployment {
             granted: settings.permissions.iter().filter_map(|word| word.parse().ok()).collect(),
             secrets: settings.secrets.into_iter().map(|(name, secret)| (name, secret.digest)).collect(),
             is_admin: answer.is_admin,
+            is_preview: answer.preview.is_some(),
+            settings_owner: if answer.preview.is_some() { settings.project } else { project.to_string() },
             files_max_bytes: Some(answer.files_max_bytes).filter(|bytes| *bytes > 0),
         })
     }

@@ -45,7 +45,7 @@ impl builder::Logins for BuildLogins {
 /// A registry has refused `image` to the cluster with `words`. Stores this machine's login for it if the user agrees; it
 /// may be allowed to push, so it is never copied unasked.
 pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, words: &str) -> Result<(), Failure> {
-    let (host, project) = (registry(image), &shipment.cluster.project);
+    let (host, project) = (registry(image), &shipment.cluster.settings_owner);
     let own = docker_config(session).login(&host).await.inspect_err(|why| session.terminal.notes([why])).ok().flatten();
     let login = command!("{} registry login {} --username NAME --password-stdin -p {}", session.ctl(), host, project);
     let mut failure = Failure::refused(format!("{host} denied access to image `{image}`: {words}"))

@@ -54,14 +54,19 @@ pub fn of_project<'a>(whole: &'a Loaded, names: &[String]) -> Result<Cow<'a, Loa
     chosen(whole, names)?;
     let mut part = whole.clone();
     part.spec = of_spec(whole, names);
+    drop_unused_blobs(&mut part);
     let services = Vec::from_iter(part.spec.services.values());
-    let blobs =
-        BTreeSet::from_iter(services.iter().flat_map(|s| s.blobs()).map(|(kind, name, _)| (kind, name.to_owned())));
-    part.blobs.retain(|blob| blobs.contains(&(blob.kind, blob.name.clone())));
-    part.external.retain(|key, _| blobs.contains(key));
     part.relative_paths.retain(|relative| {
         let mut mounts = services.iter().flat_map(|service| &service.container.mounts);
         mounts.any(|mount| matches!(&mount.source, MountSource::Bind { path, .. } if path == relative))
     });
     Ok(Cow::Owned(part))
+}
+
+/// Drops the configs and secrets that no service of the spec uses any more.
+pub fn drop_unused_blobs(loaded: &mut Loaded) {
+    let used = loaded.spec.services.values().flat_map(|service| service.blobs());
+    let used = BTreeSet::from_iter(used.map(|(kind, name, _)| (kind, name.to_owned())));
+    loaded.blobs.retain(|blob| used.contains(&(blob.kind, blob.name.clone())));
+    loaded.external.retain(|key, _| used.contains(key));
 }

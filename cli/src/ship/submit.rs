@@ -106,8 +106,9 @@ pub async fn prepare(
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
     let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
-    // No data may live in a source's checkout, so its ctl acts as if it were on no node.
-    cluster.nodes.iter_mut().for_each(|node| node.is_here &= args.source_node.is_none());
+    // No data may live in a source's checkout, and a preview has no host paths. So ctl acts as if it were on no node.
+    let may_use_host = args.source_node.is_none() && !cluster.is_preview;
+    cluster.nodes.iter_mut().for_each(|node| node.is_here &= may_use_host);
     let cluster = &cluster;
     let shipment = Shipment { client, cluster, args, purpose, take_over };
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
@@ -270,7 +271,7 @@ fn stored_secrets(session: &Session, cluster: &Deployment, loaded: &Loaded) -> R
         let hints = absent.iter().map(|name| {
             format!(
                 "create the secret with `{}`",
-                command!("{} secret create {} FILE -p {}", session.ctl(), name, cluster.project)
+                command!("{} secret create {} FILE -p {}", session.ctl(), name, cluster.settings_owner)
             )
         });
         let failure = Failure::refused(format!("the cluster has no secret {names}; nothing was sent"));

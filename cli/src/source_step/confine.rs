@@ -12,13 +12,12 @@ use crate::exit::Failure;
 
 /// No frontend image is run, since one could put its steps outside the build's cgroup. The built-in one stands in for these.
 const FRONTENDS: [&str; 2] = ["docker/dockerfile", "docker/dockerfile-upstream"];
-/// Keeps projects from reading and poisoning each other's `RUN --mount=type=cache`.
-const CACHE_NAMESPACE: &str = "BUILDKIT_CACHE_MOUNT_NS";
 
-pub(super) fn builds(loaded: &mut Loaded) -> Result<(), Failure> {
+/// `owner` is the project, or the group of previews, whose cache they use.
+pub(super) fn builds(loaded: &mut Loaded, owner: &ProjectName) -> Result<(), Failure> {
     let mut refused = Vec::new();
     for (service, build) in &mut loaded.builds {
-        let what = confine(build, &loaded.spec.name).err();
+        let what = confine(build, owner).err();
         refused.extend(what.map(|what| format!("service {service}: the build of a Git source may not use {what}")));
     }
     let Some((first, others)) = refused.split_first() else { return Ok(()) };
@@ -28,7 +27,7 @@ pub(super) fn builds(loaded: &mut Loaded) -> Result<(), Failure> {
 }
 
 /// The error names what is not allowed.
-fn confine(build: &mut BuildSpec, project: &ProjectName) -> Result<(), &'static str> {
+fn confine(build: &mut BuildSpec, owner: &ProjectName) -> Result<(), &'static str> {
     let frontend = frontend_image(build);
     let is_dockers = |image: &str| FRONTENDS.contains(&familiar(image).split([':', '@']).next().unwrap_or_default());
     // Docker would fetch it from the host's network, and its Dockerfile could not be checked.
@@ -47,7 +46,7 @@ fn confine(build: &mut BuildSpec, project: &ProjectName) -> Result<(), &'static 
         return Err(what);
     }
     build.is_confined = true;
-    build.args.insert(CACHE_NAMESPACE.to_owned(), format!("wherry-{project}"));
+    build.use_cache_of(owner);
     Ok(())
 }
 
@@ -55,6 +54,8 @@ fn confine(build: &mut BuildSpec, project: &ProjectName) -> Result<(), &'static 
 mod tests {
     use super::*;
     use proto::build::Dockerfile;
+
+    const CACHE_NAMESPACE: &str = "BUILDKIT_CACHE_MOUNT_NS";
 
     fn confined(dockerfile: &str, edit: fn(&mut BuildSpec)) -> Result<BuildSpec, &'static str> {
         let context = BuildContext::Directory(std::env::temp_dir());

@@ -8,9 +8,9 @@ use proto::hint::CommandLine;
 use proto::id::ProjectName;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{Remote, Trust};
+use proto::preview::group_of;
 use proto::release_source::ReleaseSource;
 use proto::source::directory_mode;
-use proto::states::ServiceState;
 use proto::{command, v1};
 
 use super::jail::of_node;
@@ -19,11 +19,12 @@ use crate::args::{ManifestArgs, ShipArgs, Target, Waiting};
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader::Manifest;
+use crate::manifest_loader::{self, Manifest};
 use crate::output::Terminal;
 use crate::paths::Places;
+use crate::preview_loader;
 use crate::session::Session;
-use crate::wait::{self, readiness::WaitGoal};
+use crate::wait;
 
 /// A newer commit waits for the rollout, so it cannot be much longer.
 const ROLLOUT_WITHIN: Duration = Duration::from_secs(30 * 60);
@@ -57,7 +58,12 @@ pub(super) fn run(
     let ended = runtime.block_on(Box::pin(async {
         let client = connect(step).await?;
         match step.release {
-            Some(release) => Box::pin(await_rollout(&mut session, &client, project, release)).await,
+            Some(release) => {
+                if !step.parent.is_empty() {
+                    wait::preview::until_data(&mut session.terminal, &client, project.as_str(), ROLLOUT_WITHIN).await?;
+                }
+                Box::pin(await_rollout(&mut session, &client, project, release)).await
+            }
             None => Box::pin(apply(&mut session, &client, project, checkout, step, source)).await,
         }
     }));
@@ -78,7 +84,9 @@ pub(super) fn run(
 /// `ctl apply` names its own flags, and a source has none of those that could lose data.
 fn with_hints_for_admin(mut failure: Failure, project: &ProjectName, step: &v1::DeployStep) -> Failure {
     let has = |flag: &str| failure.hints.iter().any(|hint| hint.contains(flag));
-    let advice = if has("--leave-data") {
+    let advice = if has("--leave-data") && !step.parent.is_empty() {
+        "close the pull request, and open it again, so that it gets a new preview".to_owned()
+    } else if has("--leave-data") {
         let options = step.files.iter().map(|file| command!("--file {}", file));
         let options = options.chain(step.profiles.iter().map(|profile| command!("--profile {}", profile)));
         let options = options.chain(step.directory_modes.iter().map(|mode| command!("--directory {}", mode)));
@@ -108,15 +116,22 @@ async fn apply(
     step: &v1::DeployStep,
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
-    if step.files.is_empty() && crate::manifest_loader::chosen(session).is_empty() {
+    if step.files.is_empty() && manifest_loader::chosen(session).is_empty() {
         return Err(Failure::refused("the commit has no Compose file")
             .hint("add compose.yaml, or repeat `ctl source add` with --replace and --path or --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
-    let mut loaded = Manifest::read(session, &manifest)?.load(session, client).await?;
-    confine::builds(&mut loaded)?;
-    surprises::refuse(&loaded, &checkout.dir, &checkout.submodules)?;
+    let (mut loaded, owner, preview_id) = match step.parent.parse::<ProjectName>() {
+        Ok(parent) => {
+            let options = manifest_loader::options(session, &manifest)?;
+            let (loaded, terms) = Box::pin(preview_loader::load(session, client, options, &parent, project)).await?;
+            (loaded, group_of(&parent).map_err(Failure::refused)?, Some(terms.id.0))
+        }
+        Err(_) => (Manifest::read(session, &manifest)?.load(session, client).await?, project.clone(), None),
+    };
+    confine::builds(&mut loaded, &owner)?;
+    surprises::refuse(&loaded, &owner, &checkout.dir, &checkout.submodules)?;
     let directories = step.directory_modes.iter().map(|text| directory_mode(text)).collect::<Result<_, _>>();
     let ship = ShipArgs {
         // Otherwise an image of that name from a registry would win over the commit.
@@ -129,7 +144,8 @@ async fn apply(
     let waiting = Waiting { no_wait: false, timeout: ROLLOUT_WITHIN };
     let options = ApplyOptions {
         waiting,
-        prune: false,
+        prune: preview_id.is_some(),
+        preview_id,
         expected_release: None,
         after: After::Return,
         cluster_since_unix_ms: None,
@@ -145,18 +161,5 @@ async fn await_rollout(
     release: u64,
 ) -> Result<Exit, Failure> {
     session.terminal.say(&format!("waiting for release {release} again, after an interruption"));
-    let spec = client.deployment(project.as_str()).await?.and_then(|answer| answer.release).unwrap_or_default();
-    let snapshot = client.snapshot(project.as_str(), 0).await?;
-    let is_started = |one: &&v1::Service| !matches!(one.state(), Some(ServiceState::Stopped | ServiceState::Stopping));
-    let services = snapshot.services.iter().filter(|one| one.job.is_none()).filter(is_started);
-    let services = services.filter_map(|one| Some((one.key.clone()?.service, one.replicas)));
-    let goal = WaitGoal {
-        project: project.to_string(),
-        revision: snapshot.revision,
-        release: Some(release),
-        services: services.filter(|(name, _)| spec.services.contains_key(name)).collect(),
-        ..WaitGoal::default()
-    };
-    let ended = wait::until(&mut session.terminal, client, goal, ROLLOUT_WITHIN).await?;
-    wait::conclude(session, ended, ROLLOUT_WITHIN, &format!("project {project}"))
+    Box::pin(wait::until_started_services_serve(session, client, project.as_str(), Some(release), ROLLOUT_WITHIN)).await
 }

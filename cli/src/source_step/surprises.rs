@@ -7,17 +7,23 @@ use std::path::{Path, PathBuf};
 use compose::Loaded;
 use proto::build::BuildContext;
 use proto::command;
+use proto::id::ProjectName;
 
 use crate::exit::Failure;
 
-/// `submodules` are relative to the `checkout`.
-pub(super) fn refuse(loaded: &Loaded, checkout: &Path, submodules: &[PathBuf]) -> Result<(), Failure> {
+/// `owner` stores the variables. `submodules` are relative to the `checkout`.
+pub(super) fn refuse(
+    loaded: &Loaded,
+    owner: &ProjectName,
+    checkout: &Path,
+    submodules: &[PathBuf],
+) -> Result<(), Failure> {
     if let Some(name) = loaded.variables.unset.first() {
         let more = match loaded.variables.unset.len() - 1 {
             0 => String::new(),
             others => format!(", nor are {others} more"),
         };
-        let import = command!("ctl env import FILE -p {}", loaded.spec.name);
+        let import = command!("ctl env import FILE -p {}", owner);
         return Err(Failure::refused(format!("the variable {name} is not set{more}, and would be an empty string"))
             .hint(format!(
                 "store the project's variables with `{import}`, or write ${{{name}:-}} if it may be empty"

@@ -3,6 +3,7 @@
 //! Read-only: the cluster continues if the wait ends early. Called by `apply`, `scale`, `delete` and `dev`.
 
 pub mod errors;
+pub mod preview;
 pub mod readiness;
 #[cfg(test)]
 mod readiness_tests;
@@ -11,7 +12,7 @@ pub mod report;
 use std::time::Duration;
 
 use proto::hint::CommandLine;
-use proto::states::{NodeState, VolumeState};
+use proto::states::{NodeState, ServiceState, VolumeState};
 use proto::{command, v1};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
@@ -175,6 +176,30 @@ fn say_network_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
             terminal.notes([format!("{host}: {problem}")]);
         }
     }
+}
+
+/// Waits for the services that are not stopped, for a ctl that has not started them itself.
+pub async fn until_started_services_serve(
+    session: &mut Session,
+    client: &Client,
+    project: &str,
+    release: Option<u64>,
+    timeout: Duration,
+) -> Result<Exit, Failure> {
+    let spec = client.deployment(project).await?.and_then(|answer| answer.release).unwrap_or_default();
+    let snapshot = client.snapshot(project, 0).await?;
+    let is_started = |one: &&v1::Service| !matches!(one.state(), Some(ServiceState::Stopped | ServiceState::Stopping));
+    let services = snapshot.services.iter().filter(|one| one.job.is_none()).filter(is_started);
+    let services = services.filter_map(|one| Some((one.key.clone()?.service, one.replicas)));
+    let goal = WaitGoal {
+        project: project.to_owned(),
+        revision: snapshot.revision,
+        release,
+        services: services.filter(|(name, _)| spec.services.contains_key(name)).collect(),
+        ..WaitGoal::default()
+    };
+    let ended = until(&mut session.terminal, client, goal, timeout).await?;
+    conclude(session, ended, timeout, &format!("project {project}"))
 }
 
 /// Waits until nothing of a project, or of one of its services, is left.

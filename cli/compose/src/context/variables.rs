@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use proto_model::command;
+use proto_model::preview::parent_of_group;
 use proto_model::variable::{SELECTORS, StoredValue, reference, references};
 
 use super::Context;
@@ -172,8 +173,12 @@ impl Context<'_> {
         if self.sources.read(path, proto_model::limits::MANIFEST_MAX_BYTES).is_ok()
             && self.ignored.insert(path.to_owned())
         {
-            let text = "this file is ignored, because the project has stored variables; see `ctl env list`";
-            self.remark_in(name, Mark::default(), text.to_owned());
+            let is_preview = self.sources.stored().is_some_and(|stored| parent_of_group(&stored.project).is_some());
+            let why = match is_preview {
+                true => "previews use only stored variables",
+                false => "the project has stored variables; see `ctl env list`",
+            };
+            self.remark_in(name, Mark::default(), format!("this file is ignored, because {why}"));
         }
     }
 }

@@ -46,7 +46,13 @@ pub(super) async fn run(
         Format::Yaml => to_yaml(&list),
         Format::Name => list.items.iter().map(|item| format!("{}\n", item.name)).collect(),
         Format::Table | Format::Wide if list.items.is_empty() => {
-            session.terminal.say(&format!("project {project} has no stored variables"));
+            // An older server has no previews.
+            let previews = client.previews(project).await.map(|answer| answer.previews).unwrap_or_default();
+            let parent = previews.iter().find(|one| one.project == project).and_then(|one| one.parent.parse().ok());
+            session.terminal.say(&match parent.and_then(|parent| proto::preview::group_of(&parent).ok()) {
+                Some(group) => format!("{project} is a preview, and has the variables of {group}"),
+                None => format!("project {project} has no stored variables"),
+            });
             String::new()
         }
         Format::Table | Format::Wide => {
