@@ -7,7 +7,7 @@ const STATES = {
   warn: `warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown overridden
     interrupted`,
   busy: `starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun
-    building rolling-out`,
+    building rolling-out seeding resetting`,
   good: "running ready done complete succeeded in-use given up-to-date deployed",
   idle: "sleeping stopped drained idle inactive unmanaged cancelled superseded unchanged waits silenced",
 };

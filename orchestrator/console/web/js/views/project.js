@@ -1,4 +1,4 @@
-// A project's summary: its problems, the updates under way, its map and its latest releases.
+// A project's summary: its problems, the updates under way, its previews, its map and its latest releases.
 
 import { sourceAddress } from "../core/address.js";
 import { h } from "../core/dom.js";
@@ -7,6 +7,7 @@ import { query } from "../data/query.js";
 import { servicesOf, worstFirst } from "../data/states.js";
 import { projectFrame } from "../parts/frame.js";
 import { projectMap } from "../parts/map.js";
+import { previewsOf } from "../parts/previews.js";
 import { problemList } from "../parts/problems.js";
 import { recentReleases } from "../parts/releases.js";
 import { hasUpdate, rolloutCard } from "../parts/rollout.js";
@@ -21,6 +22,7 @@ export function open(page) {
   const { project, signal } = page;
   const releases = query("Console/GetReleases", { project, limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
   const sources = query("Sources/GetSources", { project }, signal, { everyMs: 30_000 });
+  const previews = query("Previews/GetPreviews", { project }, signal, { everyMs: 30_000 });
   return (snapshot) =>
     projectFrame(snapshot, page, () => {
       const updates = worstFirst(servicesOf(snapshot, project).filter(hasUpdate));
@@ -34,6 +36,7 @@ export function open(page) {
         updates.length > 0 &&
           section("Updates", [updates.slice(0, UPDATES_MAX).map(rolloutCard), more > 0 && aside(`and ${more} more`)]),
         sources.value?.sources.map(sourceSection),
+        previews.value && previewsOf(project, previews.value),
         section("Map", [loaded(gateway, () => undefined), projectMap(snapshot, project, gateway.value?.routes ?? [])]),
         section("Recent releases", loaded(releases, recentReleases)),
       ];
