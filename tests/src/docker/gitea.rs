@@ -142,7 +142,7 @@ impl Repository<'_> {
         self.gitea.net.sh(&format!("cd {clone}; export {variables}; {script}")).trim().to_owned()
     }
 
-    /// Commits these files with all other changes, and returns the commit that it has pushed.
+    /// Commits these files with all other changes, and returns the commit that it has pushed to the present branch.
     #[track_caller]
     pub fn push(&self, files: &[(&str, &str)]) -> String {
         for (name, text) in files {
@@ -151,7 +151,7 @@ impl Repository<'_> {
             std::fs::write(file, text).expect("a writable directory");
         }
         self.sh(
-            "git add -A; git commit -q --allow-empty -m 'Change the shop'; git push -q origin main; git rev-parse HEAD",
+            "git add -A; git commit -q --allow-empty -m 'Change the shop'; git push -q origin HEAD; git rev-parse HEAD",
         )
     }
 
@@ -163,9 +163,52 @@ impl Repository<'_> {
         answer
     }
 
+    /// Pushes these files to a new branch from `main`, and returns the pull request's number and its commit.
+    #[track_caller]
+    pub fn propose(&self, branch: &str, files: &[(&str, &str)]) -> (u64, String) {
+        self.sh(&format!("git checkout -q -b {branch} main"));
+        let commit = self.push(files);
+        (self.open_pull_request(branch), commit)
+    }
+
+    /// The same from a fork, which belongs to the organization `others`.
+    #[track_caller]
+    pub fn propose_from_fork(&self, files: &[(&str, &str)]) -> (u64, String) {
+        self.gitea.call("POST", "/orgs", &json!({"username": "others"}));
+        self.call("POST", "/forks", &json!({"organization": "others"}));
+        let origin = self.sh("git remote get-url origin");
+        self.sh(&format!(
+            "git checkout -q -b forked main; git remote set-url origin {}",
+            origin.replace("/ada/", "/others/")
+        ));
+        let commit = self.push(files);
+        self.sh(&format!("git remote set-url origin {origin}"));
+        (self.open_pull_request("others:forked"), commit)
+    }
+
+    /// Gitea learns of a pushed branch a moment later.
+    fn open_pull_request(&self, head: &str) -> u64 {
+        let (path, mut number) = (format!("/repos/ada/{}/pulls", self.name), None);
+        eventually("the pull request is opened", || {
+            number = self.gitea.call("POST", &path, &json!({"head": head, "base": "main", "title": head}))["number"]
+                .as_u64();
+            number.is_some()
+        });
+        number.expect("it was waited for")
+    }
+
+    #[track_caller]
+    pub fn close(&self, number: u64) {
+        assert_eq!(self.call("PATCH", &format!("/pulls/{number}"), &json!({"state": "closed"}))["state"], "closed");
+    }
+
     pub fn add_webhook(&self, url: &str, secret: &str) {
         let config = json!({"url": url, "content_type": "json", "secret": secret});
-        self.call("POST", "/hooks", &json!({"type": "gitea", "active": true, "events": ["push"], "config": config}));
+        self.call(
+            "POST",
+            "/hooks",
+            &json!({"type": "gitea", "active": true, "events": ["push", "pull_request"], "config": config}),
+        );
     }
 
     /// How often somebody has listed its branches over HTTPS.
@@ -176,8 +219,17 @@ impl Repository<'_> {
 
     /// The state of the commit's latest status with that name; empty if it has none.
     pub fn status(&self, commit: &str, name: &str) -> String {
+        self.of_status(commit, name, "status")
+    }
+
+    /// The link in that status.
+    pub fn link(&self, commit: &str, name: &str) -> String {
+        self.of_status(commit, name, "target_url")
+    }
+
+    fn of_status(&self, commit: &str, name: &str, field: &str) -> String {
         let all = self.call("GET", &format!("/commits/{commit}/status"), &Value::Null);
         let found = all["statuses"].as_array().into_iter().flatten().find(|one| one["context"] == name);
-        found.and_then(|one| one["status"].as_str()).unwrap_or_default().to_owned()
+        found.and_then(|one| one[field].as_str()).unwrap_or_default().to_owned()
     }
 }

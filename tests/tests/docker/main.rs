@@ -31,6 +31,7 @@ mod names;
 mod network;
 mod node;
 mod ports;
+mod previews;
 mod refusals;
 mod restarts;
 mod runtime;

@@ -27,7 +27,7 @@ services:
 ";
 
 /// An image that greets with the file `word`. `step` runs after that file was copied.
-fn dockerfile(step: &str) -> String {
+pub fn dockerfile(step: &str) -> String {
     format!(
         "# syntax=docker/dockerfile:1.2\nFROM {IMAGE}\nCOPY word /\nRUN {step}\nUSER 1000\n\
          ENTRYPOINT [\"/bin/sh\", \"-c\", \"GREETING=$(cat /word) exec /shop hello\"]\n"
@@ -39,7 +39,7 @@ fn push_shop(repository: &Repository<'_>, word: &str, step: &str) -> String {
 }
 
 /// One host that builds, with these variables for its agent, and a forge.
-fn one_host(kind: EngineKind, variables: &[(&'static str, &str)]) -> (Cluster, Gitea) {
+pub fn one_host(kind: EngineKind, variables: &[(&'static str, &str)]) -> (Cluster, Gitea) {
     let mut cluster = Cluster::wired_with(&[kind]);
     cluster.hosts[0].allow = "cluster";
     cluster.hosts[0].variables.extend(variables.iter().map(|(name, value)| (*name, (*value).to_owned())));
@@ -49,7 +49,7 @@ fn one_host(kind: EngineKind, variables: &[(&'static str, &str)]) -> (Cluster, G
 
 /// Adds the repository over HTTPS as the project of its name, and returns the secret for webhooks.
 #[track_caller]
-fn add(host: &Host, gitea: &Gitea, repository: &Repository<'_>, options: &str) -> String {
+pub fn add(host: &Host, gitea: &Gitea, repository: &Repository<'_>, options: &str) -> String {
     host.write("token.txt", &gitea.token);
     let (name, url, ca) = (repository.name, repository.url(), gitea.ca_file());
     let said = host.ok(&format!("ctl source add {name} {url} --token-file token.txt --ca {} {options}", ca.display()));
@@ -57,14 +57,14 @@ fn add(host: &Host, gitea: &Gitea, repository: &Repository<'_>, options: &str) -
 }
 
 /// `Null` while the cluster does not answer.
-fn source(host: &Host, project: &str) -> Value {
+pub fn source(host: &Host, project: &str) -> Value {
     let listed = host.ctl(&["source", "list", "-p", project, "-o", "json"]).out;
     serde_json::from_str::<Value>(&listed).unwrap_or_default()["items"][0].clone()
 }
 
 /// Waits until the last attempt is for this commit and in this state, and returns it.
 #[track_caller]
-fn until_attempt(host: &Host, project: &str, commit: &str, state: &str) -> Value {
+pub fn until_attempt(host: &Host, project: &str, commit: &str, state: &str) -> Value {
     struct Explain<'a>(&'a Host, &'a str);
     impl Drop for Explain<'_> {
         fn drop(&mut self) {
@@ -83,7 +83,7 @@ fn until_attempt(host: &Host, project: &str, commit: &str, state: &str) -> Value
 }
 
 #[track_caller]
-fn until_logged(host: &Host, project: &str, words: &str) {
+pub fn until_logged(host: &Host, project: &str, words: &str) {
     eventually(&format!("the log says {words}"), || host.ctl(&["source", "logs", project]).out.contains(words));
 }
 
