@@ -19,7 +19,7 @@ def test_a_project_lists_its_previews(cluster, ada):
             expect(ada.go("/projects/wiki").main).to_contain_text("No previews")
             cluster.ctl("apply -f preview.json --preview pr-7")
             previews = ada.role("table", "Previews")
-            expect(previews).to_contain_text(re.compile(r"pr-7.*running.*\d+s"))
+            expect(previews).to_contain_text(re.compile(r"pr-7.*running.* agoin 6 days"))
             expect(previews.get_by_role("link", name=LINK)).to_have_attribute("href", re.compile(LINK))
             assert ada.barriers() == []
             previews.get_by_role("link", name="pr-7", exact=True).click()

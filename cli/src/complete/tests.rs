@@ -86,7 +86,7 @@ fn commands_and_options_are_offered_but_not_words_of_other_programs() {
     assert_eq!(fish("ctl rollout "), "status history undo restart pause resume promote abort help");
     assert_eq!(fish("ctl pus"), "", "`push` only says what else to type");
     assert_eq!(fish("ctl completion "), "bash zsh fish");
-    assert_eq!(fish("ctl apply --pr"), "--project --profile --prune");
+    assert_eq!(fish("ctl apply --pr"), "--project --profile --prune --preview");
     assert!(!fish("ctl ").contains("--socket"), "{}", fish("ctl "));
     assert!(fish("ctl -").contains("--socket"), "{}", fish("ctl -"));
 }
