@@ -78,7 +78,7 @@ pub(crate) fn is_held(state: &State, volume: &Volume) -> bool {
 }
 
 /// Whether the project has a named volume or a container that this preview cannot have made.
-pub(crate) fn is_stranger(state: &State, project: &ProjectName, preview: &Preview) -> bool {
+pub(crate) fn is_other_project(state: &State, project: &ProjectName, preview: &Preview) -> bool {
     let mut named = state.volumes_in(project).filter(|one| one.key.slot().is_none() && one.key.data_name().is_none());
     named.any(|volume| !is_volume_of(project, preview.id, &volume.docker_name))
         || state.services_of(project).any(|service| !is_adapted(&service.spec.container))

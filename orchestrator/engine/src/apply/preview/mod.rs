@@ -18,7 +18,7 @@ use std::sync::Arc;
 use super::{done, project};
 use crate::model::preview::{PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::outcome::{Outcome, Rejection};
-use crate::previews::{holder_of, is_stranger, reserved_for};
+use crate::previews::{holder_of, is_other_project, reserved_for};
 use crate::state::State;
 pub(super) use guard::refuse;
 pub(super) use life::{after_release, stop_on};
@@ -152,9 +152,9 @@ pub(super) fn extend_after_restore(state: &mut State) {
 
 /// For an adoption. Since the backup, a preview may have been removed, and its name given to an ordinary project. That
 /// project must not expire.
-pub(super) fn disown_strangers(state: &mut State) {
-    let strangers = state.previews().filter(|(project, preview)| is_stranger(state, project, preview));
-    for name in Vec::from_iter(strangers.map(|(project, _)| project.clone())) {
+pub(super) fn drop_outdated_records(state: &mut State) {
+    let outdated = state.previews().filter(|(project, preview)| is_other_project(state, project, preview));
+    for name in Vec::from_iter(outdated.map(|(project, _)| project.clone())) {
         state.previews.remove(&name);
         state.sources.remove(&name);
         if let Some(project) = state.projects.get_mut(&name).map(Arc::make_mut) {

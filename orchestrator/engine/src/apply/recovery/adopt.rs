@@ -61,7 +61,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     for name in changed.collect::<BTreeSet<_>>() {
         record_release(state, name);
     }
-    crate::apply::preview::disown_strangers(state);
+    crate::apply::preview::drop_outdated_records(state);
     adoption::waiting(&before).for_each(|node| mark_up(state, node));
     if recovery.is_paused() {
         crate::apply::jobs::resume_after_restore(state);
