@@ -96,7 +96,11 @@ impl Fence {
 
     /// Kills what has no lease, again at each look: Docker may carry out a start late. Returns the time to the next look.
     fn enforce(&self) -> Duration {
-        let (watched, leases) = (self.watched(), self.leases());
+        let watched = self.watched();
+        if watched.is_empty() {
+            return IDLE_LOOK_EVERY;
+        }
+        let leases = self.leases();
         let expired = watched.iter().filter(|(task, _)| left_ms(&leases, *task) == 0);
         // Anything but a whole id could match the processes of others.
         let containers: Vec<String> =
@@ -108,7 +112,7 @@ impl Fence {
                     they may keep running on this node"
             );
         }
-        if watched.is_empty() { IDLE_LOOK_EVERY } else { LOOK_EVERY }
+        LOOK_EVERY
     }
 
     fn watched(&self) -> Vec<(TaskId, PathBuf)> {

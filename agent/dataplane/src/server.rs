@@ -141,6 +141,9 @@ impl Rules {
             return DataplaneStatus { endpoints: plan.table.revision, ..DataplaneStatus::default() };
         };
         let (mut kernel, wanted) = (kernel.lock_owned().await, Arc::clone(plan));
+        if !self.are_overlaps_due() && kernel.is_settled(plan) {
+            return self.status.clone();
+        }
         kernel.set_beacon(plan.table.gateway.zone.is_some().then(|| self.beacon(plan)));
         self.peers.clear();
         let work = tokio::task::spawn_blocking(move || kernel.reconcile(&wanted, &zone));
@@ -163,6 +166,10 @@ impl Rules {
         self.status.clone()
     }
 
+    fn are_overlaps_due(&self) -> bool {
+        self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY)
+    }
+
     fn loaded(&mut self, plan: &NetworkPlan, done: &kernel::Reconciled) {
         let known = plan.tasks.iter().filter(|(_, task)| plan.table.services.contains_key(&task.service));
         self.status.tasks = known.map(|(id, _)| *id).collect();
@@ -177,7 +184,7 @@ impl Rules {
                 format!("another program changed the node's {what}; Wherry restored them (repairs so far: {count})");
             tracing::warn!("{}", self.status.repair);
         }
-        if self.overlaps_at.is_none_or(|at| at.elapsed() >= OVERLAPS_EVERY) {
+        if self.are_overlaps_due() {
             self.overlaps_at = Some(Instant::now());
             self.overlap = kernel::overlap(plan, done.bridge_index);
         }

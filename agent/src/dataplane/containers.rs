@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_dataplane::network::changes::NetworkChanges;
 use agent_dataplane::network::connections::{Connections, has_clients};
 use agent_dataplane::network::namespace::{self, NamespaceSetup};
 use agent_dataplane::network::plan::Interface;
@@ -19,7 +20,7 @@ use tokio::sync::watch;
 
 use crate::view::View;
 
-/// Docker can give a running container another veth, and the host can gain IPv6, without any event.
+/// Docker can give a running container another veth, and the host can gain IPv6, without any event of Docker's.
 const RECHECK_EVERY: Duration = Duration::from_secs(2);
 const CLIENTS_EVERY: Duration = Duration::from_millis(200);
 
@@ -34,21 +35,30 @@ pub async fn set_up(
     status: watch::Receiver<Option<DataplaneStatus>>,
     interfaces: watch::Sender<Option<BTreeMap<Ipv4Addr, Interface>>>,
 ) {
-    let mut done = Configured::new();
+    let (mut done, mut changes) = (Configured::new(), NetworkChanges::default());
+    let routing = || (status.borrow().as_ref().and_then(|status| status.tunnelled), tables.borrow().ranges);
     loop {
         let (set, view) = (accepted.borrow_and_update().clone(), views.borrow_and_update().clone());
+        let ((tunnelled, ranges), mut is_complete) = (routing(), true);
         if let (Some(set), Some(pids), Some(bridge)) = (set, view.pids, view.bridge) {
-            let (tunnelled, ranges) =
-                (status.borrow().as_ref().and_then(|status| status.tunnelled), tables.borrow().ranges);
+            let running = set.tasks.values().filter(|task| pids.contains_key(&task.task));
+            let wanted = Vec::from_iter(running.filter_map(Assignment::own_address));
             let work =
                 tokio::task::spawn_blocking(move || set_up_missing(done, &set, &pids, &bridge, tunnelled, ranges));
             done = work.await.unwrap_or_default();
+            is_complete = wanted.iter().all(|address| done.contains_key(address));
             publish(&interfaces, Some(done.iter().map(|(at, (_, interface))| (*at, interface.clone())).collect()));
         }
+        let until_outdated = async {
+            tokio::time::sleep(RECHECK_EVERY).await;
+            while !changes.take() && is_complete && routing() == (tunnelled, ranges) {
+                tokio::time::sleep(RECHECK_EVERY).await;
+            }
+        };
         tokio::select! {
             Ok(()) = accepted.changed() => {}
             Ok(()) = views.changed() => {}
-            () = tokio::time::sleep(RECHECK_EVERY) => {}
+            () = until_outdated => {}
         }
     }
 }

@@ -30,17 +30,18 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
-use crate::fingerprint::{Advertised, address_towards, fingerprint, other_addresses};
+use crate::fingerprint::{Advertised, fingerprint};
 use crate::identity;
 use crate::ledger::Ledger;
 use crate::log_streams::LogStreams;
 use crate::reporter::{Batch, Reporter};
-use crate::runtime::EngineInfo;
 use crate::streams::StreamRequest;
 use crate::view::View;
+use facts::{Facts, FactsWatch};
 use intake::Intake;
 use pace::{Beat, Pace};
 
+mod facts;
 mod intake;
 mod inventory;
 pub mod pace;
@@ -112,9 +113,6 @@ pub struct Session {
     pub tasks_to_hand_over: watch::Sender<Option<u32>>,
 }
 
-/// The inputs of the node's fingerprint that can change while the agent runs.
-type Facts = (Option<EngineInfo>, Advertised);
-
 impl Session {
     /// Keeps a session open until `stop`, reconnecting with backoff.
     pub async fn run(self, stop: CancellationToken) {
@@ -177,17 +175,6 @@ impl Session {
                 error
             }
         }
-    }
-
-    fn facts(&self) -> Facts {
-        let advertised = self.advertised.borrow().clone();
-        let address = advertised.address.or_else(|| address_towards(&self.servers));
-        let (is_server_host, routes) = (!matches!(self.link, Link::Remote(_)), proto::host_routes::beyond_containers());
-        let other_addresses = other_addresses(address);
-        (
-            self.view.borrow().engine.clone(),
-            Advertised { address, is_server_host, routes, other_addresses, ..advertised },
-        )
     }
 
     /// Connects and performs the handshake. Also returns whether the server takes inventories.
@@ -326,6 +313,7 @@ struct Connection<'a> {
     begun: Instant,
     pace: Pace,
     facts_sent: Facts,
+    facts_watch: FactsWatch,
     /// The server has the feature `VOLUMES`. An older one would end the session at an inventory.
     takes_inventory: bool,
     /// What the next changes apply to. After an error it is `None`, until heartbeats make the server send it whole.
@@ -349,6 +337,7 @@ impl<'a> Connection<'a> {
             begun: Instant::now(),
             pace,
             facts_sent,
+            facts_watch: FactsWatch::default(),
             takes_inventory,
             table: None,
         }
@@ -438,10 +427,9 @@ impl<'a> Connection<'a> {
 
     /// Sends the fingerprint again if Docker or the host's address has changed since the hello.
     async fn fingerprint(&mut self) -> bool {
-        let facts = self.session.facts();
-        if facts == self.facts_sent {
+        let Some(facts) = self.facts_watch.reread(self.session).filter(|facts| *facts != self.facts_sent) else {
             return true;
-        }
+        };
         let node = fingerprint(self.session.node, facts.0.as_ref(), &self.session.labels, &facts.1);
         self.facts_sent = facts;
         self.send(v1::agent_message::Message::Fingerprint((&node).into())).await

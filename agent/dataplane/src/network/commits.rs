@@ -6,11 +6,13 @@ use std::io;
 use std::os::fd::OwnedFd;
 
 use rustix::io::Errno;
-use rustix::net::netlink::{self, SocketAddrNetlink};
-use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType};
+use rustix::net::RecvFlags;
+use rustix::net::netlink::NETFILTER;
 
-/// `NFNLGRP_NFTABLES`, as a bit.
-const GROUP: u32 = 1 << 6;
+use super::netlink;
+
+/// `NFNLGRP_NFTABLES`.
+const GROUP: u32 = 7;
 /// `NFT_MSG_NEWGEN` of `NFNL_SUBSYS_NFTABLES`: the last message of each transaction.
 const COMMITTED: u16 = 10 << 8 | 15;
 /// The names of our tables begin so, and each notification names its table.
@@ -25,11 +27,7 @@ pub(super) struct Commits(OwnedFd);
 impl Commits {
     /// In the network namespace of the calling thread.
     pub(super) fn subscribe() -> io::Result<Commits> {
-        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-        let socket =
-            rustix::net::socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, Some(netlink::NETFILTER))?;
-        rustix::net::bind(&socket, &SocketAddrNetlink::new(0, GROUP))?;
-        Ok(Commits(socket))
+        netlink::subscribe(Some(NETFILTER), &[GROUP]).map(Commits)
     }
 
     /// How many there were since the last call, our own included. `usize::MAX` if notifications were lost.

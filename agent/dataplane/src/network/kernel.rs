@@ -12,6 +12,7 @@ use netlink_packet_route::rule::RuleAttribute;
 use proto::assignment::NodeNetwork;
 
 use super::beacon::Beacon;
+use super::changes::NetworkChanges;
 use super::commits::Commits;
 use super::conntrack;
 use super::entry_zones::EntryZones;
@@ -47,6 +48,9 @@ pub struct Kernel {
     commits: Option<Commits>,
     /// Another program may have changed our tables at the same time as we did.
     is_in_doubt: bool,
+    changes: NetworkChanges,
+    /// The last `reconcile` has done all of its work.
+    is_complete: bool,
 }
 
 #[derive(Debug)]
@@ -79,6 +83,8 @@ impl Kernel {
             overlay_failure: None,
             commits: None,
             is_in_doubt: false,
+            changes: NetworkChanges::default(),
+            is_complete: false,
         }
     }
 
@@ -87,8 +93,22 @@ impl Kernel {
         self.overlay.beacon = beacon;
     }
 
+    /// Whether `reconcile` would find nothing to do. It does not block. Tunnels always have work, because they are probed.
+    pub fn is_settled(&mut self, plan: &Arc<NetworkPlan>) -> bool {
+        let is_alone = plan.table.nodes.iter().all(|node| node.id == plan.node);
+        let Some((old, _)) = self.loaded.as_ref().filter(|(old, _)| is_alone && Arc::ptr_eq(&old.plan, plan)) else {
+            return false;
+        };
+        self.is_in_doubt |= self.commits.as_ref().is_none_or(|commits| commits.take() > 0);
+        self.is_complete &= !self.changes.take();
+        // The kernel sends no notification for some of these.
+        let is_set = |(key, value): &(String, &str)| routes::has_sysctl(key, value).unwrap_or(false);
+        self.is_complete && !self.is_in_doubt && forwarding_sysctls(&old.bridge.name).iter().all(is_set)
+    }
+
     /// Returns `None` while the bridge does not exist. Runs no program unless the plan or our tables changed.
     pub fn reconcile(&mut self, plan: &Arc<NetworkPlan>, zone: &Zone) -> io::Result<Option<Reconciled>> {
+        self.is_complete = false;
         let Some(bridge) = plan.bridge.as_deref().map(routes::link_named).transpose()?.flatten() else {
             return Ok(None);
         };
@@ -113,6 +133,7 @@ impl Kernel {
             self.overlay_failure = written.err().map(|error| format!("cannot set up tunnels to other nodes: {error}; the kernel needs VXLAN, and UDP port 4789 must be free"));
         }
         let overlay_problem = self.overlay_failure.clone().or_else(|| self.overlay.problem(plan));
+        self.is_complete = overlay_problem.is_none();
         Ok(Some(Reconciled {
             bridge_index: bridge.index,
             repaired,
@@ -197,12 +218,20 @@ fn add_routes(plan: &NetworkPlan, bridge: &NetDevice) -> io::Result<bool> {
     Ok(added)
 }
 
+fn forwarding_sysctls(bridge: &str) -> [(String, &'static str); 3] {
+    [
+        (format!("ipv4/conf/{bridge}/forwarding"), "1"),
+        // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.
+        (format!("ipv4/conf/{bridge}/send_redirects"), "0"),
+        ("ipv4/conf/all/send_redirects".to_owned(), "0"),
+    ]
+}
+
 /// Returns whether any had another value.
 fn set_forwarding_sysctls(bridge: &str) -> io::Result<bool> {
-    let mut changed = routes::set_sysctl(&format!("ipv4/conf/{bridge}/forwarding"), "1")?;
-    // The host routes between neighbours on purpose. Other interfaces keep sending redirects by their own setting.
-    for interface in [bridge, "all"] {
-        changed |= routes::set_sysctl(&format!("ipv4/conf/{interface}/send_redirects"), "0")?;
+    let mut changed = false;
+    for (key, value) in forwarding_sysctls(bridge) {
+        changed |= routes::set_sysctl(&key, value)?;
     }
     Ok(changed)
 }

@@ -5,6 +5,7 @@
 //! `namespace` sets up each container's side. The bridge itself is Docker's. `dataplane` runs all of this.
 
 pub mod beacon;
+pub mod changes;
 mod commits;
 pub mod connections;
 mod conntrack;

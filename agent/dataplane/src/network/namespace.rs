@@ -46,6 +46,28 @@ pub fn within<T: Send>(namespace: &File, act: impl FnOnce() -> io::Result<T> + S
     std::thread::scope(|scope| scope.spawn(enter).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
+/// Runs `act` in a new, empty network namespace.
+#[cfg(test)]
+pub(super) fn in_new(act: impl FnOnce() + Send) {
+    use std::io::Read;
+    use std::process::{Command, Stdio};
+
+    let mut holder = Command::new("unshare")
+        .args(["--net", "sh", "-c", "echo; read x"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("unshare");
+    holder.stdout.take().expect("piped").read_exact(&mut [0]).expect("a network namespace needs root");
+    let own = of_process(holder.id().into()).expect("it runs");
+    holder.wait().expect("it ends with its input");
+    let entered = within(&own, || {
+        act();
+        Ok(())
+    });
+    entered.expect("root may enter it");
+}
+
 pub fn of_process(pid: i64) -> io::Result<File> {
     File::open(format!("/proc/{pid}/ns/net"))
 }

@@ -136,12 +136,15 @@ pub(super) fn add_link_local(link: &NetDevice, address: Ipv6Addr) -> io::Result<
     add(Message::NewAddress(message))
 }
 
-/// Sets a value below /proc/sys/net.
+/// `key` is a path below /proc/sys/net.
+pub(super) fn has_sysctl(key: &str, value: &str) -> io::Result<bool> {
+    Ok(std::fs::read_to_string(format!("/proc/sys/net/{key}"))?.trim() == value)
+}
+
 pub(super) fn set_sysctl(key: &str, value: &str) -> io::Result<bool> {
-    let path = format!("/proc/sys/net/{key}");
-    let differs = std::fs::read_to_string(&path)?.trim() != value;
+    let differs = !has_sysctl(key, value)?;
     if differs {
-        std::fs::write(&path, value)?;
+        std::fs::write(format!("/proc/sys/net/{key}"), value)?;
     }
     Ok(differs)
 }

@@ -102,8 +102,6 @@ mod tests {
     use super::super::namespace;
     use super::super::nftables::{self, Table};
     use super::*;
-    use std::io::Read;
-    use std::process::{Command, Stdio};
 
     fn table(n: u8, verdict: &str) -> Table {
         let (mut table, mac) = (Table::new("bridge test".to_owned()), format!("02:00:00:00:0a:0{n}"));
@@ -118,26 +116,15 @@ mod tests {
 
     #[test]
     fn nft_reads_back_what_was_committed_and_a_failure_changes_nothing() {
-        let mut holder = Command::new("unshare")
-            .args(["--net", "sh", "-c", "echo; read x"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .expect("unshare");
-        holder.stdout.take().expect("piped").read_exact(&mut [0]).expect("a network namespace needs root");
-        let own = namespace::of_process(holder.id().into()).expect("it runs");
-        holder.wait().expect("it ends with its input");
         let tables = [table(1, "drop"), table(2, "goto other"), table(3, "drop"), table(4, "goto missing")];
         let step = |to: usize| commit(&tables[to].element_changes(&tables[to - 1]).collect::<Vec<_>>());
-        let tried = namespace::within(&own, || {
-            nftables::run(&tables[0].load())?;
+        namespace::in_new(|| {
+            nftables::run(&tables[0].load()).expect("the kernel takes it");
             for to in [1, 2] {
-                step(to)?;
+                step(to).expect("the kernel takes it");
                 assert!(tables[to].is_loaded());
             }
             assert!(step(3).is_err() && tables[2].is_loaded());
-            Ok(())
         });
-        tried.expect("the kernel takes it");
     }
 }
