@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use openraft::ServerState;
 use openraft::error::Fatal;
+use openraft::metrics::RaftServerMetrics;
+use openraft::{BasicNode, ServerState};
 use proto::id::ServerId;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -64,6 +65,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
         let Ok(standing) = look(&raft, own).await else { return };
         // A sole voter needs no timer: `opening` elects it at startup.
         if !standing.follows || standing.others.is_empty() {
+            rest_while_alone(&raft).await;
             not_before = Instant::now() + patience;
             continue;
         }
@@ -83,6 +85,20 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
         }
         // Restart the timer with a new random timeout, whatever the result.
         (not_before, patience) = (Instant::now() + timing.again(), timing.patience());
+    }
+}
+
+/// A leader without other members has nobody to send heartbeats to, so its timers rest until one is added.
+async fn rest_while_alone(raft: &Raft) {
+    let is_alone = |server: &RaftServerMetrics<u64, BasicNode>| {
+        server.state == ServerState::Leader && server.membership_config.nodes().map(|(id, _)| *id).eq([server.id])
+    };
+    let mut server = raft.server_metrics();
+    if is_alone(&server.borrow()) {
+        raft.runtime_config().tick(false);
+        // An error means that openraft has stopped, which the next look finds out.
+        let _ = server.wait_for(|server| !is_alone(server)).await;
+        raft.runtime_config().tick(true);
     }
 }
 

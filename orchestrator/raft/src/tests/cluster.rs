@@ -10,6 +10,7 @@ use tempfile::TempDir;
 
 use super::{leading, sample, until, with_timeout};
 use crate::memory::MemoryNetwork;
+use crate::options::PATIENCE_MAX_MS;
 use crate::type_config::{SnapshotMeta, Vote};
 use crate::wire::{Described, pack, unpack};
 use crate::{ProposeError, RaftHandle, RaftOptions, ReadError, SnapshotRule};
@@ -22,6 +23,11 @@ struct Cluster {
 
 impl Cluster {
     async fn of_three(rule: SnapshotRule) -> Cluster {
+        Cluster::grown_after(Duration::ZERO, rule).await
+    }
+
+    /// The first server is alone for so long.
+    async fn grown_after(alone: Duration, rule: SnapshotRule) -> Cluster {
         let network = MemoryNetwork::default();
         let (mut servers, mut dirs) = (Vec::new(), Vec::new());
         for id in 1..=3 {
@@ -39,6 +45,7 @@ impl Cluster {
         let cluster = Cluster { network, servers, dirs };
         cluster.servers[0].bootstrap("one").await.unwrap();
         leading(&cluster.servers[0]).await;
+        tokio::time::sleep(alone).await;
         for (server, address) in cluster.servers[1..].iter().zip(["two", "three"]) {
             with_timeout("learning", cluster.servers[0].add_learner(server.id(), address)).await.unwrap();
         }
@@ -101,6 +108,16 @@ async fn writes_reach_all_and_survive_the_loss_of_the_leader() {
     let state = cluster.servers[0].state().borrow().clone();
     assert!(sample::holds(&state, 100) && !sample::holds(&state, 50), "what nobody else had is gone");
     until("the old leader knows", || cluster.servers[0].leadership().borrow().leading().is_none()).await;
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_rested_alone_sends_heartbeats_to_new_members() {
+    let two_timeouts = Duration::from_millis(2 * PATIENCE_MAX_MS);
+    let cluster = Cluster::grown_after(two_timeouts, SnapshotRule::default()).await;
+    let term = cluster.servers[0].metrics().term;
+    tokio::time::sleep(two_timeouts).await;
+    assert!(cluster.servers.iter().all(|server| server.metrics().term == term), "nobody has missed the leader");
     cluster.shutdown().await;
 }
 
