@@ -64,6 +64,7 @@ pub(super) fn service(options: &[&str]) -> Result<ServiceSpec, String> {
             "spread" => spec.placement.spread.push(value.to_owned()),
             "max-per-node" => spec.placement.max_per_node = parse(value)?,
             "restart" if value == "no" => spec.restart = RestartPolicy::No,
+            "restart" if value == "unset" => spec.restart = RestartPolicy::UnlessComplete {},
             "volume" | "second-volume" => container.mounts.push(Mount {
                 source: MountSource::Volume { name: value.to_owned(), nocopy: false, subpath: None },
                 target: if option == "volume" { "/data" } else { "/second" }.to_owned(),

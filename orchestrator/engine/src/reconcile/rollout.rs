@@ -119,6 +119,12 @@ fn check_slot(
             draft.change(change, requires(service, &[task]), Reason::NewTaskFailed);
             return;
         }
+        if tasks.is_some_and(|tasks| tasks.has_quit(service, task)) {
+            let cause = "exit code 0, but a service with ports or routes must keep running; correct its command, or set \
+                         `restart: \"no\"`, and apply again";
+            draft.change(fail(Some(task), cause.to_owned()), requires(service, &[task]), Reason::NewTaskFailed);
+            return;
+        }
         if overdue_at(service, task).is_some_and(|at| at <= now) {
             let cause = match task.status.message.as_str() {
                 "" => "the task started but is not ready",

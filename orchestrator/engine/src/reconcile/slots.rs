@@ -2,6 +2,7 @@
 
 use proto_model::id::Slot;
 use proto_model::revision::Time;
+use proto_model::spec::RestartPolicy;
 use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 
@@ -84,7 +85,20 @@ pub(super) fn overdue_at(service: &Service, task: &Task) -> Option<Time> {
 impl<'a> SlotTasks<'a> {
     /// An up-to-date task that has been ready for the monitor period, or is complete.
     pub(super) fn done(&self, service: &Service, now: Time) -> Option<&'a Task> {
-        self.current.iter().rev().find(|t| done_at(service, t, self.must_complete).is_some_and(|at| at <= now)).copied()
+        let is_done = |task: &&Task| done_at(service, task, self.must_complete).is_some_and(|at| at <= now);
+        self.current.iter().rev().copied().filter(|task| !self.has_quit(service, task)).find(is_done)
+    }
+
+    /// Whether a new task has exited with 0 where its predecessor still serves clients. Without a `restart` policy that
+    /// counts as complete, but the update would leave those clients with nothing.
+    pub(super) fn has_quit(&self, service: &Service, task: &Task) -> bool {
+        let spec = &service.spec;
+        task.is_complete()
+            && !self.must_complete
+            && spec.restart == (RestartPolicy::UnlessComplete {})
+            && !(spec.ports.is_empty() && spec.routes.is_empty())
+            && service.rollout.as_ref().is_some_and(|rollout| rollout.back.is_none())
+            && self.outdated.iter().any(|old| old.was_ready && !old.is_complete())
     }
 
     /// Whether the slot has an up-to-date task on a node where it no longer belongs.
@@ -102,9 +116,9 @@ impl<'a> SlotTasks<'a> {
         service.stop_first_of(self.outdated.iter().chain(&self.stopping).copied())
     }
 
-    /// The newest outdated task that is still serving.
+    /// The newest outdated task that is still serving. One that runs is preferred, since a newer one may have quit.
     pub(super) fn served_by(&self, state: &State) -> Option<&'a Task> {
-        self.outdated.iter().rev().find(|t| serves(state, t)).copied()
+        self.outdated.iter().filter(|t| serves(state, t)).max_by_key(|t| !t.is_complete()).copied()
     }
 }
 
@@ -125,7 +139,7 @@ pub fn progress(state: &State, service: &Service, now: Time) -> BTreeMap<Slot, S
     let far = |tasks: &SlotTasks<'_>| match (tasks.done(service, now), tasks.current.last()) {
         (Some(_), _) if service.open_canary().is_some() => SlotProgress::Ready,
         (Some(_), _) => SlotProgress::Done,
-        (None, Some(task)) if task.is_satisfied() => SlotProgress::Ready,
+        (None, Some(task)) if task.is_satisfied() && !tasks.has_quit(service, task) => SlotProgress::Ready,
         (None, Some(_)) => SlotProgress::Begun,
         (None, None) => SlotProgress::Waits,
     };
