@@ -263,7 +263,8 @@ fn in_unit(path: &str, number: Option<u64>) -> Option<String> {
     None
 }
 
-/// Formats a port as `8080:80/tcp`, a mount as `data:/data`, and anything else as `key=value` pairs.
+/// Formats a port as `8080:80/tcp`, a mount as `data:/data`, a restart policy as in Compose, and anything else as
+/// `key=value` pairs.
 fn object(path: &str, map: &Map<String, Value>) -> String {
     let get = |key: &str| map.get(key).filter(|v| !v.is_null()).map(|v| text(key, v));
     match path {
@@ -279,6 +280,12 @@ fn object(path: &str, map: &Map<String, Value>) -> String {
             };
             format!("{host}{published}:{}/{}{mode}", part("target"), part("protocol"))
         }
+        "restart" if map.contains_key("unless_complete") => "(default)".to_owned(),
+        "restart" if map.contains_key("unless_stopped") => "unless-stopped".to_owned(),
+        "restart" => match map.get("on_failure").and_then(|policy| policy["max"].as_u64()) {
+            Some(max @ 1..) => format!("on-failure:{max}"),
+            _ => "on-failure".to_owned(),
+        },
         "container.mounts" => {
             let mode = if map.get("read_only") == Some(&Value::Bool(true)) { ":ro" } else { "" };
             let relabel = match map.get("selinux").and_then(Value::as_str) {

@@ -81,6 +81,22 @@ fn fields_have_the_manifests_words() {
 }
 
 #[test]
+fn restart_policies_are_written_as_in_compose() {
+    for (policy, text) in [
+        (RestartPolicy::UnlessComplete {}, "(default)"),
+        (RestartPolicy::UnlessStopped {}, "unless-stopped"),
+        (RestartPolicy::OnFailure { max: 0 }, "on-failure"),
+        (RestartPolicy::OnFailure { max: 3 }, "on-failure:3"),
+        (RestartPolicy::No, "no"),
+    ] {
+        check(
+            |spec, _, is_new| spec.restart = if is_new { policy } else { RestartPolicy::Always },
+            &[&format!("restart: always -> {text}")],
+        );
+    }
+}
+
+#[test]
 fn of_lists_only_what_differs_is_told() {
     let port = |published| PortSpec {
         among: None,
