@@ -54,9 +54,9 @@ def rows(_, begin):
 wsgiref.simple_server.make_server('', 8000, rows).serve_forever()
 ";
 
-struct Lab<'a> {
+struct Lab<'a, 'g> {
     cluster: &'a Cluster,
-    shop: Repository<'a>,
+    shop: Repository<'g>,
 }
 
 #[test]
@@ -66,12 +66,11 @@ fn pull_requests_get_seeded_previews_that_leave_nothing_behind() {
     for host in &mut cluster.hosts {
         host.use_real_timeouts();
         host.allow = "cluster";
-        host.variables.push((COLLECT_SOON.0, COLLECT_SOON.1.to_owned()));
         host.engine.load_image(POSTGRES);
     }
     cluster.hosts[0].ok("sync -f .");
     let (gitea, safe) = (Gitea::start(&cluster), tempfile::tempdir().expect("a temporary directory"));
-    let (cluster, shop) = (start_servers(cluster), gitea.create("shop"));
+    let (mut cluster, shop) = (start_servers(cluster), gitea.create("shop"));
     let _s3 = start_s3(&cluster, safe.path());
     cluster.hosts[0].ok(&format!("{} --new-password-file password", add_target(safe.path())));
 
@@ -83,12 +82,16 @@ fn pull_requests_get_seeded_previews_that_leave_nothing_behind() {
     lab.closed_during_its_build();
     lab.shop.close(first);
     eventually("only the second is left", || lab.names() == [format!("pr-{second}")]);
+    // For the agents' next start. Earlier, they would collect the first layers of an image that takes longer to arrive.
+    let Lab { shop, .. } = lab;
+    cluster.hosts.iter_mut().for_each(|host| host.variables.push((COLLECT_SOON.0, COLLECT_SOON.1.to_owned())));
+    let lab = Lab { cluster: &cluster, shop };
     lab.closed_while_the_cluster_is_down(second);
     cluster.hosts.iter().zip(before).for_each(|(host, before)| until_as_before(host, &before));
     lab.assert_rows_unchanged();
 }
 
-impl Lab<'_> {
+impl Lab<'_, '_> {
     fn host(&self) -> &Host {
         &self.cluster.hosts[0]
     }
