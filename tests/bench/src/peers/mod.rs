@@ -11,10 +11,11 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tests::docker::amount;
 use tests::docker::cluster::Cluster;
+use tests::docker::engine::post_at;
 use tests::docker::host::Host;
 use tests::docker::quorum::{eventually, running, try_cut_until_replaced};
+use tests::docker::{IMAGE, amount};
 
 use self::contender::{Contender, HOSTS, bare_hosts};
 use crate::report::{Report, Values};
@@ -34,8 +35,9 @@ type Measurement = fn(&mut Samples);
 pub fn run(report: &mut Report) {
     report.part("peers: three hosts, each a server that also runs containers");
     let ours = samples_of(report, "Wherry", |samples| measure(&wherry::Wherry::start(), samples));
-    let peers: [(&str, Measurement); 4] = [
+    let peers: [(&str, Measurement); 5] = [
         ("Docker alone", measure_engines),
+        ("Docker alone, the same container", measure_engine_restart),
         ("Swarm, overlay network", |samples| measure(&swarm::Swarm::with_overlay(), samples)),
         ("Swarm, default bridge", |samples| measure(&swarm::Swarm::start(), samples)),
         ("Nomad", |samples| measure(&nomad::Nomad::start(), samples)),
@@ -71,6 +73,28 @@ fn measure_engines(samples: &mut Samples) {
     }
 }
 
+/// Docker tears the container's network and mounts down before it starts the container again. A client that only waits
+/// for the exit and calls `start` shows the least time for that, again on the default bridge.
+fn measure_engine_restart(samples: &mut Samples) {
+    let cluster = bare_hosts();
+    let engine = &cluster.hosts[0].engine;
+    engine.docker(&["run", "--detach", "--name", "web", "--entrypoint", "sleep", IMAGE, "9000"]);
+    for _ in 0..amount("WHERRY_ROUNDS", 3) {
+        let pid = engine.docker(&["inspect", "-f", "{{.State.Pid}}", "web"]);
+        std::thread::sleep(QUIET);
+        let took = crate::replicas::until_last_start(&cluster.hosts[..1], 1, || {
+            kill(&pid);
+            post_at(&engine.socket(), "/containers/web/wait", "");
+            post_at(&engine.socket(), "/containers/web/start", "");
+        });
+        samples.entry((RESTART, "s")).or_default().push(took.as_secs_f64());
+    }
+}
+
+fn kill(pid: &str) {
+    kill_process(pid.parse().ok().and_then(Pid::from_raw).expect("a process id"), Signal::KILL).expect("it runs");
+}
+
 fn measure(contender: &dyn Contender, samples: &mut Samples) {
     let cluster = contender.cluster();
     let mut note = |what, unit, value| samples.entry((what, unit)).or_default().push(value);
@@ -92,10 +116,12 @@ fn measure(contender: &dyn Contender, samples: &mut Samples) {
         note(what, "s", begun.elapsed().as_secs_f64());
         remove(contender);
     }
-    for round in 0..2 * rounds {
+    // These take most of the run's time.
+    let cuts = amount("WHERRY_CUTS", rounds as u64) as usize;
+    for round in 0..2 * cuts {
         deploy(contender, HOSTS);
         std::thread::sleep(QUIET);
-        let (what, offset) = [("a follower's host is cut off", 1), ("the leader's host is cut off", 0)][round / rounds];
+        let (what, offset) = [("a follower's host is cut off", 1), ("the leader's host is cut off", 0)][round / cuts];
         let at = (contender.settle() + offset) % HOSTS;
         assert_eq!(running(&cluster.hosts[at]).len(), 1, "the host that is cut off runs a replica");
         let Some(took) = try_cut_until_replaced(cluster, at, HOSTS, round) else {
@@ -133,7 +159,7 @@ fn kill_until_restarted(host: &Host) -> Duration {
     let state = || host.engine.attempt(&["inspect", "-f", "{{.State.Pid}}", id]);
     let pid = state().expect("the container exists");
     crate::replicas::until_last_start(std::slice::from_ref(host), 1, || {
-        kill_process(pid.parse().ok().and_then(Pid::from_raw).expect("a process id"), Signal::KILL).expect("it runs");
+        kill(&pid);
         // Polling takes CPU time from a fast restart, so it begins late.
         std::thread::sleep(Duration::from_secs(2));
         eventually("it runs again", || state().as_ref() != Ok(&pid) && running(host).len() == before.len());
