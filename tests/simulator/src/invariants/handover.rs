@@ -79,15 +79,17 @@ pub(super) fn prepared_for<'a>(
     own.filter(|t| t.is_prepared_only()).map(|t| &**t)
 }
 
-/// How much earlier than a plan a report may be committed that the plan has not seen.
+/// How far apart a plan and a report that it has not seen may be committed.
 const CROSSING_MS: u64 = 1_000;
 
 /// The task holds the anonymous volume that its successor waits for. Either it has completed, and serves nobody, or the
-/// successor was planned before the task's readiness, and so its volume, was known.
+/// successor was planned just as the task became ready, before its volume was known.
 pub(super) fn makes_way(state: &State, service: &Service, task: &Task) -> bool {
     let holds = |volume| task.status.volumes.values().any(|own| own == volume);
     let mut successors = state.tasks_in(&service.key, task.slot).filter(|t| t.id != task.id && t.node == task.node);
-    let has_crossed = |t: &Task| task.ready_since.is_some_and(|since| t.created.since_ms(since) < CROSSING_MS);
+    let has_crossed = |t: &Task| {
+        task.ready_since.is_some_and(|since| t.created.since_ms(since).max(since.since_ms(t.created)) < CROSSING_MS)
+    };
     successors.any(|t| {
         t.spec_hash == service.spec_hash
             && t.status.volumes.values().any(holds)
