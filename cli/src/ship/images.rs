@@ -37,6 +37,8 @@ struct Pinning<'a> {
     engine: Result<LocalEngine, String>,
     /// The ids by which the cluster has what was built or uploaded, by the image's name.
     shipped: BTreeMap<String, String>,
+    /// The names among them that stand for a build.
+    built: BTreeSet<String>,
 }
 
 /// Pins the images in `spec`. `may_wait`: a task may be left waiting for an image that its registry refuses.
@@ -49,7 +51,7 @@ pub async fn pin(
 ) -> Result<(), Failure> {
     let needs_engine = shipment.cluster.can_ship || !loaded.builds.is_empty();
     let engine = if needs_engine { LocalEngine::find(session, shipment).await } else { Err(String::new()) };
-    let mut pinning = Pinning { shipment, engine, shipped: BTreeMap::new() };
+    let mut pinning = Pinning { shipment, engine, shipped: BTreeMap::new(), built: BTreeSet::new() };
     let mut to_build = BTreeSet::new();
     for (name, service) in spec.services.iter().filter(|(name, _)| loaded.builds.contains_key(*name)) {
         to_build.extend(pinning.must_build(name, &service.container).await?.then(|| service.container.image.clone()));
@@ -304,8 +306,10 @@ impl Pinning<'_> {
     async fn shipped_id(&self, service: &ServiceName, name: &str) -> Option<String> {
         let (cluster, id) = (self.shipment.cluster, self.shipped.get(name)?);
         let present = cluster.present(service, name).and_then(|present| cluster.artifact(&present.image_id));
-        // A build is pinned as such, because that makes the next apply build again.
-        let uploaded = cluster.artifact(id).filter(|new| new.origin != ArtifactOrigin::Built);
+        // A build is pinned as such, because that makes the next apply build again. `cluster` was read before the
+        // builds of this apply, so it may give another origin for their results.
+        let uploaded =
+            cluster.artifact(id).filter(|new| new.origin != ArtifactOrigin::Built && !self.built.contains(name));
         let same = present.filter(|known| uploaded.is_some_and(|new| new.has_same_images(known)));
         match same {
             Some(same) if same.id != *id && self.is_kept(&same.id).await => Some(same.id.clone()),
@@ -334,6 +338,7 @@ impl Pinning<'_> {
         }
         for (build, id) in all.iter().zip(ids) {
             self.shipped.extend(build.spec.tags.iter().filter_map(|tag| Some((tag.clone(), id.clone()?))));
+            self.built.extend(build.spec.tags.iter().cloned());
         }
         Ok(())
     }

@@ -118,4 +118,10 @@ fn services_that_run_one_image_under_the_ids_of_both_stores_are_not_replaced() {
     until_true("the cluster has imported both", || !team.says("ctl plan").contains("image"));
     assert!(team.says("ctl apply").contains("no change"));
     assert_eq!(containers(), before);
+
+    // A build with the same result is pinned at once, not by the apply after it.
+    team.write("Dockerfile", &format!("FROM {IMAGE}\n"));
+    team.write("compose.yaml", &compose.replace("pull_policy: never", "build: ."));
+    team.ok("ctl apply --build");
+    assert!(team.says("ctl apply").contains("no change"));
 }
