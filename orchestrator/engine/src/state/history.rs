@@ -1,6 +1,6 @@
 //! The newest records of a log that all projects write to, such as the events. They are numbered in order.
 
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use std::sync::Arc;
 
 /// A project that has no more than this part of a full history loses nothing to a project that has more.
@@ -22,8 +22,8 @@ pub(crate) enum Eviction {
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct History<T> {
     by_number: OrdMap<u64, Arc<T>>,
-    /// How many records each holder has; derived from them.
-    held: OrdMap<String, usize>,
+    /// The numbers of each holder's records; derived from them. Every write evicts, so eviction must not search.
+    held: OrdMap<String, OrdSet<u64>>,
 }
 
 impl<T: Record> History<T> {
@@ -44,18 +44,20 @@ impl<T: Record> History<T> {
     }
 
     fn insert(&mut self, number: u64, record: Arc<T>) {
-        *self.held.entry(record.holder().to_owned()).or_default() += 1;
+        self.held.entry(record.holder().to_owned()).or_default().insert(number);
         self.by_number.insert(number, record);
     }
 
     fn evict(&mut self, share: usize, eviction: Eviction) -> Option<()> {
-        let largest = self.held.iter().max_by_key(|(_, count)| **count);
-        let over = largest.filter(|(_, count)| eviction == Eviction::ByShare && **count > share);
-        let (number, _) = self.after(0).find(|(_, record)| over.is_none_or(|(holder, _)| holder == record.holder()))?;
+        let largest = self.held.iter().max_by_key(|(_, numbers)| numbers.len());
+        let number = match largest.filter(|(_, numbers)| eviction == Eviction::ByShare && numbers.len() > share) {
+            Some((_, numbers)) => *numbers.get_min()?,
+            None => self.by_number.get_min()?.0,
+        };
         let record = self.by_number.remove(&number)?;
-        let count = self.held.get_mut(record.holder())?;
-        *count -= 1;
-        if *count == 0 {
+        let numbers = self.held.get_mut(record.holder())?;
+        numbers.remove(&number);
+        if numbers.is_empty() {
             self.held.remove(record.holder());
         }
         Some(())
@@ -73,5 +75,35 @@ impl<T: Record> FromIterator<(u64, Arc<T>)> for History<T> {
         let mut history = History::default();
         records.into_iter().for_each(|(number, record)| history.insert(number, record));
         history
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// It counts how often it is asked for its holder.
+    struct Counted<'a>(&'static str, &'a Cell<usize>);
+
+    impl Record for Counted<'_> {
+        fn holder(&self) -> &str {
+            self.1.set(self.1.get() + 1);
+            self.0
+        }
+    }
+
+    #[test]
+    fn a_flood_drops_its_own_oldest_record_without_reading_those_of_others() {
+        let (asked, mut history) = (Cell::new(0), History::default());
+        for number in 1..=1_000 {
+            let holder = if number <= 400 { "quiet" } else { "loud" };
+            history.push(number, Counted(holder, &asked), 1_000, Eviction::ByShare);
+        }
+        asked.set(0);
+        assert!(history.push(1_001, Counted("loud", &asked), 1_000, Eviction::ByShare));
+        assert!(asked.get() < 10, "{} records were read", asked.get());
+        assert_eq!(history.after(400).next().map(|(number, _)| number), Some(402));
+        assert_eq!(history.len(), 1_000);
     }
 }
