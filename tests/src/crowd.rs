@@ -62,9 +62,11 @@ pub async fn streams(lab: &Lab, apis: &[ControlClient<Channel>], count: usize) -
             features: vec![proto::node::FEATURE_ZONE.to_owned()],
             ..Default::default()
         };
-        // It stays open until the node is welcome.
-        let open = tokio_stream::once(hello(info)).chain(tokio_stream::pending());
-        agents.clone().session(open).await?.into_inner().message().await?;
+        // The session ends once the node is welcome. Dropping only its responses would leave it open and unread.
+        let (open, rest) = mpsc::channel(1);
+        let requests = tokio_stream::once(hello(info)).chain(ReceiverStream::new(rest));
+        agents.clone().session(requests).await?.into_inner().message().await?;
+        drop(open);
         streams.push(Streamed::open(Labels::new(apis[number % apis.len()].clone(), number)).await?);
     }
     Ok(streams)
