@@ -23,6 +23,16 @@ async fn terms(lab: &Lab) -> [u64; 3] {
     [lab.term(0).await, lab.term(1).await, lab.term(2).await]
 }
 
+/// Fails with the start of what each server has logged, apart from its audit trail and its nodes.
+async fn assert_no_election_since(lab: &Lab, before: [u64; 3]) {
+    let told = |at: usize| {
+        let log = lab.log(at);
+        let is_routine = |line: &&str| [" audit: ", "::dispatcher", "::leader: "].iter().any(|of| line.contains(of));
+        format!("server {at}:\n{}\n", Vec::from_iter(log.lines().filter(|line| !is_routine(line)).take(200)).join("\n"))
+    };
+    assert_eq!(terms(lab).await, before, "{}", [0, 1, 2].map(told).concat());
+}
+
 fn writer(lab: &Lab, project: &str) -> Writer {
     Writer::start(project, (0..3).map(|at| lab.control(at)).collect())
 }
@@ -54,7 +64,7 @@ async fn nobody_stands_for_election_while_nothing_happens() {
     let lab = Lab::of(3).await;
     let before = terms(&lab).await;
     tokio::time::sleep(quiet()).await;
-    assert_eq!(terms(&lab).await, before);
+    assert_no_election_since(&lab, before).await;
     eprintln!("no election in {:?} idle", quiet());
 }
 
@@ -65,7 +75,7 @@ async fn nobody_stands_for_election_under_load() {
     let writers = writers(&lab);
     let crowd = Crowd::start(&lab, usize::try_from(asked("WHERRY_CROWD", 0)).expect("a number")).await;
     tokio::time::sleep(quiet()).await;
-    assert_eq!(terms(&lab).await, before);
+    assert_no_election_since(&lab, before).await;
     let (by_crowd, by_writers) = (crowd.stop().await, ended(writers).await);
     eprintln!("no election in {:?} with {by_writers} writes and {by_crowd} of a crowd", quiet());
 }
@@ -77,7 +87,7 @@ async fn nobody_stands_for_election_while_disks_are_slow() {
     let writers = writers(&lab);
     (0..3).for_each(|at| lab.disk(at).set_fault(Fault::SyncLate(50)));
     tokio::time::sleep(quiet()).await;
-    assert_eq!(terms(&lab).await, before);
+    assert_no_election_since(&lab, before).await;
     let late: Vec<u64> = (0..3).map(|at| lab.disk(at).struck()).collect();
     assert!(late.iter().all(|n| *n > 0), "no sync was late");
     (0..3).for_each(|at| lab.disk(at).set_fault(Fault::None));
