@@ -81,28 +81,27 @@ impl<T: Record> FromIterator<(u64, Arc<T>)> for History<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::cell::Cell;
 
-    /// It counts how often it is asked for its holder.
-    struct Counted<'a>(&'static str, &'a Cell<usize>);
+    /// Without a name, it must not be read.
+    struct Named(Option<&'static str>);
 
-    impl Record for Counted<'_> {
+    impl Record for Named {
         fn holder(&self) -> &str {
-            self.1.set(self.1.get() + 1);
-            self.0
+            self.0.expect("another holder's record is not read")
         }
     }
 
     #[test]
     fn a_flood_drops_its_own_oldest_record_without_reading_those_of_others() {
-        let (asked, mut history) = (Cell::new(0), History::default());
+        let mut history = History::default();
         for number in 1..=1_000 {
             let holder = if number <= 400 { "quiet" } else { "loud" };
-            history.push(number, Counted(holder, &asked), 1_000, Eviction::ByShare);
+            history.push(number, Named(Some(holder)), 1_000, Eviction::ByShare);
         }
-        asked.set(0);
-        assert!(history.push(1_001, Counted("loud", &asked), 1_000, Eviction::ByShare));
-        assert!(asked.get() < 10, "{} records were read", asked.get());
+        for number in 1..=400 {
+            history.by_number.insert(number, Arc::new(Named(None)));
+        }
+        assert!(history.push(1_001, Named(Some("loud")), 1_000, Eviction::ByShare));
         assert_eq!(history.after(400).next().map(|(number, _)| number), Some(402));
         assert_eq!(history.len(), 1_000);
     }
