@@ -6,6 +6,7 @@ pub mod delivery_state;
 mod deregistration;
 mod images;
 mod inventory;
+mod outgoing;
 mod projections;
 mod session;
 pub mod sessions;
@@ -21,11 +22,9 @@ use proto::spec::BlobKind;
 use proto::v1;
 use proto::v1::agents_server::Agents;
 use std::collections::BTreeMap;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{Notify, mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
-use tokio_stream::{Stream, StreamExt};
+use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 use zeroize::Zeroizing;
@@ -44,9 +43,6 @@ use crate::switchboard::{Pushed, Switchboard};
 use projections::Projections;
 use sessions::Sessions;
 use variable_audit::VariableAudit;
-
-/// Messages that may wait for a slow agent.
-const MESSAGES_WAITING: usize = 64;
 
 #[derive(Debug, Clone)]
 pub struct Dispatcher {
@@ -204,16 +200,14 @@ impl Inner {
 
 #[tonic::async_trait]
 impl Agents for Dispatcher {
-    type SessionStream = Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + Send>>;
+    type SessionStream = outgoing::Outgoing;
 
     async fn session(
         &self,
         request: Request<Streaming<v1::AgentMessage>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
         let call = CallContext::of(request.extensions())?;
-        let (sender, receiver) = mpsc::channel(MESSAGES_WAITING);
-        let outgoing = session::open(self.inner.clone(), call.caller(), request.into_inner(), sender, receiver).await?;
-        Ok(Response::new(outgoing))
+        session::open(self.inner.clone(), call.caller(), request.into_inner()).await.map(Response::new)
     }
 
     async fn fetch_blob(
@@ -346,31 +340,4 @@ fn served(call: &CallContext, table: &EndpointTable, node: NodeId, digest: &Blob
     }
     let source = table.gateway.certificates.iter().find(|source| source.blobs.contains(&digest.0))?;
     Some(call.note("", format!("certificate/{}", source.name), format!("to node {node} for its gateway")))
-}
-
-/// A stream that ends with an error once the session is fenced off.
-fn outgoing(
-    receiver: mpsc::Receiver<v1::ServerMessage>,
-    fence: CancellationToken,
-) -> Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + Send>> {
-    let (sender, merged) = mpsc::channel(MESSAGES_WAITING);
-    let mut receiver = receiver;
-    tokio::spawn(async move {
-        loop {
-            let next = tokio::select! {
-                biased;
-                () = fence.cancelled() => {
-                    let why = "the server closed this connection; if this repeats, check the server's log";
-                    let _ = sender.send(Err(Status::aborted(why))).await;
-                    return;
-                }
-                message = receiver.recv() => message,
-            };
-            let Some(message) = next else { return };
-            if sender.send(Ok(message)).await.is_err() {
-                return;
-            }
-        }
-    });
-    Box::pin(ReceiverStream::new(merged))
 }

@@ -13,16 +13,16 @@ use proto::task_state::TaskStatus;
 use proto::v1;
 use proto::v1::agent_message::Message as FromAgent;
 use proto::v1::server_message::Message as ToAgent;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio_stream::{Stream, StreamExt};
+use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use super::delivery_state::DeliveryState;
 use super::deregistration::DrainingTasks;
+use super::outgoing::{self, Outgoing, Queues};
 use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
@@ -49,14 +49,12 @@ enum Report {
     Leases(v1::RenewLeases),
 }
 
-type Outgoing = Pin<Box<dyn Stream<Item = Result<v1::ServerMessage, Status>> + Send>>;
-
 /// State shared by the tokio tasks of one session.
 struct Session {
     dispatcher: Arc<Inner>,
     node: NodeId,
     id: SessionId,
-    sender: mpsc::Sender<v1::ServerMessage>,
+    queues: Queues,
     fence: CancellationToken,
     delivery: Mutex<DeliveryState>,
     /// The agent has the feature `ENDPOINT_CHANGES`.
@@ -72,8 +70,6 @@ pub(super) async fn open(
     dispatcher: Arc<Inner>,
     caller: &Caller,
     mut incoming: Streaming<v1::AgentMessage>,
-    sender: mpsc::Sender<v1::ServerMessage>,
-    receiver: mpsc::Receiver<v1::ServerMessage>,
 ) -> Result<Outgoing, Status> {
     let first = incoming.next().await.ok_or_else(|| {
         Status::invalid_argument(
@@ -98,7 +94,8 @@ pub(super) async fn open(
     let node = accept_hello(&dispatcher, caller, hello).await?;
     let (id, Line { fence, news }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
-    dispatcher.switchboard.plug(node, id, sender.clone());
+    let (queues, responses) = outgoing::open(welcome(&dispatcher, id, version), fence.clone());
+    dispatcher.switchboard.plug(node, id, queues.messages.clone());
     if knows_streams {
         dispatcher.switchboard.knows_streams(node);
     }
@@ -111,14 +108,13 @@ pub(super) async fn open(
         dispatcher,
         node,
         id,
-        sender,
-        fence: fence.clone(),
+        queues,
+        fence,
         delivery: Mutex::default(),
         takes_changes,
         inventory: watch::Sender::new(None),
         news,
     });
-    session.send(ToAgent::Welcome(session.welcome(version))).await;
     if wants_token {
         tokio::spawn(session.clone().offer_token());
     }
@@ -130,7 +126,7 @@ pub(super) async fn open(
     tokio::spawn(session.clone().write_changes());
     tokio::spawn(session.clone().log_reports(waiting));
     tokio::spawn(session.read(incoming, reports));
-    Ok(super::outgoing(receiver, fence))
+    Ok(responses)
 }
 
 async fn accept_hello(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello) -> Result<NodeId, Status> {
@@ -167,6 +163,15 @@ fn storable(info: NodeInfo, state: &State) -> NodeInfo {
     NodeInfo { wireguard: info.wireguard.filter(|_| state.version() >= WIREGUARD), routes, other_addresses, ..info }
 }
 
+fn welcome(dispatcher: &Inner, session: SessionId, version: u32) -> v1::ServerMessage {
+    let state = dispatcher.state.borrow();
+    let mut hello = proto::hello::hello(state.cluster(), state.epoch());
+    hello.features.push(ENDPOINT_CHANGES.to_owned());
+    hello.features.extend((version >= INVENTORIES).then(|| VOLUMES.to_owned()));
+    let welcome = v1::Welcome { hello: Some(hello), session: session.0, lease_ms: LEASE_MS };
+    v1::ServerMessage { message: Some(ToAgent::Welcome(welcome)) }
+}
+
 fn unavailable(error: &ProposeError) -> Status {
     Status::unavailable(error.to_string())
 }
@@ -174,17 +179,14 @@ fn unavailable(error: &ProposeError) -> Status {
 // === impl Session ===
 
 impl Session {
-    fn welcome(&self, version: u32) -> v1::Welcome {
-        let state = self.dispatcher.state.borrow();
-        let mut hello = proto::hello::hello(state.cluster(), state.epoch());
-        hello.features.push(ENDPOINT_CHANGES.to_owned());
-        hello.features.extend((version >= INVENTORIES).then(|| VOLUMES.to_owned()));
-        v1::Welcome { hello: Some(hello), session: self.id.0, lease_ms: LEASE_MS }
-    }
-
     /// False once the agent is gone.
     async fn send(&self, message: ToAgent) -> bool {
-        self.sender.send(v1::ServerMessage { message: Some(message) }).await.is_ok()
+        self.queues.messages.send(v1::ServerMessage { message: Some(message) }).await.is_ok()
+    }
+
+    /// Like `send`, for what `write_changes` sends. Waits until the agent has taken earlier updates.
+    async fn update(&self, message: ToAgent) -> bool {
+        self.queues.updates.send(v1::ServerMessage { message: Some(message) }).await.is_ok()
     }
 
     fn delivery(&self) -> std::sync::MutexGuard<'_, DeliveryState> {
@@ -204,7 +206,7 @@ impl Session {
         loop {
             tokio::select! {
                 () = self.fence.cancelled() => return,
-                () = self.sender.closed() => return,
+                () = self.queues.messages.closed() => return,
                 () = self.news.notified() => {
                     let sets = sets.borrow().clone();
                     let state = sets.state();
@@ -225,23 +227,23 @@ impl Session {
                     };
                     if !self.delivery().is_news(&set) { continue }
                     draining.follow(&set);
-                    if !self.send(ToAgent::Assignments((&set).into())).await { return }
+                    if !self.update(ToAgent::Assignments((&set).into())).await { return }
                 }
                 changed = servers.changed() => {
                     if changed.is_err() { return }
                     let addresses = servers.borrow_and_update().clone();
-                    if !self.send(ToAgent::Servers(v1::KnownServers { addresses })).await { return }
+                    if !self.update(ToAgent::Servers(v1::KnownServers { addresses })).await { return }
                 }
                 changed = tables.changed() => {
                     if changed.is_err() { return }
                     let table = tables.borrow_and_update().clone();
-                    if !self.send(self.table_message(&table, &sent_table.table)).await { return }
+                    if !self.update(self.table_message(&table, &sent_table.table)).await { return }
                     sent_table = table;
                 }
                 _ = confirmations.tick(), if self.takes_changes && draining.any_waits() => {
                     let Some(news) = draining.check(&sent_table.table, &self.dispatcher.loaded()) else { continue };
                     let waits_for = news.into_iter().map(|(task, items)| (task.0, v1::StringList { items })).collect();
-                    if !self.send(ToAgent::Deregistrations(v1::Deregistrations { waits_for })).await { return }
+                    if !self.update(ToAgent::Deregistrations(v1::Deregistrations { waits_for })).await { return }
                 }
             }
         }
@@ -275,7 +277,7 @@ impl Session {
         let is_possible = states.wait_for(|s| s.version() >= NODE_REMOVAL && !super::addresses(s).is_empty());
         let servers = tokio::select! {
             () = self.fence.cancelled() => return,
-            () = self.sender.closed() => return,
+            () = self.queues.messages.closed() => return,
             known = is_possible => match known {
                 Ok(state) => super::addresses(&state),
                 Err(_) => return,
