@@ -10,6 +10,9 @@ use super::options::SnapshotRule;
 use super::snapshot::Snapshots;
 use super::type_config::Raft;
 
+/// Entries purged at a time. openraft sends no heartbeat meanwhile, and 5 000 can take half a second on a busy host.
+pub(super) const PURGE_STEP: u64 = 500;
+
 /// Triggers snapshots and purges as the log grows, until openraft stops.
 pub(super) async fn follow(raft: Raft, snapshots: Snapshots, meter: Arc<Meter>, rule: SnapshotRule) {
     let mut metrics = raft.metrics();
@@ -27,7 +30,8 @@ pub(super) async fn follow(raft: Raft, snapshots: Snapshots, meter: Arc<Meter>, 
                 return;
             }
         }
-        let may_go = cuttable(&snapshots.next_indexes(), rule.keep_entries);
+        let step_end = metrics.borrow().purged.map_or(0, |id| id.index) + PURGE_STEP;
+        let may_go = cuttable(&snapshots.next_indexes(), rule.keep_entries).map(|index| index.min(step_end));
         if may_go.is_some() && may_go != cut_upto {
             cut_upto = may_go;
             if raft.trigger().purge_log(may_go.unwrap_or(0)).await.is_err() {

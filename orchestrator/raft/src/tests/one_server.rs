@@ -10,6 +10,7 @@ use orchestrator_engine::{Command, Outcome, Rejection};
 use proto::revision::{Time, Wall};
 
 use super::{leading, open_leading, refusal, sample, until, with_timeout};
+use crate::log_compaction::PURGE_STEP;
 use crate::{Clock, ProposeError, RaftError, RaftHandle, RaftOptions, SnapshotRule};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -171,6 +172,26 @@ async fn with_snapshots(dir: &Path) -> orchestrator_engine::State {
     let state = raft.state().borrow().as_ref().clone();
     raft.shutdown().await.unwrap();
     state
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_purge_of_several_steps_ends_without_further_writes() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut options = RaftOptions::new(dir.path());
+    options.snapshots.keep_entries = 0;
+    let raft = open_leading(options).await;
+    let mut snapshots = Vec::new();
+    for commands in [0..PURGE_STEP + 10, 0..1] {
+        for n in commands {
+            raft.propose(None, sample::command(n)).await.unwrap();
+        }
+        until("all is applied", || raft.metrics().applied == raft.metrics().last_log).await;
+        raft.take_snapshot().await.unwrap();
+        until("a snapshot is taken", || raft.metrics().snapshot == raft.metrics().last_log).await;
+        snapshots.push(raft.metrics().snapshot);
+    }
+    until("the log begins after the older snapshot", || raft.metrics().purged == snapshots[0]).await;
+    raft.shutdown().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
