@@ -142,8 +142,9 @@ impl RaftHandle {
         let Some(open) = held(&self.0.open).take() else { return Ok(()) };
         open.proposer.abort();
         open.passing.abort();
+        open.pre_vote.abort();
         self.0.raft.shutdown().await.map_err(|e| RaftError::Fatal { cause: e.to_string() })?;
-        // Two tasks were aborted above, the rest end with openraft. Await all, so none still reports leadership.
+        // Three tasks were aborted above, the rest end with openraft. Await all, so none still reports leadership.
         for task in [open.proposer, open.passing, open.leadership, open.log_compaction, open.pre_vote] {
             let _ = task.await;
         }

@@ -30,6 +30,8 @@ pub struct MemoryNetwork(Arc<Mutex<Links>>);
 struct Links {
     receivers: BTreeMap<ServerId, PeerReceiver>,
     isolated: BTreeSet<ServerId>,
+    /// How much later each server gets its answers.
+    delays: BTreeMap<ServerId, Duration>,
 }
 
 impl MemoryNetwork {
@@ -44,6 +46,10 @@ impl MemoryNetwork {
     /// Cuts a server off from all others.
     pub fn isolate(&self, id: ServerId) {
         held(&self.0).isolated.insert(id);
+    }
+    /// Makes the answers to a server's messages late.
+    pub fn delay_answers(&self, id: ServerId, by: Duration) {
+        held(&self.0).delays.insert(id, by);
     }
     pub fn heal(&self, id: ServerId) {
         held(&self.0).isolated.remove(&id);
@@ -72,7 +78,15 @@ impl From {
     ) -> Result<T, TransportError> {
         let lost = |cause: &str| TransportError::Unreachable { to: to.id, cause: cause.to_owned() };
         let receiver = self.network.receiver(self.from, to.id).ok_or_else(|| lost("no link"))?;
-        let answer = tokio::time::timeout(timeout, send(receiver)).await.map_err(|_| lost("no answer in time"))?;
+        let delay = held(&self.network.0).delays.get(&self.from).copied();
+        let round_trip = async {
+            let answer = send(receiver).await;
+            if let Some(delay) = delay {
+                tokio::time::sleep(delay).await;
+            }
+            answer
+        };
+        let answer = tokio::time::timeout(timeout, round_trip).await.map_err(|_| lost("no answer in time"))?;
         self.network.receiver(self.from, to.id).ok_or_else(|| lost("the link was cut"))?;
         answer
     }

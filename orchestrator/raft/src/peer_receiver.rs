@@ -62,6 +62,10 @@ impl PeerReceiver {
         &self,
         message: AppendEntriesRequest<TypeConfig>,
     ) -> Result<AppendEntriesResponse<u64>, TransportError> {
+        // The leader has been heard even if this server's disk is so slow that the call is dropped.
+        if message.vote >= self.raft.metrics().borrow().vote {
+            self.heard.touch();
+        }
         let answer = self.raft.append_entries(message).await.map_err(|e| self.stopped(e))?;
         if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
             self.heard.touch();

@@ -34,7 +34,7 @@ struct ElectionView {
     others: BTreeMap<u64, Peer>,
 }
 
-/// Runs the election timer until openraft stops.
+/// Runs the election timer. It does not notice that openraft has stopped while a leader's messages arrive.
 pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach, heard: LastContact, timing: Timing) {
     let own = raft.metrics().borrow().id;
     let mut patience = timing.patience();

@@ -96,6 +96,27 @@ async fn nobody_stands_for_election_while_disks_are_slow() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn followers_whose_disks_stall_unseat_nobody() {
+    let lab = Lab::on_disks(3).await;
+    let writer = writer(&lab, "shop");
+    let leader = lab.leader(&[0, 1, 2]).await;
+    let before = terms(&lab).await;
+    let disks = [1, 2].map(|n| lab.disk((leader + n) % 3));
+    // Longer than the leader waits for an answer, and then longer than a follower waits for a leader.
+    for stall_ms in [300, 300, 950, 1_100, 1_250] {
+        writer.more(3).await;
+        let struck = disks.map(|disk| disk.struck());
+        disks.iter().for_each(|disk| disk.set_fault(Fault::SyncLate(stall_ms)));
+        let have_stalled = || disks.iter().zip(struck).all(|(disk, before)| disk.struck() > before);
+        until("a sync of each follower stalls", async || have_stalled().then_some(())).await;
+        disks.iter().for_each(|disk| disk.set_fault(Fault::None));
+    }
+    writer.more(3).await;
+    assert_no_election_since(&lab, before).await;
+    writer.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_comes_back_unseats_nobody() {
     let heals = asked("WHERRY_HEALS", 3);
     let lab = Lab::of(3).await;

@@ -10,7 +10,7 @@ use tempfile::TempDir;
 
 use super::{leading, sample, until, with_timeout};
 use crate::memory::MemoryNetwork;
-use crate::options::PATIENCE_MAX_MS;
+use crate::options::{HEARTBEAT_MS, PATIENCE_MAX_MS};
 use crate::type_config::{SnapshotMeta, Vote};
 use crate::wire::{Described, pack, unpack};
 use crate::{ProposeError, RaftHandle, RaftOptions, ReadError, SnapshotRule};
@@ -118,6 +118,16 @@ async fn a_leader_that_has_rested_alone_sends_heartbeats_to_new_members() {
     let term = cluster.servers[0].metrics().term;
     tokio::time::sleep(two_timeouts).await;
     assert!(cluster.servers.iter().all(|server| server.metrics().term == term), "nobody has missed the leader");
+    cluster.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_answers_all_come_too_late_is_replaced() {
+    let cluster = Cluster::of_three(SnapshotRule::default()).await;
+    cluster.network.delay_answers(ServerId(1), Duration::from_millis(HEARTBEAT_MS + 50));
+    let next = cluster.next_leader(&[1, 2]).await;
+    cluster.servers[next].propose(None, sample::command(1)).await.unwrap();
+    cluster.same_state().await;
     cluster.shutdown().await;
 }
 
