@@ -41,6 +41,7 @@ use facts::{Facts, FactsWatch};
 use intake::Intake;
 use pace::{Beat, Pace};
 
+mod backoff;
 mod facts;
 mod intake;
 mod inventory;
@@ -49,8 +50,6 @@ pub mod status_file;
 
 use crate::link::Link;
 
-const RECONNECT_FIRST: Duration = Duration::from_millis(100);
-const RECONNECT_MAX: Duration = Duration::from_secs(2);
 /// Messages waiting to be written to the server.
 const OUTGOING_MAX: usize = 64;
 
@@ -124,10 +123,10 @@ impl Session {
     }
 
     async fn hold_on(mut self, intake: &Intake, stop: &CancellationToken) {
-        let mut pause = RECONNECT_FIRST;
+        let mut backoff = backoff::Backoff::new();
         loop {
             let begun = Instant::now();
-            let ended = tokio::select! {
+            let (ended, was_welcome) = tokio::select! {
                 ended = self.hold(intake) => ended,
                 () = stop.cancelled() => return,
             };
@@ -136,9 +135,10 @@ impl Session {
             publish(&self.status, if is_held { CONNECTED.to_owned() } else { ended.to_string() });
             self.reporter.lock().put_back();
             self.logs.close_all();
-            if begun.elapsed() > RECONNECT_MAX {
-                pause = RECONNECT_FIRST;
-            }
+            let pause = match was_welcome {
+                true => backoff.after_session(begun.elapsed()),
+                false => backoff.after_attempt(begun.elapsed()),
+            };
             match &ended {
                 SessionError::Removed { cause, at } => self.dismiss(intake, cause, *at),
                 SessionError::Refused { .. } => tracing::error!(remedy = self.join_again(), "{ended}"),
@@ -151,28 +151,28 @@ impl Session {
                 () = tokio::time::sleep(jittered(pause)) => {}
                 () = stop.cancelled() => return,
             }
-            pause = (pause * 2).min(RECONNECT_MAX);
         }
     }
 
-    async fn hold(&mut self, intake: &Intake) -> SessionError {
+    /// Returns why the session ended or did not begin, and whether a server had welcomed the agent.
+    async fn hold(&mut self, intake: &Intake) -> (SessionError, bool) {
         let (out, outgoing) = mpsc::channel(OUTGOING_MAX);
         let facts = self.facts();
         let opened = tokio::time::timeout(self.link.welcome_within(), self.open(&facts, &out, outgoing)).await;
         let opened = opened.unwrap_or_else(|_| Err(SessionError::NoWelcome { address: self.link.address() }));
         match opened {
             Ok((incoming, takes_inventory)) => {
-                Connection::new(self, intake, out, facts, takes_inventory).carry(incoming).await
+                (Connection::new(self, intake, out, facts, takes_inventory).carry(incoming).await, true)
             }
             Err(held @ SessionError::Held { must_report, .. }) => {
                 if must_report {
                     self.report_inventory().await;
                 }
-                held
+                (held, false)
             }
             Err(error) => {
                 self.link.pass_over();
-                error
+                (error, false)
             }
         }
     }
