@@ -10,7 +10,7 @@ use super::options::SnapshotRule;
 use super::snapshot::Snapshots;
 use super::type_config::Raft;
 
-/// Entries purged at a time. openraft sends no heartbeat meanwhile, and 5 000 can take half a second on a busy host.
+/// Entries purged at a time. openraft sends no heartbeat meanwhile, and 5 000 of 4 KB take about 80 ms of CPU time.
 pub(super) const PURGE_STEP: u64 = 500;
 
 /// Triggers snapshots and purges as the log grows, until openraft stops.
