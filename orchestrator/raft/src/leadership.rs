@@ -65,7 +65,7 @@ impl RaftTerm {
 }
 
 /// A leader without a quorum's response for this long stops acting as one: another may have been elected.
-const CUT_OFF_MS: u64 = 1_000;
+pub(super) const CUT_OFF_MS: u64 = 1_000;
 /// So much of the time without a leader counts as cluster time: an ordinary election then delays no deadline, and a
 /// long outage expires none.
 const ELECTION_COUNTS_MS: u64 = 2_000;

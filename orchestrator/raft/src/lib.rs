@@ -38,6 +38,7 @@ mod network;
 mod offline;
 mod opening;
 mod options;
+mod pause;
 mod peer;
 mod peer_receiver;
 mod peers;

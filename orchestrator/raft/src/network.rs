@@ -5,38 +5,26 @@
 use std::fmt::Debug;
 use std::future::Future;
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::error::{Fatal, RPCError, RaftError as CoreError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::RPCOption;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use openraft::{BasicNode, OptionalSend, RaftNetwork, RaftNetworkFactory};
 use proto::id::ServerId;
-use tokio::time::Instant;
 
 use super::bulk_append::{BulkAppend, is_bulk};
 use super::last_contact::Answers;
-use super::options::PATIENCE_MAX_MS;
+use super::pause::Pause;
 use super::peer::Peer;
 use super::transport::{Transport, TransportError};
 use super::type_config::{Snapshot, TypeConfig, Vote};
-
-/// How long appends that time out are repeated without a pause.
-const INSIST_MS: u64 = 3_000;
-/// The pause, which is longer than any election timeout.
-const PAUSE_MS: u64 = PATIENCE_MAX_MS + 100;
-
-/// A leader whose appends arrive, but whose answers all come too late, cannot lead. It pauses from time to time, so
-/// that the followers can elect another.
-fn is_pause(unanswered_for: Duration) -> bool {
-    unanswered_for.as_millis() % u128::from(INSIST_MS + PAUSE_MS) >= u128::from(INSIST_MS)
-}
 
 /// Gives openraft one `Connection` per server.
 #[derive(Debug)]
 pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) answers: Answers,
+    pub(super) pause: Pause,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -48,7 +36,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             transport: self.transport.clone(),
             answers: self.answers.clone(),
             bulk: BulkAppend::default(),
-            unanswered_since: None,
+            pause: self.pause.clone(),
         }
     }
 }
@@ -60,8 +48,7 @@ pub(super) struct Connection {
     to: Peer,
     transport: Arc<dyn Transport>,
     answers: Answers,
-    /// Since when openraft has dropped every append for its timeout.
-    unanswered_since: Option<Instant>,
+    pause: Pause,
 }
 
 // === impl Connection ===
@@ -83,8 +70,8 @@ impl RaftNetwork<TypeConfig> for Connection {
         message: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcFailure> {
-        if is_pause(self.unanswered_since.get_or_insert_with(Instant::now).elapsed()) {
-            let cause = "its responses come too late".to_owned();
+        if self.pause.is_on() {
+            let cause = "no majority responds in time, so this leader pauses".to_owned();
             return Err(Unreachable::new(&TransportError::Unreachable { to: self.to.id, cause }).into());
         }
         let answer = match is_bulk(&message) {
@@ -93,7 +80,6 @@ impl RaftNetwork<TypeConfig> for Connection {
             // would be silent for half a second, and followers whose disks had stalled would start an election.
             false => self.transport.append_entries(&self.to, message, 2 * option.hard_ttl()).await,
         };
-        self.unanswered_since = None;
         self.noted(answer).map_err(Into::into)
     }
 

@@ -23,6 +23,7 @@ use super::log_store::LogStore;
 use super::meter::Meter;
 use super::network::Network;
 use super::options::RaftOptions;
+use super::pause::Pause;
 use super::peer_receiver::PeerReceiver;
 use super::pre_vote;
 use super::proposer::{Log, Proposer};
@@ -110,8 +111,8 @@ impl RaftHandle {
         let saved = snapshots.saved();
         let machine = StateMachine::new(snapshots.clone(), begin, fault.clone()).counting(crashes);
         let (state, checkpoints) = (machine.subscribe(), machine.checkpoints());
-        let answers = Answers::none();
-        let network = Network { transport: options.transport.clone(), answers: answers.clone() };
+        let (answers, pause) = (Answers::none(), Pause::default());
+        let network = Network { transport: options.transport.clone(), answers: answers.clone(), pause: pause.clone() };
         let raft = Raft::new(id.0, config, network, store.clone(), machine)
             .await
             .map_err(|e| RaftError::Fatal { cause: fault.cause().unwrap_or_else(|| e.to_string()) })?;
@@ -133,6 +134,7 @@ impl RaftHandle {
             timeout: options.propose_timeout,
         };
         let follow = leadership::follow(raft.clone(), state.clone(), options.clock.clone(), leading);
+        let pauses = pause.follow(raft.metrics(), options.timing);
         let heard = LastContact::now();
         let receiver =
             PeerReceiver { id, raft: raft.clone(), log: store.reach(), heard: heard.clone(), timing: options.timing };
@@ -141,7 +143,9 @@ impl RaftHandle {
             pre_vote: tokio::spawn(elections),
             proposer: tokio::spawn(proposer.run()),
             passing: tokio::spawn(pass.run()),
-            leadership: tokio::spawn(follow),
+            leadership: tokio::spawn(async {
+                tokio::join!(follow, pauses);
+            }),
             log_compaction: tokio::spawn(log_compaction::follow(
                 raft.clone(),
                 snapshots,

@@ -131,6 +131,24 @@ async fn a_leader_whose_answers_all_come_too_late_is_replaced() {
     cluster.shutdown().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_gets_a_timely_answer_only_now_and_then_is_replaced() {
+    let cluster = Cluster::of_three(SnapshotRule::default()).await;
+    let jitter = async {
+        for (delay_ms, for_ms) in [(HEARTBEAT_MS + 50, 2_000), (0, 2 * HEARTBEAT_MS)].into_iter().cycle() {
+            cluster.network.delay_answers(ServerId(1), Duration::from_millis(delay_ms));
+            tokio::time::sleep(Duration::from_millis(for_ms)).await;
+        }
+    };
+    let next = tokio::select! {
+        next = cluster.next_leader(&[1, 2]) => next,
+        () = jitter => unreachable!("the jitter has no end"),
+    };
+    cluster.servers[next].propose(None, sample::command(1)).await.unwrap();
+    cluster.same_state().await;
+    cluster.shutdown().await;
+}
+
 /// The third one lacks entries that the leader does not have any more; up to where it got.
 async fn one_far_behind() -> (Cluster, u64) {
     let cluster = Cluster::of_three(SnapshotRule { after_entries: 10, after_bytes: u64::MAX, keep_entries: 2 }).await;
