@@ -14,6 +14,7 @@ use tokio::sync::watch;
 
 use super::clock::Clock;
 use super::peer::Peer;
+use super::quorum::QuorumContact;
 use super::type_config::{Batch, Raft};
 
 /// Who leads, as far as this server knows.
@@ -64,8 +65,6 @@ impl RaftTerm {
     }
 }
 
-/// A leader without a quorum's response for this long stops acting as one: another may have been elected.
-pub(super) const CUT_OFF_MS: u64 = 1_000;
 /// So much of the time without a leader counts as cluster time: an ordinary election then delays no deadline, and a
 /// long outage expires none.
 const ELECTION_COUNTS_MS: u64 = 2_000;
@@ -80,8 +79,7 @@ enum RaftView {
 }
 
 fn look(metrics: &openraft::RaftMetrics<u64, openraft::BasicNode>) -> RaftView {
-    let is_cut_off = metrics.millis_since_quorum_ack.is_some_and(|ms| ms > CUT_OFF_MS)
-        && metrics.membership_config.membership().voter_ids().nth(1).is_some();
+    let is_cut_off = QuorumContact::of(metrics) == QuorumContact::Lost;
     if metrics.state == ServerState::Leader && metrics.running_state.is_ok() && !is_cut_off {
         return RaftView::Leader { term: metrics.current_term };
     }

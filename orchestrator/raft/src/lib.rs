@@ -44,6 +44,7 @@ mod peer_receiver;
 mod peers;
 mod pre_vote;
 mod proposer;
+mod quorum;
 mod recent;
 mod record;
 mod replay;

@@ -6,13 +6,13 @@
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use openraft::{BasicNode, RaftMetrics, ServerState};
+use openraft::{BasicNode, RaftMetrics};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::fault::held;
-use super::leadership::CUT_OFF_MS;
 use super::options::Timing;
+use super::quorum::QuorumContact;
 
 /// A leader pauses when it has been cut off for this long, at once or in parts.
 const TOLERATED: Duration = Duration::from_secs(2);
@@ -35,39 +35,33 @@ impl Pause {
     /// Follows openraft's metrics until openraft stops.
     pub(super) async fn follow(self, mut metrics: watch::Receiver<RaftMetrics<u64, BasicNode>>, timing: Timing) {
         let length = Duration::from_millis(timing.patience_max_ms + MARGIN_MS);
-        let mut time = CutOffTime::new(Instant::now());
+        let mut isolation = Isolation::new(Instant::now());
         while metrics.borrow().running_state.is_ok() && metrics.changed().await.is_ok() {
-            let (contact, now) = (contact(&metrics.borrow_and_update()), Instant::now());
+            let (contact, now) = (QuorumContact::of(&metrics.borrow_and_update()), Instant::now());
             match contact {
-                Some(has_quorum) => time.observe(has_quorum, now, length),
-                None => time = CutOffTime::new(now),
+                QuorumContact::Recent => isolation.observe(true, now, length),
+                QuorumContact::Awaited | QuorumContact::Lost => isolation.observe(false, now, length),
+                QuorumContact::NotNeeded => isolation = Isolation::new(now),
             }
-            *held(&self.0) = time.paused_until;
+            *held(&self.0) = isolation.paused_until;
         }
     }
 }
 
-/// Whether a quorum has responded lately, if this server leads other voters.
-fn contact(metrics: &RaftMetrics<u64, BasicNode>) -> Option<bool> {
-    let leads_others =
-        metrics.state == ServerState::Leader && metrics.membership_config.membership().voter_ids().nth(1).is_some();
-    leads_others.then(|| metrics.millis_since_quorum_ack.is_some_and(|ms| ms <= CUT_OFF_MS))
-}
-
-/// How long a leader has been cut off since its last pause.
+/// Adds up how long a leader has been cut off since its last pause.
 #[derive(Debug)]
-struct CutOffTime {
+struct Isolation {
     total: Duration,
     observed: Instant,
     had_quorum: bool,
     paused_until: Option<Instant>,
 }
 
-// === impl CutOffTime ===
+// === impl Isolation ===
 
-impl CutOffTime {
-    fn new(now: Instant) -> CutOffTime {
-        CutOffTime { total: Duration::ZERO, observed: now, had_quorum: true, paused_until: None }
+impl Isolation {
+    fn new(now: Instant) -> Isolation {
+        Isolation { total: Duration::ZERO, observed: now, had_quorum: true, paused_until: None }
     }
 
     fn observe(&mut self, has_quorum: bool, now: Instant, pause: Duration) {
@@ -91,11 +85,11 @@ mod tests {
     /// The seconds at which pauses begin within a minute.
     fn pauses(has_quorum: impl Fn(u64) -> bool) -> Vec<u64> {
         let start = Instant::now();
-        let mut time = CutOffTime::new(start);
+        let mut isolation = Isolation::new(start);
         let begins = |&second: &u64| {
-            let before = time.paused_until;
-            time.observe(has_quorum(second), start + Duration::from_secs(second), Duration::from_secs(1));
-            time.paused_until != before
+            let before = isolation.paused_until;
+            isolation.observe(has_quorum(second), start + Duration::from_secs(second), Duration::from_secs(1));
+            isolation.paused_until != before
         };
         (0..60).filter(begins).collect()
     }
