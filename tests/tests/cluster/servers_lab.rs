@@ -32,7 +32,7 @@ async fn the_leader_is_lost_and_nothing_that_was_acknowledged() {
             Fault::Paused => lab.pause(leader),
             Fault::CutOff => lab.cut(leader),
         }
-        faults.push((fault, at));
+        faults.push((fault, at, Instant::now()));
         let (other, lost_id) = ((leader + 1) % 3, lab.id(leader));
         until("another leads", async || {
             let servers = lab.servers_seen(other).await?;
@@ -54,9 +54,9 @@ async fn the_leader_is_lost_and_nothing_that_was_acknowledged() {
 
     let mut pauses: Vec<(Fault, Duration)> = faults
         .iter()
-        .map(|(fault, at)| {
-            // Asked after the fault and answered: one that was under way may have been acknowledged before it.
-            let next = acknowledged.iter().filter(|a| a.told > *at).find(|a| a.asked > *at || a.told - *at > LEASE);
+        .map(|(fault, at, in_effect)| {
+            // The old leader may acknowledge writes until the fault is in effect, and a cut starts a program first.
+            let next = acknowledged.iter().find(|a| a.asked > *in_effect || a.told > *in_effect + LEASE);
             (*fault, next.expect("there is a later write").told - *at)
         })
         .collect();
