@@ -10,7 +10,7 @@ use tests::docker::quorum::{eventually, start_again, start_servers, until_whole}
 
 use super::{COLLECT_SOON, belongings, previews, until_as_before, visit};
 use crate::copies::backups::{add_target, start_s3};
-use crate::sources::{add, dockerfile, until_attempt, until_logged};
+use crate::sources::{add, dockerfile, source, until_attempt, until_logged};
 
 const POSTGRES: &str = "wherry-test/postgres:15";
 const STATUS: &str = "wherry/shop-previews";
@@ -138,7 +138,11 @@ impl Lab<'_, '_> {
         });
         let numbers = proposed.map(|((number, commit), word, rows)| {
             let project = format!("shop-pr-{number}");
-            until_attempt(self.host(), &project, &commit, "rolling-out");
+            // The build and the rollout each get the time of one wait. The second preview may have finished both by now.
+            eventually("it is built", || {
+                let state = &source(self.host(), &project)["attempts"][0]["state"];
+                matches!(state.as_str(), Some("rolling-out" | "deployed" | "failed"))
+            });
             until_attempt(self.host(), &project, &commit, "deployed");
             eventually("the commit has its status", || self.shop.status(&commit, STATUS) == "success");
             let link = self.shop.link(&commit, STATUS);
