@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Observed {
     complete: bool,
+    /// Whether one list has been applied for all tasks.
+    is_filled: bool,
     containers: BTreeMap<String, Container>,
 }
 
@@ -115,14 +117,18 @@ impl Observed {
     }
 
     /// Applies a full container list, except for the tasks in `newer`, whose cached state is more recent.
+    ///
+    /// Before the first list, the cache has no such state. If that list is outdated for a task, the cache stays
+    /// incomplete, and the caller must list again. The task would otherwise seem to have no container.
     pub fn replace_all(&mut self, list: Vec<Container>, newer: &BTreeSet<TaskId>) {
+        self.is_filled |= list.iter().all(|c| !newer.contains(&c.task));
         self.containers.retain(|_, c| newer.contains(&c.task));
         for container in list {
             if !newer.contains(&container.task) {
                 self.containers.insert(container.id.clone(), container);
             }
         }
-        self.complete = true;
+        self.complete = self.is_filled;
     }
 
     /// Stores the result of an inspect.

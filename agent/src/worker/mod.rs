@@ -354,7 +354,7 @@ impl Worker {
         self.engine_problem.clear();
         let fresh: Vec<TaskId> = self.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
         fresh.into_iter().for_each(|id| self.memory.mark_observed(id));
-        let left = self.memory.tasks.values().any(|task| task.outcome_unknown);
+        let left = !self.observed.is_complete() || self.memory.tasks.values().any(|task| task.outcome_unknown);
         self.list_at = Instant::now() + if left { Duration::ZERO } else { LIST_EVERY };
     }
 

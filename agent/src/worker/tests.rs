@@ -37,6 +37,8 @@ struct BenchState {
     calls: Vec<String>,
     /// Starts of this container never end.
     stuck: Option<String>,
+    /// This container exits with 3 while the answer to the next list is on its way.
+    exits_during_list: Option<String>,
     unhealthy: bool,
     down: bool,
     /// No image is there before it is pulled.
@@ -166,7 +168,12 @@ impl ContainerRuntime for Bench {
     }
     async fn list(&self, _: &Identity) -> Result<Vec<Container>, RuntimeError> {
         self.up()?;
-        Ok(self.with(|s| s.containers.values().cloned().collect()))
+        let list = self.with(|s| s.containers.values().cloned().collect());
+        if let Some(id) = self.with(|s| s.exits_during_list.take()) {
+            self.end(&id, 3);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        Ok(list)
     }
     async fn inspect(&self, id: &str) -> Result<Container, RuntimeError> {
         self.up()?;
@@ -411,6 +418,20 @@ async fn a_restarted_agent_touches_nothing_and_goes_on_with_the_same_incarnation
     tokio::time::sleep(Duration::from_secs(30)).await;
     assert_eq!(node.calls(), "");
     assert_eq!(node.endpoint(1), Some(EndpointState::Ready));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_container_that_exits_during_the_first_list_is_not_taken_for_removed() {
+    let mut node = Node::new();
+    node.assign(vec![assignment(1, "web", 1, "app")]);
+    node.until(1, running).await;
+    node.calls();
+    node.bench.with(|s| s.exits_during_list = Some("c1".into()));
+    let mut node = node.restarted().await;
+    let took = node.until(1, |s| s.restarts == Some(1) && running(s)).await;
+    assert_eq!(node.said[&TaskId(1)][0].exit_code, Some(3));
+    assert_eq!(node.calls(), "start c1");
+    assert!(took < LIST_AGAIN.as_millis() as u64, "it lists again at once: {took} ms");
 }
 
 #[tokio::test(start_paused = true)]

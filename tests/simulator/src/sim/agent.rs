@@ -394,7 +394,7 @@ impl World {
         body.engine_problem.clear();
         let fresh: Vec<TaskId> = body.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
         fresh.into_iter().for_each(|id| body.memory.mark_observed(id));
-        let left = body.memory.tasks.values().any(|task| task.outcome_unknown);
+        let left = !body.observed.is_complete() || body.memory.tasks.values().any(|task| task.outcome_unknown);
         body.list_at = if left { now + 1 } else { now + LIST_EVERY_MS };
     }
 
