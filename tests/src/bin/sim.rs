@@ -127,6 +127,10 @@ fn all<W: Simulated>(args: &Args, count: u64) -> ExitCode {
     if problem.is_empty() {
         println!("every promise is kept");
         ExitCode::SUCCESS
+    } else if summary.broken.is_empty() && args.from != 1 {
+        // Only the first seeds are known to include every rare trouble.
+        println!("every promise is kept, but {problem}");
+        ExitCode::SUCCESS
     } else {
         println!("{problem}");
         ExitCode::FAILURE

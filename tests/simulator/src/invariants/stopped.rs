@@ -1,4 +1,4 @@
-//! No process is started for a task whose stop was confirmed.
+//! A task's stop is confirmed only when the containers in which it ran are removed, and no process is started for it later.
 
 use orchestrator::engine::Command;
 use proto::assignment::Desired;
@@ -20,13 +20,14 @@ impl Promise for Stopped {
         "stopped"
     }
 
-    fn hold(&mut self, _: &World, fact: &Fact) -> Result<(), String> {
+    fn hold(&mut self, world: &World, fact: &Fact) -> Result<(), String> {
         match fact {
             Fact::Committed { before, stamped, .. } => {
                 if let Command::ReportStatuses { node, reports } = &stamped.command {
-                    for (id, status) in reports.iter().filter(|(_, s)| s.phase == Phase::Stopped) {
+                    for (id, _) in reports.iter().filter(|(_, s)| s.phase == Phase::Stopped) {
                         let asked = before.task(*id).is_some_and(|t| t.node == *node && t.desired == Desired::Stop);
-                        if asked && status.phase == Phase::Stopped {
+                        if asked {
+                            none_is_left(world, *id)?;
                             self.confirmed.insert(*id);
                         }
                     }
@@ -38,5 +39,14 @@ impl Promise for Stopped {
             }
             _ => Ok(()),
         }
+    }
+}
+
+/// A container that has never run may be left: its creation can end after the agent that asked for it.
+fn none_is_left(world: &World, task: TaskId) -> Result<(), String> {
+    let mut containers = world.hosts.iter().flat_map(|docker| docker.containers.values());
+    match containers.find(|container| container.shown.task == task && container.runs > 0) {
+        Some(left) => Err(format!("the stop of {task} is confirmed, and its container {} is left", left.shown.id)),
+        None => Ok(()),
     }
 }
