@@ -17,8 +17,11 @@ use crate::source::LogFiles;
 const TURN_MAX_BYTES: usize = 4 << 20;
 /// How long the start of a line waits for its end.
 const JOIN_WITHIN_NS: u64 = 5_000_000_000;
-/// The times of files lag by up to one tick of the kernel.
+/// The times of files usually lag by up to one tick of the kernel.
 const TICK_NS: u64 = 10_000_000;
+/// They lag by up to seven ticks of 4 ms while a virtual machine's timekeeping CPU is stalled. Wherever too short a
+/// lag would hide a loss, this one is assumed.
+const LAG_MAX_NS: u64 = 30_000_000;
 /// Docker needs more than a tick to write this much.
 const TICK_MAX_BYTES: u64 = 900_000;
 
@@ -92,14 +95,14 @@ impl Cursor {
     fn begin(&mut self, segments: &[Segment], files: &LogFiles, since_ns: u64) -> io::Result<()> {
         if let Some(segment) = segments.iter().rfind(|segment| (1..since_ns).contains(&segment.start.head.at_unix_ns)) {
             let file = segment.file.metadata()?;
-            let is_all_older = !segment.is_compressed && unix_ns(file.modified()?) + TICK_NS < since_ns;
+            let is_all_older = !segment.is_compressed && unix_ns(file.modified()?) + LAG_MAX_NS < since_ns;
             self.enter(segment, if is_all_older { file.len() } else { 0 });
             return Ok(());
         }
         // The first file is created before the container starts, and each later one when its first line is there.
         let oldest = &segments[0];
         let created = oldest.file.metadata()?.created().map(unix_ns);
-        let is_first = created.map_or(files.max_files == 1, |at| at + TICK_NS < oldest.start.head.at_unix_ns);
+        let is_first = created.map_or(files.max_files == 1, |at| at + LAG_MAX_NS < oldest.start.head.at_unix_ns);
         if !is_first && segments.len() >= files.max_files.min(SEGMENTS_MAX) {
             self.gaps.push(Gap::Rotated);
         }

@@ -208,6 +208,18 @@ fn rotation_is_counted_once_whenever_it_happens() {
 }
 
 #[test]
+fn a_rotation_is_counted_although_the_times_of_files_lag() {
+    for (first_line_after_ms, gaps) in [(25, 1), (50, 0)] {
+        let mut node = Node::new();
+        let web = node.run("shop/web", "json-file", 1);
+        let created_ns = unix_ns(web.files.path.metadata().unwrap().created().unwrap());
+        web.print_at(created_ns + first_line_after_ms * 1_000_000, "a\n");
+        assert_eq!(node.send_all(), ["a"]);
+        node.assert_gaps(gaps, "");
+    }
+}
+
+#[test]
 fn a_log_of_one_file_is_followed_when_replaced_or_truncated() {
     let mut node = Node::new();
     let (web, later) = (node.run("shop/web", "json-file", 1), now_ns() + 600_000_000_000);
