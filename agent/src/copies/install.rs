@@ -173,7 +173,7 @@ fn check_names(targets: &[TargetVolume]) -> Result<()> {
 impl Install<'_> {
     /// Checks that the move can be made, and changes nothing on disk.
     async fn plan(&mut self, target: &TargetVolume, has_begun: bool) -> Result<Move> {
-        let TargetVolume { from, docker_name: name, labels } = target;
+        let TargetVolume { from, docker_name: name, .. } = target;
         let present = self.volumes.find(name).await?;
         let old = present.as_deref().and_then(DirectoryId::of);
         let planned = match self.journal.moves.get(from) {
@@ -189,7 +189,7 @@ impl Install<'_> {
             }
         };
         if present.is_some() && old != Some(planned.new) {
-            self.volumes.open_idle(name, labels).await?;
+            self.volumes.open_idle(name, None).await?;
         }
         self.journal.moves.insert(from.clone(), planned.clone());
         Ok(planned)
@@ -212,7 +212,7 @@ impl Install<'_> {
             return swap::sync(dir).await;
         }
         if let Some(kept) = self.volumes.find(&planned.previous).await?.filter(is_new) {
-            swap::exchange(&kept, &self.volumes.open_idle(name, labels).await?)?;
+            swap::exchange(&kept, &self.volumes.open_idle(name, Some(labels)).await?)?;
             return swap::sync(kept).await;
         }
         let source = self.journal.dir.join(from);
@@ -242,7 +242,7 @@ impl Install<'_> {
         Ok(())
     }
 
-    async fn undo(&self, TargetVolume { from, docker_name: name, labels }: &TargetVolume) -> Result<()> {
+    async fn undo(&self, TargetVolume { from, docker_name: name, .. }: &TargetVolume) -> Result<()> {
         let (planned, source) = (&self.journal.moves[from], self.journal.dir.join(from));
         let changed = || problem(format!("another program changed Docker volume `{name}` or its previous content"));
         let present = self.volumes.find(name).await?.and_then(|dir| DirectoryId::of(&dir));
@@ -250,7 +250,7 @@ impl Install<'_> {
             return Ok(());
         }
         let is_new = present.ok_or_else(changed)? == planned.new;
-        let dir = self.volumes.open_idle(name, labels).await?;
+        let dir = self.volumes.open_idle(name, None).await?;
         if planned.old.is_none() {
             if is_new && planned.new == planned.original {
                 swap::exchange(&dir, &source)?;

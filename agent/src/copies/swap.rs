@@ -22,8 +22,8 @@ pub type Labels = BTreeMap<String, String>;
 #[async_trait]
 pub trait Volumes: Send + Sync {
     async fn find(&self, name: &str) -> Result<Option<PathBuf>>;
-    /// Creates a missing one. Fails if a container runs with it.
-    async fn open_idle(&self, name: &str, labels: &Labels) -> Result<PathBuf>;
+    /// Creates a missing one only if it is given labels. Fails if a container runs with it.
+    async fn open_idle(&self, name: &str, labels: Option<&Labels>) -> Result<PathBuf>;
     async fn remove(&self, node: NodeId, name: &str) -> Result<()>;
     fn remove_soon(&self, name: String);
 }
@@ -35,9 +35,9 @@ impl Volumes for Arc<dyn ContainerRuntime> {
         Ok(access.plain_volume_dir(name).await?)
     }
 
-    async fn open_idle(&self, name: &str, labels: &Labels) -> Result<PathBuf> {
+    async fn open_idle(&self, name: &str, labels: Option<&Labels>) -> Result<PathBuf> {
         let access = self.access().ok_or_else(|| problem("this node's volumes are simulated"))?;
-        Ok(access.volume_dir(name, Some(labels)).await?)
+        Ok(access.volume_dir(name, labels).await?)
     }
 
     async fn remove(&self, node: NodeId, name: &str) -> Result<()> {
@@ -62,7 +62,8 @@ impl<'a> Incoming<'a> {
     pub async fn create(volumes: &'a dyn Volumes, node: NodeId, target: &str) -> Result<Incoming<'a>> {
         let name = format!("{target}.incoming-{}", proto::peer::now_ms());
         let mut incoming = Incoming { volumes, name, dir: PathBuf::new() };
-        incoming.dir = volumes.open_idle(&incoming.name, &[(label::INCOMING.into(), node.to_string())].into()).await?;
+        let labels = [(label::INCOMING.into(), node.to_string())].into();
+        incoming.dir = volumes.open_idle(&incoming.name, Some(&labels)).await?;
         Ok(incoming)
     }
 }
@@ -102,14 +103,14 @@ pub async fn put_in_place(
 ) -> Result<bool> {
     let is_empty = |dir: &Path| std::fs::read_dir(dir).map(|mut entries| entries.next().is_none());
     // Fails if a container has started with the volume meanwhile.
-    let dir = volumes.open_idle(name, labels).await?;
+    let dir = volumes.open_idle(name, Some(labels)).await?;
     if is_empty(&dir)? {
         exchange(new, &dir)?;
         return sync(dir).await.map(|()| false);
     }
     let mut labels = labels.clone();
     labels.insert(label::PREVIOUS_OF.to_owned(), name.to_owned());
-    let kept = volumes.open_idle(previous, &labels).await?;
+    let kept = volumes.open_idle(previous, Some(&labels)).await?;
     if !is_empty(&kept)? {
         return Err(problem(format!(
             "cannot keep the old data in Docker volume `{previous}`, which already exists. Try again, and Wherry will \

@@ -30,8 +30,10 @@ impl Volumes for FakeVolumes {
         }
     }
 
-    async fn open_idle(&self, name: &str, _: &Labels) -> Result<PathBuf> {
-        self.find(name).await?;
+    async fn open_idle(&self, name: &str, labels: Option<&Labels>) -> Result<PathBuf> {
+        if self.find(name).await?.is_none() && labels.is_none() {
+            return Err(problem("no such volume"));
+        }
         fs::create_dir_all(self.at(name))?;
         if content(&self.at(name)) == "in use" { Err(problem("in use")) } else { Ok(self.at(name)) }
     }
