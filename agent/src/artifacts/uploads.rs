@@ -79,7 +79,9 @@ impl Artifacts {
                 continue;
             };
             let labels = translate::volume_body(identity, assignment, &wanted).labels.into_iter().flatten().collect();
-            let volume = NewVolume { name: &wanted.name, labels, project: &assignment.service.project, seed };
+            let must_exist = translate::must_exist(assignment, &wanted.name);
+            let volume =
+                NewVolume { name: &wanted.name, must_exist, labels, project: &assignment.service.project, seed };
             let filled = self.fill(access, identity, volume).await;
             filled.map_err(|why| {
                 format!("Docker volume `{}` cannot be filled from `{}`: {why}", wanted.name, seed.name)
@@ -98,7 +100,7 @@ impl Artifacts {
         let markers = self.data_dir.join("filling");
         let marker = markers.join(volume.name);
         let is_unfinished = |dir: &Path| marker.exists() && is_empty(dir);
-        if !self.runtime.has_volume(volume.name).await?
+        if !volume.must_exist && !self.runtime.has_volume(volume.name).await?
             || access.plain_volume_dir(volume.name).await?.is_some_and(|dir| is_unfinished(&dir))
         {
             // A volume of its own is on the same file system, and is removed at the agent's next start at the latest.
@@ -144,6 +146,8 @@ impl Artifacts {
 
 struct NewVolume<'a> {
     name: &'a str,
+    /// The node has had it, so the seed must not take the place of its data.
+    must_exist: bool,
     labels: BTreeMap<String, String>,
     project: &'a ProjectName,
     seed: &'a Upload,

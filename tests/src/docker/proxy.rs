@@ -1,4 +1,5 @@
-//! Stands between an agent and its Docker Engine, and can let answers hang in the middle or swallow what is announced.
+//! Stands between an agent and its Docker Engine, and can let answers hang in the middle, swallow what is announced, or
+//! hold a request back.
 //!
 //! Never changes a byte that it passes on. It counts what it withheld: a fault counts only if it happened.
 
@@ -6,8 +7,9 @@ use std::io::{Read, Write};
 use std::net::Shutdown;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
 
 /// Bytes of a body that still come through before an answer hangs.
 const PASSED: usize = 5;
@@ -25,6 +27,24 @@ struct Faults {
     deaf: AtomicBool,
     hung: AtomicUsize,
     swallowed: AtomicUsize,
+    pause: Mutex<Option<Pause>>,
+}
+
+/// Holds back the next request whose first line contains `path`.
+#[derive(Debug)]
+struct Pause {
+    path: &'static str,
+    reached: Sender<Sender<()>>,
+}
+
+impl Faults {
+    fn pause_at(&self, line: &str) {
+        let pause = self.pause.lock().unwrap_or_else(PoisonError::into_inner).take_if(|p| line.contains(p.path));
+        let (release, released) = channel();
+        if pause.is_some_and(|pause| pause.reached.send(release).is_ok()) {
+            let _ = released.recv();
+        }
+    }
 }
 
 // === impl Proxy ===
@@ -63,6 +83,14 @@ impl Proxy {
         self.faults.deaf.store(on, Ordering::SeqCst);
     }
 
+    /// Holds back the next request for `path`. A value arrives when that request does.
+    /// Drop that value to let the request pass.
+    pub fn pause_before(&self, path: &'static str) -> Receiver<Sender<()>> {
+        let (reached, paused) = channel();
+        *self.faults.pause.lock().unwrap_or_else(PoisonError::into_inner) = Some(Pause { path, reached });
+        paused
+    }
+
     /// Answers that hung.
     pub fn hung(&self) -> usize {
         self.faults.hung.load(Ordering::SeqCst)
@@ -79,6 +107,7 @@ fn serve(mut client: UnixStream, engine: &Path, faults: &Arc<Faults>) -> std::io
     let mut engine = UnixStream::connect(engine)?;
     let listens = Arc::new(AtomicBool::new(false));
     let (mut from, mut to, heard) = (client.try_clone()?, engine.try_clone()?, Arc::clone(&listens));
+    let shared = Arc::clone(faults);
     let requests = std::thread::spawn(move || {
         let mut piece = [0; 16 << 10];
         while let Ok(count @ 1..) = from.read(&mut piece) {
@@ -88,6 +117,7 @@ fn serve(mut client: UnixStream, engine: &Path, faults: &Arc<Faults>) -> std::io
             if text.lines().next().is_some_and(is_live) {
                 heard.store(true, Ordering::SeqCst);
             }
+            shared.pause_at(text.lines().next().unwrap_or_default());
             if to.write_all(&piece[..count]).is_err() {
                 break;
             }

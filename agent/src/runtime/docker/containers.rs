@@ -32,6 +32,15 @@ const INSPECTIONS: usize = 8;
 /// Polling interval for changes that Docker does not signal.
 const POLL: Duration = Duration::from_millis(100);
 
+/// Puts Docker's refusal of `translate::MUST_EXIST_OPTION` in an operator's words.
+fn name_deleted_volume(request: &CreateRequest, error: RuntimeError) -> RuntimeError {
+    let RuntimeError::Refused { cause, .. } = &error else { return error };
+    let is_meant =
+        |name: &&String| cause.contains(translate::MUST_EXIST_OPTION) && cause.contains(&format!(" {name}:"));
+    let deleted = request.assignment.data_checks.iter().map(|check| &check.name).find(is_meant);
+    deleted.map_or(error, |name| super::network::deleted_meanwhile(name))
+}
+
 impl DockerRuntime {
     pub(super) async fn create_container(&self, request: &CreateRequest) -> Result<Created, RuntimeError> {
         let facts = self.facts(request).await?;
@@ -89,7 +98,8 @@ impl DockerRuntime {
             .call(CREATE, Object::Image(reference), limit, |docker| async move {
                 docker.create_container(Some(options), body).await
             })
-            .await?;
+            .await
+            .map_err(|error| name_deleted_volume(request, error))?;
         Ok(Created { id: made.id, warnings: made.warnings })
     }
 

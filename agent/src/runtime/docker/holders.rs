@@ -10,6 +10,7 @@ use proto::id::NodeId;
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
 
+use super::super::translate::{MUST_EXIST_OPTION, only_if_it_exists};
 use super::super::{Identity, RuntimeError};
 use super::DockerRuntime;
 use super::failure::Object;
@@ -69,12 +70,13 @@ impl DockerRuntime {
             };
             self.call(HOLD, Object::Image(image), limit, import).await?;
         }
+        let (no_copy, driver_config) = (Some(true), Some(only_if_it_exists()));
         let mount = Mount {
             typ: Some(MountType::VOLUME),
             source: Some(volume.to_owned()),
             target: Some("/held".to_owned()),
             read_only: Some(true),
-            volume_options: Some(MountVolumeOptions { no_copy: Some(true), ..MountVolumeOptions::default() }),
+            volume_options: Some(MountVolumeOptions { no_copy, driver_config, ..MountVolumeOptions::default() }),
             ..Mount::default()
         };
         let labels = [(label::CLUSTER, identity.cluster.to_string()), (label::HOLDER, identity.node.to_string())];
@@ -89,6 +91,10 @@ impl DockerRuntime {
         let name = Some(holder_name(identity.node, volume));
         let options = CreateContainerOptions { name, ..CreateContainerOptions::default() };
         let create = |docker: bollard::Docker| async move { docker.create_container(Some(options), body).await };
-        self.call(HOLD, Object::Image(image), limit, create).await.map(drop)
+        match self.call(HOLD, Object::Image(image), limit, create).await {
+            // The volume has just been deleted, which the next inventory reports.
+            Err(RuntimeError::Refused { cause, .. }) if cause.contains(MUST_EXIST_OPTION) => Ok(()),
+            created => created.map(drop),
+        }
     }
 }

@@ -12,6 +12,7 @@ use bollard::models::{
 use bollard::query_parameters::{InspectNetworkOptions, RemoveVolumeOptions};
 use proto::assignment::NodeNetwork;
 use proto::command;
+use proto::compat::causes::DATA_BLOCKED;
 use proto::label;
 use std::collections::HashMap;
 use std::sync::PoisonError;
@@ -20,6 +21,12 @@ const NETWORK: &str = "create the node's network";
 const REMOVE_NETWORK: &str = "remove the node's network";
 const VOLUME: &str = "create a volume";
 const REMOVE_VOLUME: &str = "remove a volume";
+
+/// The data was there at the check before this step. The check of the next attempt says what an operator can do.
+pub(super) fn deleted_meanwhile(name: &str) -> RuntimeError {
+    let cause = format!("{DATA_BLOCKED}volume `{name}` was deleted while the container was being created");
+    RuntimeError::Precondition { cause }
+}
 
 impl DockerRuntime {
     pub(super) async fn network_ready(
@@ -145,7 +152,7 @@ impl DockerRuntime {
         )))
     }
 
-    /// Creates a named volume if it is missing; an external one must exist. Returns a warning if an existing volume's
+    /// Creates a named volume if it is new; any other must exist. Returns a warning if an existing volume's
     /// driver or options differ from the manifest.
     pub(super) async fn volume_ready(
         &self,
@@ -162,6 +169,9 @@ impl DockerRuntime {
             Ok(found) => {
                 self.volume_is_not_shared(&request.identity, name).await?;
                 return Ok(translate::made_otherwise(&request.assignment, wanted, &found));
+            }
+            Err(RuntimeError::NotFound { .. }) if translate::must_exist(&request.assignment, name) => {
+                return Err(deleted_meanwhile(name));
             }
             Err(RuntimeError::NotFound { .. }) if wanted.external => {
                 let cause = format!(
@@ -180,13 +190,16 @@ impl DockerRuntime {
             .map(|_| None)
     }
 
-    /// Creates a slot's anonymous volume if it is missing.
+    /// Creates a slot's anonymous volume if it is new.
     pub(super) async fn slot_volume_ready(
         &self,
         request: &CreateRequest,
         path: &str,
         name: &str,
     ) -> Result<(), RuntimeError> {
+        if translate::must_exist(&request.assignment, name) {
+            return self.volume(name).await?.map(drop).ok_or_else(|| deleted_meanwhile(name));
+        }
         // Creating is idempotent: Docker returns an existing volume unchanged, whatever its labels.
         let body = translate::slot_volume_body(request, path, name);
         let limit = self.deadlines().make;

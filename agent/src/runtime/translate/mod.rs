@@ -13,7 +13,10 @@ pub mod neighbours;
 pub mod seen;
 pub mod timestamp;
 
-pub use mounts::{WantedVolume, made_otherwise, slot_volume_body, volume_body, wanted_volumes};
+pub use mounts::{
+    MUST_EXIST_OPTION, WantedVolume, made_otherwise, must_exist, only_if_it_exists, slot_volume_body, volume_body,
+    wanted_volumes,
+};
 
 use super::{CreateRequest, Identity, RuntimeError};
 use bollard::models::{

@@ -4,7 +4,7 @@
 
 use bollard::models::{
     Mount as DockerMount, MountBindOptions, MountBindOptionsPropagationEnum, MountImageOptions, MountTmpfsOptions,
-    MountType, MountVolumeOptions, Volume, VolumeCreateRequest,
+    MountType, MountVolumeOptions, MountVolumeOptionsDriverConfig, Volume, VolumeCreateRequest,
 };
 use proto::assignment::Assignment;
 use proto::command;
@@ -15,6 +15,21 @@ use std::collections::HashMap;
 use super::super::{CreateRequest, Identity, RuntimeError};
 use super::kernel::some_map;
 use super::{RESOLV_CONF, clamped};
+
+/// An option that Docker's `local` driver does not know. Docker quotes it when it refuses a volume.
+pub const MUST_EXIST_OPTION: &str = "wherry-volume-must-exist";
+
+/// Keeps Docker from creating an empty volume for a mount whose volume has just been deleted. Docker reads a driver's
+/// options only to create a volume, so it ignores this one if the volume exists, and refuses the container otherwise.
+pub fn only_if_it_exists() -> MountVolumeOptionsDriverConfig {
+    let options = HashMap::from([(MUST_EXIST_OPTION.to_owned(), String::new())]);
+    MountVolumeOptionsDriverConfig { name: None, options: Some(options) }
+}
+
+/// Whether the node has had this volume, which must therefore not be created again.
+pub fn must_exist(assignment: &Assignment, name: &str) -> bool {
+    assignment.data_checks.iter().any(|check| check.must_exist && check.name == name)
+}
 
 /// All mounts of a container, split into Docker's `Binds` strings and its newer `Mounts` objects.
 pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), RuntimeError> {
@@ -40,6 +55,11 @@ pub fn all(request: &CreateRequest) -> Result<(Vec<String>, Vec<DockerMount>), R
         match label_for_containers(&target, &path, read_only) {
             Some(bind) => binds.push(bind),
             None => mounts.push(bind_mount(path, None, plain(&target, read_only))?),
+        }
+    }
+    for mount in mounts.iter_mut().filter(|mount| mount.typ == Some(MountType::VOLUME)) {
+        if mount.source.as_ref().is_some_and(|name| must_exist(&request.assignment, name)) {
+            mount.volume_options.get_or_insert_default().driver_config = Some(only_if_it_exists());
         }
     }
     Ok((binds, mounts))

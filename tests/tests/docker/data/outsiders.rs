@@ -36,14 +36,7 @@ fn a_stopped_service_keeps_its_volume_or_is_told_that_it_is_gone() {
 }
 
 fn a_deleted_volume_is_not_made_anew(host: &Host) {
-    host.ok("ctl stop p/db");
-    until_says(host, "docker ps -a --format '{{.Names}}'", "wherry-holder-p_data");
-    // If the agent were creating a holder just as the volume goes, Docker would put an empty volume in its place.
-    let agent = host.process("agent").as_raw_nonzero();
-    host.ok(&format!(
-        "kill -STOP {agent}; trap 'kill -CONT {agent}' EXIT
-        until docker ps -aq | xargs -r docker rm -f; docker volume rm p_data; do :; done"
-    ));
+    host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_data; do :; done");
     until_says(host, "ctl events", "volume-missing");
     host.ok("ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "no longer exists on its node");

@@ -6,6 +6,7 @@
 
 mod builds;
 mod containers;
+mod deleted_volumes;
 mod inventory;
 mod keys;
 mod lab;
