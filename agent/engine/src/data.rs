@@ -10,6 +10,9 @@ use proto_model::inventory::{DataCheck, Inventory, describe};
 
 use super::observed::VolumesByPath;
 
+/// A task that waits for its data may start as soon as something is there, which is in the middle of a restore.
+const STOP_FIRST: &str = "before you restore it by hand, stop every service and job that mounts it";
+
 /// The checks that apply to a container with these anonymous volumes.
 pub fn checks<'a>(assignment: &'a Assignment, volumes: &VolumesByPath) -> Vec<&'a DataCheck> {
     let applies = |check: &&DataCheck| !check.anonymous || volumes.values().any(|name| *name == check.name);
@@ -20,24 +23,25 @@ pub fn checks<'a>(assignment: &'a Assignment, volumes: &VolumesByPath) -> Vec<&'
 ///
 /// # Errors
 /// What is wrong, and what an operator can do.
-pub fn verify(checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
-    let problem = checks.iter().find_map(|check| problem(check, now));
+pub fn verify(task: &Assignment, checks: &[&DataCheck], now: &Inventory) -> Result<(), String> {
+    let problem = checks.iter().find_map(|check| problem(check, now, Some(task)));
     problem.map_or(Ok(()), |problem| Err(format!("{DATA_BLOCKED}{problem}")))
 }
 
-/// The same for one check, without the phrase that marks a refused start.
-pub fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
+/// The same for one check, without the phrase that marks a refused start. `task` is the one that waits for the data.
+pub fn problem(check: &DataCheck, now: &Inventory, task: Option<&Assignment>) -> Option<String> {
     let (what, title) = (describe(&check.name), &check.title);
     let promote = check
         .has_standby
         .then(|| format!("switch to the standby copy: `{}`", command!("ctl volume promote {}", title)));
     let empty = format!("start the service without the data: `{}`", command!("ctl volume use {} --empty", title));
     let Some(found) = now.found.get(&check.name) else {
-        let hint = format!("restore it if you can. Otherwise, {}", promote.unwrap_or(empty));
+        let otherwise = promote.or_else(|| create_external(task?, check)).unwrap_or(empty);
+        let hint = format!("{STOP_FIRST}. If you cannot restore it, {otherwise}");
         return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
     };
     if found.is_empty_in_place_of(check.directory_id) {
-        let hint = format!("check that its disk is mounted. If the data is lost and you have no backup, {empty}");
+        let hint = format!("check that its disk is mounted, and {STOP_FIRST}. If you have no backup, {empty}");
         return Some(format!("{what} is empty, and is not the directory that previously held the data; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
@@ -57,6 +61,15 @@ pub fn problem(check: &DataCheck, now: &Inventory) -> Option<String> {
     ))
 }
 
+/// Wherry never creates an external volume, so `--empty` is refused until it exists again.
+fn create_external(task: &Assignment, check: &DataCheck) -> Option<String> {
+    let mut external = task.volumes.iter().filter(|(_, volume)| volume.external);
+    external.find(|(key, volume)| volume.name_in_docker(&task.service.project, key) == check.name)?;
+    let create = command!("docker volume create {}", check.name);
+    let accept = check.labelled.then(|| format!(", and then `{}`", command!("ctl volume use {} --empty", check.title)));
+    Some(format!("start the service without the data: `{create}` on that node{}", accept.unwrap_or_default()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -71,11 +84,12 @@ mod tests {
             labelled: true,
             ..DataCheck::default()
         };
+        let task = crate::world::assignment(1, "db", 1, "db:1");
         for found in [None, Some(Found::default()), Some(Found { is_empty: true, ..Found::default() })] {
             let found = found.map(|found| (plain.name.clone(), found)).into_iter().collect();
             let now = Inventory { found, ..Inventory::default() };
             for has_standby in [false, true] {
-                let said = verify(&[&DataCheck { has_standby, ..plain.clone() }], &now).unwrap_err();
+                let said = verify(&task, &[&DataCheck { has_standby, ..plain.clone() }], &now).unwrap_err();
                 assert_eq!(said.contains("`ctl volume promote p/a`"), has_standby, "{said}");
                 assert_eq!(said.contains("`ctl volume use p/a"), !has_standby, "{said}");
             }

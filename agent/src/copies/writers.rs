@@ -47,7 +47,7 @@ impl Sources {
             // Foreign writers are no obstacle, because they are paused too.
             let check =
                 DataCheck { name: name.clone(), title, must_exist, labelled, has_standby, ..DataCheck::default() };
-            if let Some(why) = crate::engine::data::problem(&check, &inventory) {
+            if let Some(why) = crate::engine::data::problem(&check, &inventory, None) {
                 return Err(problem(why));
             }
             let dir = context.runtime.find(&name).await?.ok_or_else(|| {

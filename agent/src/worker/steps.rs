@@ -228,7 +228,8 @@ impl StepRunner {
         let mut verified = Ok(());
         if !checks.is_empty() {
             let names = checks.iter().map(|check| check.name.clone()).collect();
-            verified = data::verify(&checks, &self.runtime.inventory(&context.identity, &names, Scope::Asked).await?);
+            let now = self.runtime.inventory(&context.identity, &names, Scope::Asked).await?;
+            verified = data::verify(&context.assignment, &checks, &now);
         }
         let whole = self.check_installs(&context.assignment, volumes);
         whole.and(verified).map_err(|why| StepError::Failed(StepFailure::Refused(why)))

@@ -31,6 +31,7 @@ fn a_stopped_service_keeps_its_volume_or_is_told_that_it_is_gone() {
         if kind == EngineKind::Containerd {
             a_deleted_volume_is_not_made_anew(&host);
             a_disk_that_is_not_mounted_is_waited_for(&host);
+            the_hints_for_a_deleted_external_volume_work(&host);
         }
     }
 }
@@ -46,6 +47,33 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
     assert_eq!(host.ok("cat data.tar"), "good");
     host.ok("ctl volume use p/data --empty --yes");
     eventually("it runs without data", || row(host, "p-db-1").as_deref() == Some(""));
+}
+
+fn the_hints_for_a_deleted_external_volume_work(host: &Host) {
+    let refusal = || {
+        host.ok("ctl stop ext/db; until docker ps -aqf volume=old | xargs -r docker rm -f; docker volume rm old; do :; done");
+        host.refuses("ctl start ext/db", "before you restore it by hand, stop every service");
+    };
+    host.ok("docker volume create old");
+    host.apply(&(project("ext", &[mounting("db", &["old:/data"], "")]) + "volumes: {old: {external: true}}"));
+
+    refusal();
+    host.ok("ctl stop ext/db");
+    in_volume(host, "old", "sleep 2; echo restored >row");
+    assert_eq!(row(host, "ext-db-1"), None);
+    host.ok("ctl start ext/db");
+    assert_eq!(row(host, "ext-db-1").as_deref(), Some("restored"));
+
+    refusal();
+    until_says(host, "ctl why ext/db", "`docker volume create old` on that node");
+    host.ok("docker volume create --label team=a old");
+    eventually("it runs without data", || row(host, "ext-db-1").as_deref() == Some(""));
+
+    refusal();
+    until_says(host, "ctl why ext/db", "on that node, and then `ctl volume use ext/old --empty`");
+    host.ok("docker volume create old");
+    until_says(host, "ctl volume use ext/old --empty --yes && echo accepted || true", "accepted");
+    eventually("it runs without data", || row(host, "ext-db-1").as_deref() == Some(""));
 }
 
 /// Renaming stands in for unmounting: both leave another, empty directory at the path.

@@ -171,7 +171,7 @@ impl Host {
     fn check_data(&self, assignment: &Assignment) -> Result<(), String> {
         let checks = data::checks(assignment, &BTreeMap::new());
         let names = checks.iter().map(|check| check.name.clone()).collect();
-        data::verify(&checks, &self.docker.inventory(&names))
+        data::verify(assignment, &checks, &self.docker.inventory(&names))
     }
 
     fn check_namespace(&self, assignment: &Assignment) -> Result<(), String> {
