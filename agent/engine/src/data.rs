@@ -41,7 +41,9 @@ pub fn problem(check: &DataCheck, now: &Inventory, task: Option<&Assignment>) ->
         return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
     };
     if found.is_empty_in_place_of(check.directory_id) {
-        let hint = format!("check that its disk is mounted, and {STOP_FIRST}. If you have no backup, {empty}");
+        let hint = format!(
+            "check that its disk is mounted, and {STOP_FIRST}. If the data is lost and you have no backup, {empty}"
+        );
         return Some(format!("{what} is empty, and is not the directory that previously held the data; {hint}"));
     }
     if check.must_exist && check.labelled && !found.labelled && found.is_empty {
