@@ -36,7 +36,7 @@ pub fn problem(check: &DataCheck, now: &Inventory, task: Option<&Assignment>) ->
         .then(|| format!("switch to the standby copy: `{}`", command!("ctl volume promote {}", title)));
     let empty = format!("start the service without the data: `{}`", command!("ctl volume use {} --empty", title));
     let Some(found) = now.found.get(&check.name) else {
-        let otherwise = promote.or_else(|| create_external(task?, check)).unwrap_or(empty);
+        let otherwise = promote.or_else(|| hint_for_external(task?, check)).unwrap_or(empty);
         let hint = format!("{STOP_FIRST}. If you cannot restore it, {otherwise}");
         return check.must_exist.then(|| format!("{what} no longer exists on its node; {hint}"));
     };
@@ -64,7 +64,7 @@ pub fn problem(check: &DataCheck, now: &Inventory, task: Option<&Assignment>) ->
 }
 
 /// Wherry never creates an external volume, so `--empty` is refused until it exists again.
-fn create_external(task: &Assignment, check: &DataCheck) -> Option<String> {
+fn hint_for_external(task: &Assignment, check: &DataCheck) -> Option<String> {
     let mut external = task.volumes.iter().filter(|(_, volume)| volume.external);
     external.find(|(key, volume)| volume.name_in_docker(&task.service.project, key) == check.name)?;
     let create = command!("docker volume create {}", check.name);
