@@ -1,7 +1,7 @@
 //! Promise: what cannot be done is refused with its place and reason, nothing is half applied, and nothing panics.
 
-use tests::docker::IMAGE;
 use tests::docker::dev::{Dev, Said, project, service};
+use tests::docker::{IMAGE, until_true};
 
 /// Bad manifests: what is wrong with it, the text, where, and a word of the message.
 fn bad() -> Vec<(&'static str, String, &'static str, &'static str)> {
@@ -74,7 +74,8 @@ fn what_no_node_can_hold_is_explained_and_the_rest_runs() {
     assert!(failed.err.contains("900"), "{}", failed.err);
     let why = dev.ctl(&["why", "vast/vast"]).expect(0).out;
     assert!(why.contains("900") && why.contains("CPU"), "{why}");
-    assert_eq!(dev.get("services")["vast/small"]["state"], "running");
+    // `apply` ends at the first service that cannot run, and does not wait for the others.
+    until_true("the other service runs", || dev.get("services")["vast/small"]["state"] == "running");
     dev.apply(&project("vast", &both[1..])).expect(0);
     dev.down();
 }
