@@ -55,6 +55,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".")
         .bytes(".wherry.v1.StreamInput")
         .bytes(".wherry.v1.StreamOutput")
+        .boxed(".wherry.v1.GetImagesAction.container")
         .skip_debug(unshown)
         .compile_fds(descriptors)?;
     Ok(())

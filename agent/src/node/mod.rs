@@ -49,7 +49,7 @@ use crate::session::{Session, status_file};
 use crate::sources::SourceSteps;
 use crate::streams::{StreamRequest, Streams};
 use crate::view::View;
-use crate::worker::{self, Parts};
+use crate::worker::{self, ImageLimit, Parts};
 use crate::{conditions, host_checks, identity, listening};
 use network::Network;
 use tasks::Tasks;
@@ -122,8 +122,8 @@ async fn run_with(
     let reporter = Reporter::default();
 
     let network = network::start(&node, &config, &mut tasks)?;
-    let rescan = Arc::default();
-    let (sampler, streams) = node.start_streams(&config, Arc::clone(&rescan), &mut tasks);
+    let (rescan, image_limit) = (Arc::default(), ImageLimit::default());
+    let (sampler, streams) = node.start_streams(&config, Arc::clone(&rescan), image_limit.clone(), &mut tasks);
     let responses = crate::load::responses::report(sampler.history.clone(), network.load_sender.clone());
     tasks.spawn("response reporter", responses);
     let (log_spool, exports) = node.start_exports(sampler.clone(), &mut tasks);
@@ -163,6 +163,7 @@ async fn run_with(
         runtime: Arc::clone(&node.runtime),
         history: sampler.history,
         log_spool,
+        image_limit,
         files,
         ledger: Arc::clone(&node.ledger),
         reporter,
@@ -243,6 +244,7 @@ impl Node {
         &self,
         config: &Config,
         rescan: Arc<Notify>,
+        image_limit: ImageLimit,
         tasks: &mut Tasks,
     ) -> (Sampler, mpsc::UnboundedSender<StreamRequest>) {
         let mut history = self.runtime.access().map(|_| NodeHistory::of(&config.data_dir)).unwrap_or_default();
@@ -280,6 +282,7 @@ impl Node {
             build_slot: Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits)),
             sources: SourceSteps::new(self.id, &config.data_dir),
             rescan,
+            image_limit,
             data_dir: config.data_dir.clone(),
             wireguard_port: config.advertised.wireguard_port,
             runtime: Arc::clone(&self.runtime),

@@ -6,6 +6,7 @@
 mod artifacts;
 mod builds;
 mod copy;
+mod images;
 mod log_search;
 mod measure;
 mod mirror;
@@ -39,6 +40,7 @@ use crate::runtime::access::ContainerAccess;
 use crate::runtime::{ContainerRuntime, RuntimeError};
 use crate::sources::SourceSteps;
 use crate::view::View;
+use crate::worker::ImageLimit;
 
 /// The exit code that ctl has for this.
 const OUTCOME_UNKNOWN: i32 = 4;
@@ -60,6 +62,7 @@ pub struct Streams {
     pub(crate) sources: SourceSteps,
     /// Asks for a new inventory of the node's data.
     pub(crate) rescan: Arc<Notify>,
+    pub(crate) image_limit: ImageLimit,
     pub data_dir: std::path::PathBuf,
     pub wireguard_port: Option<u16>,
     pub sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
@@ -211,6 +214,7 @@ impl Streams {
             Some(Action::ReadLayer(read)) => outputs.while_open(self.read_layer(read, outputs)).await?,
             Some(Action::Import(import)) => outputs.while_open(self.import(import, outputs)).await?,
             Some(Action::Pull(pull)) => outputs.while_open(self.pull(pull)).await?,
+            Some(Action::GetImages(action)) => outputs.while_open(self.get_images(action, outputs)).await?,
             Some(Action::Build(build)) => outputs.while_open(self.build(build, inputs, outputs)).await?,
             Some(Action::Source(action)) => outputs.while_open(self.source_step(action, outputs)).await?,
             None => return Err(problem(AGENT_TOO_OLD)),

@@ -2,7 +2,9 @@
 
 use proto::assignment::Assignment;
 use proto::compat::causes::NOT_SHIPPED;
-use proto::spec::{MountSource, PullPolicy};
+use proto::id::ProjectName;
+use proto::needs::Grants;
+use proto::spec::{ContainerSpec, MountSource, PullPolicy};
 use std::sync::Arc;
 
 use super::step_failure::step_failure;
@@ -19,13 +21,30 @@ use crate::runtime::{ContainerRuntime, ImageInfo, RuntimeError};
 const AT_ONCE: usize = 4;
 const AT_ONCE_PER_PROJECT: usize = 3;
 
+/// A node has one, which all its image sources share.
+pub type ImageLimit = ConcurrencyLimit<()>;
+
+/// The container whose images are needed, and whose it is.
+#[derive(Debug, Clone, Copy)]
+pub struct ImageRequest<'a> {
+    pub project: &'a ProjectName,
+    pub spec: &'a ContainerSpec,
+    pub granted: &'a Grants,
+}
+
+impl ImageRequest<'_> {
+    pub fn of(task: &Assignment) -> ImageRequest<'_> {
+        ImageRequest { project: &task.service.project, spec: &task.container, granted: &task.granted }
+    }
+}
+
 #[derive(Debug, Clone)]
 pub struct ImageSource {
     runtime: Arc<dyn ContainerRuntime>,
     cluster: Arc<dyn BlobSource>,
     artifacts: Artifacts,
     own: OwnImages,
-    limit: ConcurrencyLimit<()>,
+    limit: ImageLimit,
 }
 
 impl ImageSource {
@@ -34,23 +53,24 @@ impl ImageSource {
         cluster: Arc<dyn BlobSource>,
         artifacts: Artifacts,
         own: OwnImages,
+        limit: ImageLimit,
     ) -> ImageSource {
-        ImageSource { runtime, cluster, artifacts, own, limit: ConcurrencyLimit::default() }
+        ImageSource { runtime, cluster, artifacts, own, limit }
     }
 
-    async fn permit(&self, task: &Assignment) -> Permit {
-        self.limit.take((), task.service.project.as_str(), AT_ONCE_PER_PROJECT, AT_ONCE).await
+    async fn permit(&self, request: ImageRequest<'_>) -> Permit {
+        self.limit.take((), request.project.as_str(), AT_ONCE_PER_PROJECT, AT_ONCE).await
     }
 
     /// The task's own image. Those that it mounts are in the engine afterwards, too. It is safe to abandon.
-    pub async fn get(&self, task: &Assignment, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
-        let image = self.own_image(task, policy).await?;
-        self.mounted_images(task).await.map_err(|error| step_failure(&error))?;
+    pub async fn get(&self, request: ImageRequest<'_>, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
+        let image = self.own_image(request, policy).await?;
+        self.mounted_images(request).await.map_err(|error| step_failure(&error))?;
         Ok(image)
     }
 
-    async fn own_image(&self, task: &Assignment, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
-        let (project, spec, failed) = (&task.service.project, &*task.container, |error| step_failure(&error));
+    async fn own_image(&self, request: ImageRequest<'_>, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
+        let (project, spec, failed) = (request.project, request.spec, |error| step_failure(&error));
         let reference = &*image_reference(spec);
         match (images::find(&*self.runtime, project, spec).await.map_err(failed)?, policy) {
             (Some(image), PullPolicy::Missing | PullPolicy::Never) => return Ok(image),
@@ -64,11 +84,11 @@ impl ImageSource {
             _ => {}
         }
         // Check permissions first, to avoid a useless transfer.
-        self.runtime.admits(spec, &task.granted).await.map_err(failed)?;
+        self.runtime.admits(spec, request.granted).await.map_err(failed)?;
         if spec.image_id.is_empty() {
-            self.pull(task, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
+            self.pull(request, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
         } else {
-            let _permit = self.permit(task).await;
+            let _permit = self.permit(request).await;
             let remedy = "to upload the image again, run `ctl apply` on a machine that has the image";
             let lacking = |why| StepFailure::Fetch(format!("image `{}` {NOT_SHIPPED}: {why}; {remedy}", spec.image));
             self.artifacts.load_image(project, &spec.image_id).await.map_err(lacking)?;
@@ -87,12 +107,12 @@ impl ImageSource {
     }
 
     /// Pulls missing images for `type: image` mounts, which Docker does not pull itself.
-    async fn mounted_images(&self, task: &Assignment) -> Result<(), RuntimeError> {
-        for mount in &task.container.mounts {
+    async fn mounted_images(&self, request: ImageRequest<'_>) -> Result<(), RuntimeError> {
+        for mount in &request.spec.mounts {
             let MountSource::Image { reference, .. } = &mount.source else { continue };
             match self.runtime.image(reference).await? {
-                None => self.pull(task, reference, reference, None).await?,
-                Some(image) if proto::artifact::belongs_to_others(&image.names, &task.service.project) => {
+                None => self.pull(request, reference, reference, None).await?,
+                Some(image) if proto::artifact::belongs_to_others(&image.names, request.project) => {
                     return Err(RuntimeError::NotFound { what: format!("image `{reference}`") });
                 }
                 Some(_) => {}
@@ -104,14 +124,14 @@ impl ImageSource {
     /// `name` is what the task's spec says, and `reference` what that is pinned to.
     async fn pull(
         &self,
-        task: &Assignment,
+        request: ImageRequest<'_>,
         name: &str,
         reference: &str,
         platform: Option<&str>,
     ) -> Result<(), RuntimeError> {
         let before = self.runtime.images().await;
-        let _permit = self.permit(task).await;
-        let access = self.cluster.registry_access(&task.service.project, name).await;
+        let _permit = self.permit(request).await;
+        let access = self.cluster.registry_access(request.project, name).await;
         self.runtime.pull(reference, platform, &access).await?;
         if let Some(image) = self.runtime.image(reference).await? {
             self.own.note_new(&image.id, before);

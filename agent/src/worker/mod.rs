@@ -53,6 +53,7 @@ use crate::reporter::Reporter;
 use crate::runtime::{ContainerRuntime, EngineInfo, Hint, Identity, RuntimeError};
 use crate::view::View;
 use crate::watchdog::Watchdog;
+pub(crate) use image_source::{ImageLimit, ImageRequest, ImageSource};
 use steps::{ContainerLook, StepRunner};
 
 /// Interval of full container lists, which make up for lost Docker events.
@@ -82,6 +83,7 @@ pub struct Parts {
     pub gate: NetworkGate,
     pub history: NodeHistory,
     pub log_spool: LogSpool,
+    pub image_limit: ImageLimit,
     /// Ticked on each loop iteration.
     pub watchdog: Watchdog,
     /// Ends the loop like `stop`, but the caller then stops the containers, and the next run restarts them.
@@ -192,6 +194,7 @@ impl Worker {
             parts.gate.clone(),
             parts.history.clone(),
             parts.log_spool.clone(),
+            parts.image_limit.clone(),
         );
         let probes = probes::Probes::new(Arc::clone(&parts.runtime), events.clone());
         Worker {

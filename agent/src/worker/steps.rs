@@ -11,7 +11,7 @@ use proto::spec::{MountSource, PullPolicy};
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-use super::image_source::ImageSource;
+use super::image_source::{ImageLimit, ImageRequest, ImageSource};
 use super::start_limit::{StartLimit, has_idle_processor};
 use super::step_failure::step_failure;
 use crate::artifacts::Artifacts;
@@ -87,11 +87,12 @@ impl StepRunner {
         gate: NetworkGate,
         history: NodeHistory,
         log_spool: LogSpool,
+        image_limit: ImageLimit,
     ) -> StepRunner {
         let creates = Arc::new(StartLimit::new(has_idle_processor));
         let artifacts = Artifacts::new(data_dir, runtime.clone(), files.source().clone());
-        let images =
-            ImageSource::new(runtime.clone(), files.source().clone(), artifacts.clone(), OwnImages::of(data_dir));
+        let own = OwnImages::of(data_dir);
+        let images = ImageSource::new(runtime.clone(), files.source().clone(), artifacts.clone(), own, image_limit);
         StepRunner {
             runtime,
             files,
@@ -246,7 +247,8 @@ impl StepRunner {
     }
 
     async fn image(&self, context: &StepContext, policy: PullPolicy) -> Result<ImageInfo, StepError> {
-        let got = context.cancel.run_until_cancelled(Box::pin(self.images.get(&context.assignment, policy))).await;
+        let get = Box::pin(self.images.get(ImageRequest::of(&context.assignment), policy));
+        let got = context.cancel.run_until_cancelled(get).await;
         got.ok_or(StepError::Cancelled)?.map_err(StepError::Failed)
     }
 

@@ -252,6 +252,7 @@ impl Node {
         let parts = Parts {
             history: Default::default(),
             log_spool: Default::default(),
+            image_limit: Default::default(),
             runtime: Arc::clone(&bench) as Arc<dyn ContainerRuntime>,
             files: Arc::new(Files::without_tmpfs(dir.path(), None, Arc::new(NoBlobs))),
             ledger,

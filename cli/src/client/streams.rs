@@ -87,6 +87,7 @@ impl Client {
                 | Action::Mirror(_)
                 | Action::Source(_)
                 | Action::Import(_)
+                | Action::GetImages(_)
                 | Action::Pull(_) => Err(Status::invalid_argument("only servers can send this request")),
                 Action::PortForward(_) => tasks.port_forward(inputs).await,
             }

@@ -16,7 +16,7 @@ use crate::engine::model::SettingsChange;
 use crate::engine::{Command, artifacts};
 
 /// The engine gives up by itself when a pull makes no progress.
-const PULL_WITHIN: Duration = Duration::from_secs(3_600);
+pub(super) const PULL_WITHIN: Duration = Duration::from_secs(3_600);
 /// Nodes that pull an image which no task uses yet. The others pull it when they get a task.
 const NODES_FOR_NEW_IMAGE: usize = 8;
 

@@ -78,7 +78,7 @@ impl Artifacts {
         state.artifact(key).filter(|artifact| state.live_holders(artifact).next().is_some()).cloned()
     }
 
-    /// Makes `node` a holder of what one of its tasks uses.
+    /// Makes `node` a holder of what one of its tasks uses, or is about to.
     pub async fn fetch(&self, key: &ArtifactKey, name: &str, node: NodeId) -> Result<(), Status> {
         let artifact = self.find(key, name).await?;
         self.copy(&key.project, &artifact.manifest, node).await

@@ -24,7 +24,14 @@ const INSTALL_REPEATED_FOR: Duration = Duration::from_secs(120);
 const REPORT_AWAITED: Duration = Duration::from_secs(5);
 
 impl Copier {
-    pub(crate) async fn move_volumes(&self, group: &Group, to: NodeId, progress: &Progress) -> Result<(), Status> {
+    /// `get_images` runs first, so that the last copy does not grow meanwhile.
+    pub(crate) async fn move_volumes(
+        &self,
+        group: &Group,
+        to: NodeId,
+        progress: &Progress,
+        get_images: impl Future<Output = Result<(), Status>>,
+    ) -> Result<(), Status> {
         let (standby, own) = (group.mirror_name(CopyKind::Standby.as_str()), group.mirror_name("move"));
         let busy = || {
             Status::failed_precondition(format!(
@@ -33,6 +40,7 @@ impl Copier {
             ))
         };
         let _own = self.claims.try_claim(&own).ok_or_else(busy)?;
+        progress.cancellable(get_images).await?;
         progress.say(format!("copying {} to {} while its services run", group.title(), self.state().node_name(to)));
         let has_standby =
             group.first().standby.mirror().is_some_and(|mirror| mirror.node == to && mirror.name == standby);

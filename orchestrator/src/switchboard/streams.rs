@@ -125,6 +125,7 @@ fn project_of(open: &v1::StreamOpen) -> Option<&str> {
         Action::CopyVolume(copy) => Some(&copy.project),
         Action::TakeOver(step) => Some(&step.project),
         Action::Build(build) => Some(&build.project),
+        Action::GetImages(images) => Some(&images.project),
         Action::SearchLogs(search) => Some(&search.targets.first()?.target.as_ref()?.project),
         // Only uploads have a refusal. A copy between nodes, for which a task may wait, is the server's own work.
         Action::PutArtifact(put) if put.room.as_ref().is_some_and(|room| !room.refusal.is_empty()) => {

@@ -2,6 +2,7 @@
 
 mod backups;
 mod detached;
+mod images;
 mod moves;
 mod plans;
 mod runs;

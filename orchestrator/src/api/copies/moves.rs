@@ -6,7 +6,7 @@ use proto::node::FEATURE_COPIES;
 use proto::v1;
 use tonic::Status;
 
-use super::Progressing;
+use super::{Progressing, images};
 use crate::access::CallContext;
 use crate::api::changes::invalid;
 use crate::api::nodes::named;
@@ -54,8 +54,10 @@ pub(super) async fn relocate(api: &Api, call: &CallContext, request: v1::MoveVol
         format!("{} to {host}", group.title()),
     )
     .await?;
+    let call = call.clone();
     api.with_progress(async move |api, progress| {
-        Box::pin(api.copier.move_volumes(&group, to, &progress)).await?;
+        let images = Box::pin(images::get_for_move(&api, &call, &group, to, &progress));
+        Box::pin(api.copier.move_volumes(&group, to, &progress, images)).await?;
         let has = if group.volumes().len() == 1 { "has" } else { "have" };
         Ok(format!("{} {has} moved to {host}; the old copy is kept", group.title()))
     })

@@ -3,6 +3,7 @@
 mod as_compose;
 mod builds;
 mod images;
+mod moves;
 mod obstacles;
 mod paths;
 mod podman;
