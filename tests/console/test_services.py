@@ -21,6 +21,8 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
         expect(bob.role("heading", "All is well")).to_be_visible()
         cluster.apply(blog("echo no table named posts; exit 3", is_healthy=False), "--no-wait -m '<b>posts</b>'")
         problem = bob.role("article").filter(has_text="blog/app").filter(has_text="paused").first
+        # The third exit turns the alert about the update into this one, which stays.
+        expect(problem).to_contain_text("keeps crashing")
         expect(problem).to_contain_text(re.compile(r"exit\D*3"))
         expect(problem).to_contain_text("no table named posts")
         assert bob.barriers() == []

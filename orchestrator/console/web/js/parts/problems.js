@@ -47,11 +47,20 @@ export const whyCard = (why, state, commandLine) =>
     why.detail,
   );
 
+/**
+ * A service has one alert at a time, so a stuck update may be reported as a crash loop or as missing replicas.
+ * @param {Problem} problem
+ */
+function isAboutFailedUpdate({ alert, service }) {
+  if (!alert || alert.kind === "requests-failing") return false;
+  return alert.kind === "rolled-back" || ["paused", "failed"].includes(service?.rollout?.state ?? "");
+}
+
 /** @param {Problem} problem @param {string[]} detail */
 function problemCard(problem, detail = []) {
   const { alert, service, address } = problem;
   const tone = toneOf(problem.state);
-  const isOfUpdate = alert?.kind === "rolled-back" || alert?.kind === "rollout-stuck";
+  const isOfUpdate = isAboutFailedUpdate(problem);
   const summary = prose(problem.summary);
   const logs =
     service && !service.job && withFilters(`${serviceAddress(service.key)}/logs`, { removed: isOfUpdate ? "1" : "" });
