@@ -71,6 +71,8 @@ class Tab:
         until(f"{path} has loaded", lambda: self.page.get_by_text("Loading…").count() == 0)
         if path.endswith("/logs"):
             expect(self.role("log").get_by_role("time").first).to_be_visible()
+        elif path == "/events":
+            expect(self.role("table", "Events").get_by_role("time").first).to_be_visible()
 
     def confirm(self, verb: str, command: str) -> None:
         """Confirms the open dialog, which must show this command."""
