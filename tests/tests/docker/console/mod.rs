@@ -5,7 +5,8 @@
 #[path = "../../../bench/src/bare_session.rs"]
 mod bare_session;
 
-use std::process::Command;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
 use proto::id::NodeId;
@@ -78,5 +79,14 @@ pub fn pytest(selection: &str, variables: &[(&str, String)]) {
     python.env("PYTHONPATH", packages).env("PYTHONPYCACHEPREFIX", target.join("python-cache"));
     python.env("WHERRY_PROGRAM", tests::programs::path("wherry")).env("TMPDIR", scratch.path());
     python.envs(variables.iter().cloned());
-    assert!(python.status().expect("python3 runs").success(), "pytest has failed; its report is above");
+    let mut python = python.stdout(Stdio::piped()).spawn().expect("python3 runs");
+    let output = BufReader::new(python.stdout.take().expect("a pipe")).lines();
+    let output = Vec::from_iter(output.map(|line| line.expect("UTF-8")).inspect(|line| println!("{line}")));
+    // The report is repeated, because the end of a long log shows only the message of a panic.
+    let report = output.into_iter().skip_while(|line| !line.contains("= FAILURES =") && !line.contains("= ERRORS ="));
+    assert!(
+        python.wait().expect("python3 ends").success(),
+        "pytest has failed:\n{}",
+        Vec::from_iter(report).join("\n")
+    );
 }
