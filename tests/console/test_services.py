@@ -21,7 +21,7 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
         expect(bob.role("heading", "All is well")).to_be_visible()
         cluster.apply(blog("echo no table named posts; exit 3", is_healthy=False), "--no-wait -m '<b>posts</b>'")
         problem = bob.role("article").filter(has_text="blog/app").filter(has_text="paused").first
-        # The third exit turns the alert about the update into this one, which stays.
+        # The third exit turns the alert `rollout-stuck` into `crash-loop`, which stays.
         expect(problem).to_contain_text("keeps crashing")
         expect(problem).to_contain_text(re.compile(r"exit\D*3"))
         expect(problem).to_contain_text("no table named posts")
@@ -41,6 +41,21 @@ def test_a_bad_release_is_seen_explained_and_undone(cluster, published, open_tab
         expect(newest).to_contain_text(re.compile("Release 3.*by console/bob"))
         expect(bob.go("/").role("heading", "All is well")).to_be_visible()
         assert re.search("console/bob.*blog", cluster.ctl("get audit"))
+
+
+def test_the_output_of_an_update_is_shown_when_it_has_left_no_ready_task(ada, cluster):
+    def wallet(script):
+        db = service(script, where="== pi", volumes=["data:/data"], restart="no")
+        db["deploy"]["update_config"] |= {"failure_action": "pause", "monitor": "5s"}
+        return {"name": "wallet", "services": {"db": db}, "volumes": {"data": {}}}
+
+    cluster.apply(wallet(IDLE))
+    try:
+        cluster.apply(wallet("echo no table named coins; exit 3"), "--no-wait")
+        problem = ada.role("article").filter(has_text="wallet/db has no ready task")
+        expect(problem).to_contain_text("no table named coins")
+    finally:
+        cluster.ctl("delete project wallet --volumes --yes")
 
 
 def test_an_undo_says_which_other_data_the_service_gets(ada, cluster):
