@@ -80,12 +80,13 @@ pub fn pytest(selection: &str, variables: &[(&str, String)]) {
     python.env("WHERRY_PROGRAM", tests::programs::path("wherry")).env("TMPDIR", scratch.path());
     python.envs(variables.iter().cloned());
     let mut python = python.stdout(Stdio::piped()).spawn().expect("python3 runs");
-    let output = BufReader::new(python.stdout.take().expect("a pipe")).lines();
-    let output = Vec::from_iter(output.map(|line| line.expect("UTF-8")).inspect(|line| println!("{line}")));
+    let output = BufReader::new(python.stdout.take().expect("a pipe")).split(b'\n');
+    let output = output.map(|line| String::from_utf8_lossy(&line.expect("a line")).into_owned());
+    let output = Vec::from_iter(output.inspect(|line| println!("{line}")));
     // The report is repeated, because the end of a long log shows only the message of a panic.
     let report = output.into_iter().skip_while(|line| !line.contains("= FAILURES =") && !line.contains("= ERRORS ="));
     assert!(
-        python.wait().expect("python3 ends").success(),
+        python.wait().expect("python3 exits").success(),
         "pytest has failed:\n{}",
         Vec::from_iter(report).join("\n")
     );
