@@ -9,8 +9,8 @@ use tests::docker::host::Host;
 use tests::docker::quorum::{eventually, leader, start_again, three_servers, until_whole};
 
 use super::backups::{add_target, start_s3};
-use super::setup::{NEVER, place, primary_of};
-use crate::data::setup::until_says;
+use super::setup::{NEVER, idle_db, place, primary_of};
+use crate::data::setup::{in_volume, until_says};
 
 /// `db` runs this script on one of two volumes, which has the copies.
 fn database(volume: &str, script: &str) -> String {
@@ -133,4 +133,37 @@ fn copies_follow_the_content() {
     assert!(!other.ok("ctl events").contains("volume-promoted"));
     other.ok("ctl backup restore p/pg16 --yes");
     assert_eq!(other.ok("ctl exec p/db cat /data/row"), "real");
+}
+
+#[test]
+fn a_promotion_keeps_a_volume_that_was_restored_by_hand() {
+    let cluster = Cluster::of(2, Engines::Mixed);
+    let first = &cluster.hosts[0];
+    let manifest = |settings: &str| project("p", &[idle_db("'a:/a'", "")]) + &format!("volumes: {{a: {settings}}}\n");
+    let until_copied =
+        || eventually("there is a standby copy", || volume(first, "a")["standby"]["taken_at"].is_string());
+    first.apply(&manifest("{}"));
+    first.ok("ctl exec p/db -- sh -c 'echo row-one >/a/row'");
+    first.apply(&manifest("{x-wherry: {max_pause: 5s, standby: {every: 1h}}}"));
+    until_copied();
+
+    let primary = primary_of(&cluster);
+    let host = &cluster.hosts[primary];
+    first.ok("ctl stop p/db");
+    host.ok("until docker ps -aq | xargs -r docker rm -f; docker volume rm p_a; do :; done");
+    in_volume(host, "p_a", "echo restored >row");
+    first.ok("ctl start p/db --no-wait");
+    until_says(first, "ctl why p/db | tr -s ' \n' ' '", "recreated outside Wherry; switch to the standby copy");
+    until_says(first, "ctl events", "no longer has volume `p_a`");
+    first.refuses("ctl volume use p/a --yes", "has a standby copy");
+    first.ok("ctl volume promote p/a --yes");
+    until_says(first, "ctl exec p/db cat /a/row", "row-one");
+
+    // The new standby copy is made on the host of the restored volume.
+    until_copied();
+    assert_eq!(host.ok("cat data/volumes/p_a/_data/row"), "restored");
+    first.apply(&manifest("{}"));
+    let node = Cluster::node_name(primary);
+    first.ok(&format!("ctl stop p/db; ctl volume use p/a --node {node} --yes; ctl start p/db"));
+    assert_eq!(first.ok("ctl exec p/db cat /a/row"), "restored");
 }
