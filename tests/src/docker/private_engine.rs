@@ -379,8 +379,8 @@ impl PrivateEngine {
         }
     }
 
-    /// Whatever names our directory on its command line is ours: containerd, shims; and what those run. Says how many
-    /// it found.
+    /// Kills containerd and the shims, which name our directory on their command line, their children, and WireGuard's
+    /// process. Returns how many it found.
     fn kill_processes(&self) -> usize {
         let ours = self.processes();
         let children = Vec::from_iter(ours.iter().flat_map(|shim| children(*shim)));
@@ -399,12 +399,15 @@ impl PrivateEngine {
         let dir = self.dir.path().display().to_string();
         let all = std::fs::read_dir("/proc").into_iter().flatten().flatten();
         let pids = all.filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-        let names_it = |pid: &i32| {
+        let is_ours = |pid: &i32| {
             let line = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            String::from_utf8_lossy(&line).contains(&dir)
+            let line = String::from_utf8_lossy(&line);
+            // WireGuard's process has no path among its arguments, and outlives the data plane that has started it.
+            let works_here = || std::fs::read_link(format!("/proc/{pid}/cwd")).is_ok_and(|cwd| cwd.starts_with(&dir));
+            line.contains(&dir) || line.contains("\0--wireguard\0") && works_here()
         };
         let me = i32::try_from(std::process::id()).unwrap_or(0);
-        pids.filter(|pid| *pid != me && names_it(pid)).filter_map(Pid::from_raw).collect()
+        pids.filter(|pid| *pid != me && is_ours(pid)).filter_map(Pid::from_raw).collect()
     }
 }
 
