@@ -1,6 +1,6 @@
 //! Pins a service's image once its first task runs, by recording in the release which image the node used.
 //!
-//! Covers services whose image could not be resolved at apply time, or that older versions created. `engine::images`
+//! Covers services whose image could not be resolved at apply time, or that older versions created. `engine::shipping::images`
 //! selects the tasks to ask about. Active only on the leader.
 
 use std::collections::BTreeMap;
@@ -11,7 +11,8 @@ use proto::v1;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::{Command, Outcome, images};
+use crate::engine::shipping::images;
+use crate::engine::{Command, Outcome};
 use crate::raft::{Applied, RaftHandle};
 use crate::switchboard::Switchboard;
 

@@ -13,8 +13,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::copies::Copier;
 use crate::engine::Command;
+use crate::engine::git::previews::next_step;
 use crate::engine::model::preview::{PreviewChange, PreviewPhase};
-use crate::engine::previews::next_step;
 use crate::leading;
 use crate::raft::{Clock, RaftHandle};
 

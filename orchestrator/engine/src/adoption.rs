@@ -14,8 +14,8 @@ use proto_model::task_state::TaskStatus;
 
 use crate::command::Command;
 use crate::model::{FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
+use crate::networking::routes::routes;
 use crate::placement::location::{Location, locate, node_names};
-use crate::routes::routes;
 use crate::state::State;
 
 /// A service as adoption leaves it.

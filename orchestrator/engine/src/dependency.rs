@@ -6,7 +6,7 @@ use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 
 use crate::model::{Service, Task};
-use crate::slot_set::SlotSet;
+use crate::placement::slot_set::SlotSet;
 use crate::state::State;
 
 /// Is the condition met now, by tasks of the dependency's present spec?

@@ -12,18 +12,18 @@ use proto_model::states::ServiceState;
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
 
-use super::adoption::{AdoptedService, compare};
-use super::apply::apply;
-use super::command::{Command, Stamped, Steer};
-use super::lease::Leases;
-use super::model::node::CLOSED_GRACE_MS;
-use super::model::{Asker, RecoveryStep, Service, Task};
-use super::outcome::{Outcome, Rejection};
-use super::placement::location::is_open;
-use super::plan::{Change, Plan, Planned, Unplaced};
-use super::reason::Reason;
-use super::reconcile::{next_deadline, reconcile};
-use super::state::State;
+use crate::adoption::{AdoptedService, compare};
+use crate::apply::apply;
+use crate::command::{Command, Stamped, Steer};
+use crate::liveness::lease::Leases;
+use crate::model::node::CLOSED_GRACE_MS;
+use crate::model::{Asker, RecoveryStep, Service, Task};
+use crate::outcome::{Outcome, Rejection};
+use crate::placement::location::is_open;
+use crate::plan::{Change, Plan, Planned, Unplaced};
+use crate::reason::Reason;
+use crate::reconcile::{next_deadline, reconcile};
+use crate::state::State;
 
 /// Limits on simulated plans, and on consecutive clock advances that change nothing.
 pub const PLANS_MAX: usize = 400;
@@ -169,7 +169,7 @@ impl StateCopy<'_> {
     /// Whether any service of the project is still changing, so that advancing the clock may help.
     fn is_under_way(&self) -> bool {
         let is_moving = |s: &Service| self.copy.tasks_of(&s.key).any(|task| task.move_to.is_some());
-        let word = |s: &Service| super::explain::service(&self.copy, s).state;
+        let word = |s: &Service| crate::explain::service(&self.copy, s).state;
         self.copy.services_of(self.project).any(|s| {
             is_moving(s)
                 || matches!(

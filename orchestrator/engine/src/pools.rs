@@ -5,7 +5,7 @@ use proto_model::pool::Pool;
 
 use crate::admission::pools::{files_used, mounted_secrets_used};
 use crate::admission::registrations;
-use crate::artifacts;
+use crate::shipping::artifacts;
 use crate::state::State;
 
 /// In bytes.

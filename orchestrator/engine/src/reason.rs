@@ -6,10 +6,10 @@ use proto_model::spec::DependencyCondition;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use super::failover::BRAKE_MS;
 use super::model::StopFirst;
 use super::state::State;
 use super::words::span;
+use crate::liveness::failover::BRAKE_MS;
 use proto_model::compat::versions::{
     ENGINE_LOSS, FAILOVER, FIRST_VERSION, HOST_PATHS, LIFECYCLE, SCALING, SHUTDOWNS, SLOT_VOLUMES,
 };

@@ -19,8 +19,9 @@ use super::volume_copy::{opening, wrong_opening};
 use super::{Api, Flow, refusal};
 use crate::access::{CallContext, Caller};
 use crate::artifacts::Delivery;
+use crate::engine::Command;
 use crate::engine::model::ArtifactKey;
-use crate::engine::{Command, artifacts};
+use crate::engine::shipping::artifacts;
 use crate::switchboard::call::SILENCE_MAX;
 
 type Inputs = Streaming<v1::StreamInput>;

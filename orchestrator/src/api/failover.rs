@@ -9,7 +9,9 @@ use super::{Api, changes};
 use crate::access::CallContext;
 use crate::engine::explain::drain::{Forecast, forecast};
 use crate::engine::explain::zone::drain_warning;
-use crate::engine::{Command, State, rebalance, zone};
+use crate::engine::networking::zone;
+use crate::engine::placement::rebalance;
+use crate::engine::{Command, State};
 
 impl Api {
     pub(super) async fn node_called(&self, name: &str) -> Result<NodeId, Status> {

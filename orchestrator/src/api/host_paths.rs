@@ -1,4 +1,4 @@
-//! `CheckHostPaths`: asks the nodes for the files that a spec mounts. `engine::host_paths` decides whom to ask.
+//! `CheckHostPaths`: asks the nodes for the files that a spec mounts. `engine::placement::host_paths` decides whom to ask.
 
 use futures_util::{StreamExt, stream};
 use proto::convert::required;
@@ -16,7 +16,7 @@ use super::Api;
 use super::changes::invalid;
 use crate::access::CallContext;
 use crate::engine::State;
-use crate::engine::host_paths::{HostPathCheck, PathsByNode};
+use crate::engine::placement::host_paths::{HostPathCheck, PathsByNode};
 
 /// For all nodes together, so that a silent one delays an apply only this long.
 const ANSWERS_WITHIN: Duration = Duration::from_secs(4);

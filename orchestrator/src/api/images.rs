@@ -1,4 +1,4 @@
-//! Resolves a spec's image tags to digests or ids. Queries the nodes; `engine::images` chooses among the answers.
+//! Resolves a spec's image tags to digests or ids. Queries the nodes; `engine::shipping::images` chooses among the answers.
 
 use futures_util::future::join_all;
 use proto::artifact::ArtifactOrigin;
@@ -14,8 +14,8 @@ use super::Api;
 use super::changes::invalid;
 use crate::access::CallContext;
 use crate::engine::State;
-use crate::engine::images::{ImageCandidates, NodeImage, PinnedImage};
 use crate::engine::model::ArtifactKey;
+use crate::engine::shipping::images::{ImageCandidates, NodeImage, PinnedImage};
 use crate::engine::state::IMAGES;
 
 /// Nodes asked about one service at most.

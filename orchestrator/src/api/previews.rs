@@ -20,8 +20,8 @@ use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api};
 use crate::access::{CallContext, admit_change};
 use crate::engine::explain::{self, preview::PreviewStatus};
+use crate::engine::git::previews::{listed_source, seed_volumes};
 use crate::engine::model::preview::{Preview, PreviewChange, PreviewPolicy, PreviewSettings};
-use crate::engine::previews::{listed_source, seed_volumes};
 use crate::engine::{Command, State};
 
 const DAY_MS: u64 = 86_400_000;

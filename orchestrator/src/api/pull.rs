@@ -12,8 +12,9 @@ use tonic::Status;
 
 use super::{Api, refusal};
 use crate::access::CallContext;
+use crate::engine::Command;
 use crate::engine::model::SettingsChange;
-use crate::engine::{Command, artifacts};
+use crate::engine::shipping::artifacts;
 
 /// The engine gives up by itself when a pull makes no progress.
 pub(super) const PULL_WITHIN: Duration = Duration::from_secs(3_600);

@@ -13,8 +13,8 @@ use crate::access::ProjectSet;
 use crate::engine::explain::forwards_of;
 use crate::engine::model::{Node, Project, Service, Task};
 use crate::engine::placement::FreeCapacity;
+use crate::engine::placement::slot_set::SlotSet;
 use crate::engine::projection::overlay::overlay_nodes;
-use crate::engine::slot_set::SlotSet;
 use crate::engine::{State, explain};
 
 /// The least time between two snapshots of a watch with a `TaskFilter`.
@@ -175,7 +175,7 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
         state: explained.state.to_string(),
         reason: canary_note.filter(|_| explained.reason.is_empty()).unwrap_or(explained.reason),
         created_at_unix_ms: task.created_at.0,
-        moving: crate::engine::moves::cause(state, service, task).is_some(),
+        moving: crate::engine::placement::moves::cause(state, service, task).is_some(),
     }
 }
 

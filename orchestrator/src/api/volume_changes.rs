@@ -11,9 +11,10 @@ use tonic::Status;
 use super::changes::{changed, invalid};
 use super::{Api, refusal};
 use crate::access::CallContext;
+use crate::engine::Command;
 use crate::engine::command::VolumeAction;
 use crate::engine::model::Grantee;
-use crate::engine::{Command, moves};
+use crate::engine::placement::moves;
 
 /// Bytes of the name of a volume or container, or of a path, as Linux limits them.
 const NAME_MAX_BYTES: usize = 4_096;

@@ -15,7 +15,8 @@ use super::{Api, Flow};
 use crate::access::admit_change;
 use crate::copies::{capture_step, volume_labels};
 use crate::engine::copies::Group;
-use crate::engine::{Command, State, moves};
+use crate::engine::placement::moves;
+use crate::engine::{Command, State};
 
 impl Api {
     pub(super) async fn open_volume(

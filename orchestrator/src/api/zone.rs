@@ -9,9 +9,10 @@ use proto::v1;
 
 use super::Api;
 use crate::delegation;
+use crate::engine::State;
 use crate::engine::explain::dns::{DnsVerdict, verdict};
 use crate::engine::explain::zone::{finding, of_delegation, of_entries, removal_warnings};
-use crate::engine::{State, zone};
+use crate::engine::networking::zone;
 
 /// Of a request. A DNS answer holds fewer.
 const RESOLVED_MAX: usize = 256;

@@ -12,8 +12,8 @@ use std::time::Duration;
 use tonic::Status;
 
 use super::Artifacts;
-use crate::engine::artifacts;
 use crate::engine::model::ArtifactChange;
+use crate::engine::shipping::artifacts;
 use crate::switchboard::call::{NodeCall, SILENCE_MAX};
 
 /// A node is silent while it reads or syncs gigabytes.

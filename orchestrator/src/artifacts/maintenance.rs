@@ -9,8 +9,8 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use super::Artifacts;
-use crate::engine::artifacts::{Maintenance, UNUSED_KEPT_MS, pending_maintenance};
 use crate::engine::model::{ArtifactChange, ArtifactKey};
+use crate::engine::shipping::artifacts::{Maintenance, UNUSED_KEPT_MS, pending_maintenance};
 
 /// Minimum interval between scans of State.
 const LOOK_EVERY: Duration = Duration::from_millis(250);

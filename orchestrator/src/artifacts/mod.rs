@@ -1,4 +1,4 @@
-//! Moves artifacts between nodes through the switchboard, and records who has them. `engine::artifacts` decides.
+//! Moves artifacts between nodes through the switchboard, and records who has them. `engine::shipping::artifacts` decides.
 //!
 //! # Guarantees
 //! A node is recorded as a holder only after it has verified and synced every layer. Nodes never ask for a layer by its
@@ -21,8 +21,9 @@ use std::time::Duration;
 use tonic::Status;
 
 use crate::engine::model::{Artifact, ArtifactChange, ArtifactKey};
+use crate::engine::shipping::artifacts;
 use crate::engine::state::POOLS;
-use crate::engine::{Command, Outcome, State, artifacts};
+use crate::engine::{Command, Outcome, State};
 use crate::raft::{Applied, RaftHandle};
 use crate::switchboard::Switchboard;
 use crate::switchboard::call::SILENCE_MAX;

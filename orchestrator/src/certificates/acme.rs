@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 use super::dns_challenge::Publisher;
 use super::https_client::{HttpsClient, asked_wait, noting_waits};
 use super::{CertificateStore, Failure, x509};
-use crate::engine::certificates::{failure, renewal_time};
 use crate::engine::model::gateway::{AcmeOrder, GatewayChange, KeyAndChain, ManagedCertificate};
+use crate::engine::networking::certificates::{failure, renewal_time};
 use crate::pki::salt::unsalted;
 
 const POLLING: RetryPolicy = RetryPolicy::new().backoff(1.4).timeout(Duration::from_secs(180));

@@ -14,7 +14,7 @@ use super::cloudflare::{Cloudflare, HostedZone};
 use super::{CertificateStore, Failure, dns_hook};
 use crate::dns_lookup;
 use crate::engine::model::gateway::{ChallengeRecord, GatewayChange};
-use crate::engine::zone::is_preferred_for_challenges;
+use crate::engine::networking::zone::is_preferred_for_challenges;
 
 /// After this, the authority is asked anyway: a network may keep the leader from asking name servers.
 const SERVED_WITHIN: Duration = Duration::from_secs(90);

@@ -6,8 +6,8 @@ use proto::spec::BlobKind;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsagePurpose};
 
 use super::{CertificateStore, Failure};
-use crate::engine::certificates::renewal_time;
 use crate::engine::model::gateway::{GatewayChange, KeyAndChain, ManagedCertificate};
+use crate::engine::networking::certificates::renewal_time;
 use crate::pki::authority::{at, named, own_params};
 
 const LIFE_MS: u64 = 90 * 86_400_000;

@@ -1,4 +1,4 @@
-//! Gets and renews the gateway's certificates while this server leads. `engine::certificates` says what is due.
+//! Gets and renews the gateway's certificates while this server leads. `engine::networking::certificates` says what is due.
 //!
 //! Every step that the next leader must know of is in the log before the authority hears of it.
 
@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::engine::certificates::{CertificateStep, next_step, wanted};
+use crate::engine::networking::certificates::{CertificateStep, next_step, wanted};
 use crate::engine::projection::gateway::may_differ;
 use crate::http_client::Failure;
 use acme::AcmeClient;

@@ -15,9 +15,9 @@ use super::claims::Claim;
 use super::{Copier, Progress, volume_labels};
 use crate::engine::Command;
 use crate::engine::copies::Group;
+use crate::engine::git::previews::{SeedVolume, seed_nodes, seed_volumes};
 use crate::engine::model::copies::{Mirror, SwitchCause};
 use crate::engine::model::preview::PreviewChange;
-use crate::engine::previews::{SeedVolume, seed_nodes, seed_volumes};
 use crate::leading;
 
 /// One after the other. The first may lack the space, or the way to the storage.

@@ -9,10 +9,10 @@ use tonic::Status;
 
 use super::Inner;
 use crate::access::CallContext;
+use crate::engine::git::previews::was_preview;
 use crate::engine::model::{ArtifactKey, Task};
-use crate::engine::previews::was_preview;
+use crate::engine::shipping::{artifacts, images};
 use crate::engine::state::SHIPPING;
-use crate::engine::{artifacts, images};
 use crate::registry_logins::RegistryLogins;
 
 impl Inner {

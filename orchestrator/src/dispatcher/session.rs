@@ -352,7 +352,8 @@ impl Session {
                 let state = Some(self.dispatcher.state.borrow())
                     .filter(|state| state.is_node_shutting_down(self.node))
                     .map(|state| state.clone());
-                let left = state.and_then(|state| crate::engine::shutdown::tasks_to_hand_over(&state, self.node));
+                let left =
+                    state.and_then(|state| crate::engine::placement::shutdown::tasks_to_hand_over(&state, self.node));
                 let tasks_to_hand_over = left.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
                 self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number, tasks_to_hand_over })).await;
                 return Ok(());

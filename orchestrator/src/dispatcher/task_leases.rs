@@ -3,7 +3,8 @@
 use proto::id::NodeId;
 use proto::v1;
 
-use crate::engine::{Command, Outcome, failover};
+use crate::engine::liveness::failover;
+use crate::engine::{Command, Outcome};
 use crate::raft::RaftHandle;
 
 /// `None` if the renewal was not committed; the agent asks again in a second.

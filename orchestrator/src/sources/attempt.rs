@@ -15,8 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::Driver;
+use crate::engine::git::sources::build_nodes;
 use crate::engine::model::source::{Attempt, AttemptToken, Ending, Source, SourceChange};
-use crate::engine::sources::build_nodes;
 use crate::enrolment::draw;
 
 /// Above the node's own limit for an attempt.

@@ -22,8 +22,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
+use crate::engine::git::sources::NO_BUILD_NODE;
 use crate::engine::model::source::{Source, SourceChange, SourceSettings};
-use crate::engine::sources::NO_BUILD_NODE;
 use crate::engine::{Command, State};
 use crate::leading;
 use crate::pki::certificates::AuthorityWatch;

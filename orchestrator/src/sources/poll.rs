@@ -16,9 +16,9 @@ use tonic::{Code, Status};
 use super::Driver;
 use super::forge::Forge;
 use crate::engine::State;
+use crate::engine::git::previews::{commit_of, poll_of_preview};
+use crate::engine::git::sources::{build_nodes, can_begin, is_news, poll_in_ms, retry_in_ms, says_more};
 use crate::engine::model::source::{Source, SourceChange};
-use crate::engine::previews::{commit_of, poll_of_preview};
-use crate::engine::sources::{build_nodes, can_begin, is_news, poll_in_ms, retry_in_ms, says_more};
 
 /// Between the starts of two polls, however many webhooks arrive.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -7,10 +7,10 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Driver;
 use super::forge::Forge;
+use crate::engine::git::previews::{commit_of, is_news, listed_source};
+use crate::engine::git::sources::POLL_EVERY_MS;
 use crate::engine::model::preview::PreviewChange;
 use crate::engine::model::source::Source;
-use crate::engine::previews::{commit_of, is_news, listed_source};
-use crate::engine::sources::POLL_EVERY_MS;
 use crate::engine::{Command, State};
 use crate::leading;
 

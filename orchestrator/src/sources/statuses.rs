@@ -9,10 +9,10 @@ use tokio::time::sleep;
 
 use super::Driver;
 use super::forge::{CommitStatus, Forge, Verdict, status_name};
+use crate::engine::git::previews;
+use crate::engine::git::sources::unreported;
 use crate::engine::model::source::{Attempt, Source, SourceChange};
-use crate::engine::previews;
 use crate::engine::projection::console;
-use crate::engine::sources::unreported;
 use crate::http_client::Failure;
 
 /// The pauses between the tries to post an outcome.

@@ -1,8 +1,10 @@
 //! The commands of a script about hosts that come and go.
 
 use orchestrator::engine::command::{Command, VolumeAction};
+use orchestrator::engine::explain;
+use orchestrator::engine::liveness::failover;
 use orchestrator::engine::model::{Grantee, VolumeKey};
-use orchestrator::engine::{explain, failover, rebalance};
+use orchestrator::engine::placement::rebalance;
 use proto::id::NodeId;
 use proto::node::NodeConditions;
 
@@ -39,7 +41,7 @@ impl World {
                 Command::ReportConditions { node: self.id(name)?, conditions }
             }
             ["hand-over", name] => {
-                let left = orchestrator::engine::shutdown::tasks_to_hand_over(&self.state, self.id(name)?);
+                let left = orchestrator::engine::placement::shutdown::tasks_to_hand_over(&self.state, self.id(name)?);
                 self.transcript += &format!("{name} waits for {} tasks\n", left.ok_or("it is not shutting down")?);
                 return Ok(());
             }

@@ -1,6 +1,6 @@
 //! What a script asks to see: tasks, services, endpoints, rollouts, events, and why.
 
-use orchestrator::engine::slot_set::SlotSet;
+use orchestrator::engine::placement::slot_set::SlotSet;
 use orchestrator::engine::{endpoints, explain, next_deadline};
 use proto::revision::Wall;
 use std::fmt::Write;

@@ -1,6 +1,6 @@
 //! Promise: when the data under a completed migration is replaced, that is said, and nothing runs it unasked.
 
-use orchestrator::engine::replaced_data::RECORDED_COPIES_MAX;
+use orchestrator::engine::copies::replaced_data::RECORDED_COPIES_MAX;
 
 const HINT: &str = "run `ctl run --rm shop/migrate`";
 const NODES: &str = "node a features=fence,copies; node b features=fence,copies";

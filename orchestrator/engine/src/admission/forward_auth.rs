@@ -5,10 +5,10 @@ use proto_model::spec::ProjectSpec;
 use std::collections::BTreeSet;
 
 use super::problem;
-use crate::networks;
+use crate::networking::networks;
+use crate::networking::routes::routes;
 use crate::outcome::FieldProblem;
 use crate::projection::gateway::{auth_candidates, is_ambiguous};
-use crate::routes::routes;
 use crate::state::{ISOLATION, State};
 
 /// For a project whose services were just put. An ambiguity that was there before is left to `ctl why`.

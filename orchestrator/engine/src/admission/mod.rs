@@ -7,6 +7,7 @@ pub(crate) mod directories;
 pub(crate) mod failover;
 pub(crate) mod fixed_addresses;
 pub(crate) mod forward_auth;
+pub mod isolation;
 pub mod labels;
 pub mod pools;
 pub mod quota;

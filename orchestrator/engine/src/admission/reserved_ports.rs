@@ -5,9 +5,9 @@ use proto_model::spec::{PortMode, PortSpec, ProjectSpec, Protocol};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
+use crate::networking::zone::DNS_PORT;
 use crate::outcome::FieldProblem;
 use crate::state::{ISOLATION, State};
-use crate::zone::DNS_PORT;
 
 /// Who uses each port.
 type Users = BTreeMap<(Protocol, u16), String>;

@@ -8,8 +8,8 @@ use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
+use crate::networking::routes::{Obstacles, ROUTES_MAX_BYTES, publishes, routes, weight};
 use crate::outcome::FieldProblem;
-use crate::routes::{Obstacles, ROUTES_MAX_BYTES, publishes, routes, weight};
 use crate::state::{ISOLATION, State};
 
 fn routes_of(spec: &ProjectSpec) -> impl Iterator<Item = (&ServiceName, &Route)> {

@@ -7,10 +7,10 @@ use proto_model::spec::{PortSpec, ProjectSpec};
 use proto_model::zone::is_reserved_for_other;
 
 use super::problem;
+use crate::networking::routes::routes;
+use crate::networking::zone::DNS_PORT;
 use crate::outcome::FieldProblem;
-use crate::routes::routes;
 use crate::state::State;
-use crate::zone::DNS_PORT;
 
 /// Judges only a zone that is new.
 pub(crate) fn admit_setting(state: &State, wanted: &GatewaySettings) -> Result<(), String> {

@@ -5,9 +5,9 @@ use proto_model::id::{NodeId, ProjectName};
 use std::sync::Arc;
 
 use super::done;
-use crate::artifacts;
 use crate::model::{Artifact, ArtifactChange, ArtifactKey};
 use crate::outcome::{Outcome, Rejection};
+use crate::shipping::artifacts;
 use crate::state::State;
 
 pub(super) fn change(state: &mut State, project: &ProjectName, change: &ArtifactChange) -> Outcome {

@@ -9,9 +9,9 @@ use proto_model::task_state::Phase;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use crate::copies::replaced_data::{RECORDED_COPIES_MAX, copies_under, has_one_task, identity};
 use crate::model::task::RanOn;
 use crate::model::{Service, Task, Volume, VolumeKey};
-use crate::replaced_data::{RECORDED_COPIES_MAX, copies_under, has_one_task, identity};
 use crate::state::State;
 
 /// Follows a new status of a task, which State already has. `before` is the task with its previous status.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::done;
 use crate::model::console::{ConsoleChange, OpenIdProvider, PublishedConsole, SignInProof};
 use crate::model::{Grant, Token};
+use crate::networking::routes::{Obstacles, routes};
 use crate::outcome::{Outcome, Rejection};
-use crate::routes::{Obstacles, routes};
 use crate::state::State;
 
 /// Links and sessions together.

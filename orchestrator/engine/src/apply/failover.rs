@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use super::{Refused, done};
 use crate::admission;
-use crate::failover::lease_end;
+use crate::liveness::failover::lease_end;
 use crate::model::{Brake, ClusterSettings, EventSubject};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
@@ -26,7 +26,7 @@ pub(super) fn auto_refill(state: &State) -> Option<Time> {
 
 pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
     let refill_at = auto_refill(state).filter(|_| !draining);
-    let withdrawn_at = (draining && crate::zone::entry_address(state, id).is_some()).then_some(state.wall);
+    let withdrawn_at = (draining && crate::networking::zone::entry_address(state, id).is_some()).then_some(state.wall);
     let Some(node) = state.nodes.get_mut(&id).map(Arc::make_mut) else { return no_node(id) };
     if node.draining == draining {
         return done(state, false);

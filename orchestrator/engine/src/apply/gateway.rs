@@ -13,10 +13,10 @@ use crate::model::gateway::{
     CLOUDFLARE_RECORDS_KEPT, ChallengeRecord, DelegatedServer, GatewayChange, GatewayState, ManagedCertificate,
     NAME_SERVER_ADDRESSES_MAX, NAME_SERVERS_MAX,
 };
+use crate::networking::zone::leads_to_node;
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 use crate::words::{first_few, span};
-use crate::zone::leads_to_node;
 
 pub(super) fn change(state: &mut State, change: &GatewayChange) -> Outcome {
     let mut gateway = (*state.gateway).clone();

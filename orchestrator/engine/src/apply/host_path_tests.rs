@@ -8,7 +8,7 @@ use proto_model::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::world::World;
-use crate::host_paths::{HOST_PATHS_CHECKED_MAX, HostPathCheck};
+use crate::placement::host_paths::{HOST_PATHS_CHECKED_MAX, HostPathCheck};
 use crate::{Command, Leases, reconcile};
 
 const FAILURE: &str = "the bind mount source `/a.conf` (for /a.conf) does not exist on h1";

@@ -9,10 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::world::World;
-use crate::images::{unsettled, unused};
 use crate::model::Service;
 use crate::outcome::{Outcome, ServiceChange};
 use crate::plan::{Change, Planned};
+use crate::shipping::images::{unsettled, unused};
 use crate::state::IMAGES;
 use crate::{Command, Plan, Reason};
 

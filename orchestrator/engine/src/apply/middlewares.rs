@@ -8,9 +8,9 @@ use std::sync::Arc;
 
 use super::done;
 use crate::model::gateway::{GatewayState, NamedMiddleware};
+use crate::networking::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::projection::gateway::services_named;
-use crate::routes::{ROUTES_MAX_BYTES, routes, users_of, weight};
 use crate::state::State;
 
 pub const NAMED_MAX: usize = 1_000;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::model::Service;
-use crate::networks::{has_named_network, names};
+use crate::networking::networks::{has_named_network, names};
 use crate::state::{ISOLATION, State};
 
 /// For a project whose services were just put.

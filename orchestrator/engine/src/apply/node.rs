@@ -9,12 +9,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::done;
+use crate::admission;
 use crate::copies::{restore, standby};
+use crate::liveness::failover;
 use crate::model::{Brake, EventSubject, Node, Reachability, Service, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
+use crate::placement::moves;
 use crate::state::State;
 use crate::words::{first_few, span};
-use crate::{admission, failover, moves};
 use proto_model::compat::versions::UNIQUE_NODE_NAMES;
 
 /// Registers a new node with a free subnet, or updates a known node's details.

@@ -12,7 +12,7 @@ use crate::admission::{pools, quota};
 use crate::jobs::{ONE_OFFS_MAX, has_too_many_one_offs};
 use crate::model::service::whole_hash;
 use crate::model::{Lifecycle, RunOptions, Service, Volume};
-use crate::networks::has_named_network;
+use crate::networking::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ISOLATION, State};
 use proto_model::compat::versions::EXPORTS;

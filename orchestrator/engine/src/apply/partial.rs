@@ -5,7 +5,7 @@ use proto_model::spec::{DependencyCondition, NetworkAttachment, ProjectSpec, Ser
 use std::collections::BTreeSet;
 
 use crate::model::service::volumes_used;
-use crate::networks::attachments;
+use crate::networking::networks::attachments;
 use crate::outcome::FieldProblem;
 
 /// Fails if `part` would change one of the other services, or does not work with it as it is deployed.

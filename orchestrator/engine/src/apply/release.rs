@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::rollout_start;
+use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{Origin, Project, Release, Service, StopFirst, Task};
+use crate::networking::networks;
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
-use crate::{admission, networks};
 use proto_model::compat::versions::{CONSTRAINTS_MOVE, HOST_PATHS, PROJECT_CREATION, RESERVATIONS};
 
 /// The inputs for a new release.
@@ -32,7 +33,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
         problems.extend(admission::directories::admit(present.spec(), &spec));
     }
     if origin == Origin::Applied {
-        problems.extend(crate::artifacts::admit_release(state, &spec));
+        problems.extend(crate::shipping::artifacts::admit_release(state, &spec));
     }
     // A restart changes no mounts.
     let may_change_data = state.has_inventories() && !matches!(origin, Origin::Restarted { .. });
@@ -59,7 +60,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     notices.extend(networks::notices(&before, state, &spec.name));
     notices.extend(stopping_first(state, &spec, &services));
     notices.extend(starting_empty(state, &spec));
-    notices.extend(crate::replaced_data::in_project(state, &spec.name).map(|replaced| replaced.notice()));
+    notices.extend(crate::copies::replaced_data::in_project(state, &spec.name).map(|replaced| replaced.notice()));
     notices.extend(admission::recovered_volumes::notices(state, &spec));
     notices.extend(admission::routes::notices(&before, state, &spec));
     notices.extend(super::canary_start::begin(state, &before, &spec.name, &origin));

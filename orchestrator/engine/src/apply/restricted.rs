@@ -6,8 +6,8 @@
 use proto_model::id::ProjectName;
 use std::sync::Arc;
 
+use crate::admission::isolation;
 use crate::command::Command;
-use crate::isolation;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 

@@ -12,8 +12,8 @@ use crate::model::{
     Back, Canary, CanaryPhase, EventSubject, Origin, Project, Rollout, RolloutState, Service, SlotFailure, Task,
 };
 use crate::outcome::{Outcome, Rejection};
+use crate::placement::slot_set::SlotSet;
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// Changes a service's rollout.
@@ -195,8 +195,8 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let ambiguity = before.as_ref().and_then(|before| crate::admission::forward_auth::admit(before, state, &spec));
     release::put_release(state, Some(&project), spec, Origin::RolledBack { of: back.of, to, cause: cause.clone() });
     if let Some(before) = before
-        && let Some(intrusion) =
-            ambiguity.or_else(|| crate::isolation::intrusions(&before, state, &key.project).into_iter().next())
+        && let Some(intrusion) = ambiguity
+            .or_else(|| crate::admission::isolation::intrusions(&before, state, &key.project).into_iter().next())
     {
         *state = before;
         return pause(state, intrusion.to_string());

@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use super::world::World;
 use crate::Command;
-use crate::artifacts::{Maintenance, next_holders, pending_maintenance, second_holder, sources, used};
 use crate::model::{ArtifactChange, ArtifactKey, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
+use crate::shipping::artifacts::{Maintenance, next_holders, pending_maintenance, second_holder, sources, used};
 use crate::state::{POOLS, SHIPPING};
 
 fn digest(digit: char) -> String {

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use super::done;
 use crate::admission::data::other_data;
 use crate::command::{Command, Omitted, Stamped, Steer};
+use crate::git::sources::{INTERRUPTIONS_MAX, bounded, can_begin};
 use crate::model::source::{
     Attempt, AttemptToken, CALLER_PREFIX, Ending, Head, Intent, PollProblem, Source, SourceChange, SourceSettings,
     caller_name,
 };
 use crate::model::{Asker, LifecycleAction, Origin};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
-use crate::sources::{INTERRUPTIONS_MAX, bounded, can_begin};
 use crate::state::State;
 
 const OUTDATED: &str = "the source has changed in the meantime";

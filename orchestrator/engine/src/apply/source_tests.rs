@@ -13,10 +13,12 @@ use std::sync::Arc;
 use super::world::{World, stamped};
 use crate::explain::alerts::{Moment, conditions};
 use crate::explain::source::status;
+use crate::git::sources::{
+    BUILDING_PER_NODE_MAX, INTERRUPTIONS_MAX, PROBLEM_MAX_BYTES, build_nodes, is_news, retry_in_ms,
+};
 use crate::model::source::{AttemptToken, Ending, Source, SourceChange, SourceSettings, caller_name};
 use crate::model::{Asker, Content, RecoveryStep};
 use crate::outcome::{Outcome, Rejection};
-use crate::sources::{BUILDING_PER_NODE_MAX, INTERRUPTIONS_MAX, PROBLEM_MAX_BYTES, build_nodes, is_news, retry_in_ms};
 use crate::{Command, Stamped, apply};
 
 struct Lab {

@@ -21,7 +21,8 @@ use crate::model::gateway::{
     AcmeOrder, CLOUDFLARE_RECORDS_KEPT, ChallengeRecord, DelegatedServer, GatewayChange, KeyAndChain,
     ManagedCertificate, NAME_SERVER_ADDRESSES_MAX, NAME_SERVERS_MAX,
 };
-use crate::{Command, EndpointProjection, Outcome, Stamped, certificates, zone};
+use crate::networking::{certificates, zone};
+use crate::{Command, EndpointProjection, Outcome, Stamped};
 
 const ZONE: &str = "apps.example.com";
 const WILDCARD: &str = "*.apps.example.com";

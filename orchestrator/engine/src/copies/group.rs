@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use crate::model::copies::{CopyKind, VolumeSet};
 use crate::model::{Node, Service, Tie, Volume};
-use crate::moves;
 use crate::placement::filter::usable;
+use crate::placement::moves;
 use crate::state::State;
 
 /// One or more volumes of one project on one node, in the order of their names in Docker.

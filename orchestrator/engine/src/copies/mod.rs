@@ -12,6 +12,7 @@ pub mod host_path;
 pub mod notices;
 pub mod origin;
 pub mod promotion;
+pub mod replaced_data;
 pub mod restore;
 pub mod restore_test;
 pub mod standby;

@@ -5,7 +5,7 @@ use proto_model::revision::Time;
 use std::sync::Arc;
 
 use super::group::Group;
-use crate::failover::lease_end;
+use crate::liveness::failover::lease_end;
 use crate::model::copies::{CopyKind, Mirror};
 use crate::model::{Brake, Reachability, Service, Volume};
 use crate::state::State;

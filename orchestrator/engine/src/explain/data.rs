@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::lost_data;
 use crate::model::{Service, Task};
-use crate::slot_set::SlotSet;
+use crate::placement::slot_set::SlotSet;
 use crate::state::State;
 
 /// What to say beside a task that looks well: its data has a second writer, or is gone.

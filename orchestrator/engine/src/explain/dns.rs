@@ -6,9 +6,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::zone::{CREATE_RECORDS, SET_ADDRESS};
 use crate::model::Node;
+use crate::networking::zone::{entries, nodes_at};
 use crate::state::State;
 use crate::words::first_few;
-use crate::zone::{entries, nodes_at};
 
 const ADDRESSES_SHOWN: usize = 8;
 

@@ -3,8 +3,8 @@
 use proto_model::id::{NodeId, TaskId};
 
 use crate::model::{Service, Task};
-use crate::moves::{active_on, obstacle, stops_first};
 use crate::placement::Placer;
+use crate::placement::moves::{active_on, obstacle, stops_first};
 use crate::state::State;
 
 /// What a drain does with a task.

@@ -9,8 +9,8 @@ use proto_model::id::ServiceKey;
 use proto_model::route::{ChallengeKind, LabelRoutes, Route, is_label_proxy, wildcard_of};
 use proto_model::spec::ProjectSpec;
 
-use crate::certificates::{covers_hosts, directory};
-use crate::routes::{Obstacles, ShownService, publishes};
+use crate::networking::certificates::{covers_hosts, directory};
+use crate::networking::routes::{Obstacles, ShownService, publishes};
 use crate::state::State;
 
 /// How to free the port.

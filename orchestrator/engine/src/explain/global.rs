@@ -8,8 +8,8 @@ use proto_model::states::TaskState;
 use super::unplaced::NoNode;
 use super::{Explanation, task as summarize_task};
 use crate::model::{Node, Service};
+use crate::placement::slot_set::{SlotSet, slot_of};
 use crate::placement::{FreeCapacity, filter};
-use crate::slot_set::{SlotSet, slot_of};
 use crate::state::State;
 
 /// Maximum nodes listed individually; the rest are only counted.

@@ -3,7 +3,7 @@
 use proto_model::id::NodeId;
 
 use super::removal_hint;
-use crate::failover::{self, BRAKE_MS, Hold};
+use crate::liveness::failover::{self, BRAKE_MS, Hold};
 use crate::model::{Node, Service, Task};
 use crate::state::State;
 use crate::words::span;

@@ -3,8 +3,8 @@
 use proto_model::id::ProjectName;
 
 use super::{Explanation, NOTHING_TO_DO};
+use crate::copies::replaced_data::{self, Replaced, with_dependencies};
 use crate::model::Service;
-use crate::replaced_data::{self, Replaced, with_dependencies};
 use crate::state::State;
 
 /// Concerns each service that shares a dependency with the completed one, where a service counts as its own dependency.

@@ -13,12 +13,12 @@ use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeSet;
 
-use super::model::{Node, Service, Task};
-use super::placement::affinity::{self, AffinityRules};
-use super::placement::{self, FreeCapacity, preemption};
-use super::slot_set::SlotSet;
-use super::state::State;
-use super::words::{describe_exit, span};
+use crate::model::{Node, Service, Task};
+use crate::placement::affinity::{self, AffinityRules};
+use crate::placement::slot_set::SlotSet;
+use crate::placement::{self, FreeCapacity, preemption};
+use crate::state::State;
+use crate::words::{describe_exit, span};
 
 pub mod alerts;
 pub mod canary;
@@ -258,7 +258,7 @@ fn by_tasks(state: &State, service: &Service) -> Summary<ServiceState> {
         let all_complete = wanted > 0 && counts.complete >= wanted;
         let mut tasks = state.tasks_of(&service.key).filter(|task| !lost::is_lost(state, task));
         let warning = match all_complete {
-            true => crate::replaced_data::of(state, service).map(|replaced| replaced.notice()),
+            true => crate::copies::replaced_data::of(state, service).map(|replaced| replaced.notice()),
             false => tasks.find_map(|task| warning(state, task)).or_else(|| scaling::limit(service)),
         };
         let warning = warning.unwrap_or_default();

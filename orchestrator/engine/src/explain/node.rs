@@ -11,9 +11,9 @@ use std::collections::BTreeMap;
 
 use super::{Explanation, NOTHING_TO_DO, Summary, global, port_problem_of};
 use crate::model::{Brake, Node, Reachability, Service, Task};
-use crate::moves;
 use crate::placement::FreeCapacity;
 use crate::placement::filter::{self, Bytes, Cpus};
+use crate::placement::moves;
 use crate::state::State;
 use crate::words::{ago, first_few, span};
 
@@ -52,7 +52,7 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
         return Summary::new(NodeState::Degraded, problem);
     }
     match node.draining.then(|| moves::active_on(state, id).count()) {
-        Some(0) if crate::zone::cached_for_ms(state, node, wall) > 0 => {
+        Some(0) if crate::networking::zone::cached_for_ms(state, node, wall) > 0 => {
             Summary::new(NodeState::Draining, "resolvers may still have its address from the cluster's DNS zone")
         }
         Some(0) => Summary::new(NodeState::Drained, ""),

@@ -9,8 +9,8 @@ use proto_model::states::{ServiceState, SourceState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, NOTHING_TO_DO, source};
+use crate::git::previews::{is_held, listed_source, obstacle};
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
-use crate::previews::{is_held, listed_source, obstacle};
 use crate::state::State;
 use crate::words::{first_few, span};
 

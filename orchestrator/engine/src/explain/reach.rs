@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::Explanation;
 use crate::model::Service;
-use crate::networks;
+use crate::networking::networks;
 use crate::projection::overlay::overlay_nodes;
 use crate::state::State;
 

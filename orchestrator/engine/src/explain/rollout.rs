@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
 use crate::model::{Back, CanaryPhase, Rollout, RolloutState, Service, Task};
+use crate::placement::slot_set::SlotSet;
 use crate::reconcile::{SlotProgress, progress};
-use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::ago;
 

@@ -9,12 +9,12 @@ use proto_model::zone::is_in_zone;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::gateway_ports::{blocked_challenge, needs_http, remedy};
-use crate::certificates::{directory, hosts_with_secret, is_kept_from_staging};
 use crate::model::gateway::ManagedCertificate;
-use crate::routes::{Obstacle, Obstacles, ShownService, routes};
+use crate::networking::certificates::{directory, hosts_with_secret, is_kept_from_staging};
+use crate::networking::routes::{Obstacle, Obstacles, ShownService, routes};
+use crate::networking::zone::is_undelegated;
 use crate::state::State;
 use crate::words::span;
-use crate::zone::is_undelegated;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteVerdict {

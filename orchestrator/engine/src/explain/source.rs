@@ -6,9 +6,9 @@ use proto_model::revision::Wall;
 use proto_model::states::{AttemptState, ServiceState, SourceState};
 
 use super::{Explanation, NOTHING_TO_DO};
+use crate::git::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room_for, stopped_service};
 use crate::model::Origin;
 use crate::model::source::{Attempt, Head, Intent, Source};
-use crate::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room_for, stopped_service};
 use crate::state::State;
 use crate::words::{ago, span};
 

@@ -18,8 +18,8 @@ use super::{
     service as summarize_service, span,
 };
 use crate::model::{Event, Rollout, Service, Task};
+use crate::placement::slot_set::SlotSet;
 use crate::placement::{self, FreeCapacity};
-use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::ago;
 
@@ -34,7 +34,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
     };
     super::incidents::add_to(&mut explained, state, service, wall);
-    explained.detail.extend(crate::artifacts::at_risk(state, service));
+    explained.detail.extend(crate::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(crate::admission::registrations::unlisted(state, service));
     super::copies::add_to(&mut explained, state, service, wall);
     super::scaling::add_to(&mut explained, service, wall);

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use crate::model::gateway::DelegatedServer;
+use crate::networking::zone::{entries, entry_address, has_other_entry, is_public, name_servers, nodes_at};
 use crate::state::State;
-use crate::zone::{entries, entry_address, has_other_entry, is_public, name_servers, nodes_at};
 
 pub(super) const SET_ADDRESS: &str = "`ctl node label NODE wherry.public-ip=ADDRESS`";
 pub(super) const CREATE_RECORDS: &str = "create the DNS records that `ctl gateway settings` lists";

@@ -10,13 +10,18 @@ pub mod data;
 pub mod filter;
 pub mod free_capacity;
 mod group;
+pub mod host_paths;
 pub(crate) mod layout;
 pub mod location;
+pub mod moves;
 mod placer;
 pub mod preemption;
 #[cfg(test)]
 mod properties;
+pub mod rebalance;
 pub mod score;
+pub mod shutdown;
+pub mod slot_set;
 
 use proto_model::id::NodeId;
 use std::collections::BTreeMap;

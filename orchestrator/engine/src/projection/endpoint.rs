@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::overlay::overlay_nodes;
 use super::{discovery, exports, gateway};
 use crate::model::{Service, Task};
-use crate::networks;
+use crate::networking::networks;
 use crate::state::State;
 
 /// Failures in a row after which clients of a service address are refused, instead of waiting for the next start.

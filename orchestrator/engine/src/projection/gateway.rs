@@ -12,8 +12,8 @@ use std::sync::Arc;
 use super::local_hosts::local_hosts;
 use super::{console, zone};
 use crate::model::{Service, Task};
-use crate::networks::{self, aliases};
-use crate::routes::{Obstacles, publishes, routes};
+use crate::networking::networks::{self, aliases};
+use crate::networking::routes::{Obstacles, publishes, routes};
 use crate::state::State;
 
 pub fn table(state: &State) -> GatewayTable {
@@ -35,7 +35,7 @@ pub fn table(state: &State) -> GatewayTable {
             route.certificate.iter().map(|s| s.digest.clone()).collect(),
         ))
     });
-    let wanted = crate::certificates::wanted(state);
+    let wanted = crate::networking::certificates::wanted(state);
     let certificates = BTreeMap::from_iter(managed.filter(|(name, _)| wanted.contains(name)).chain(own));
     let served = Vec::from_iter(ours.into_iter().map(|(key, route)| service_route(state, key, route)));
     let console_servers = gateway.console.as_ref().and_then(|_| console::servers(state)).unwrap_or_default().1;

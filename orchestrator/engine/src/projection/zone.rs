@@ -4,8 +4,8 @@ use proto_model::zone::{EntryNode, PublicZone, is_in_zone};
 use std::collections::BTreeSet;
 
 use crate::model::gateway::ChallengeRecord;
+use crate::networking::zone::{entries, name_servers};
 use crate::state::State;
-use crate::zone::{entries, name_servers};
 
 pub(super) fn public_zone(state: &State) -> Option<PublicZone> {
     let gateway = state.gateway();

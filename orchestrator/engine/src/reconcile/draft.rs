@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::worklist::Worklist;
 use crate::model::Service;
 use crate::placement::layout::{Chosen, Effort, Layout};
+use crate::placement::slot_set::SlotSet;
 use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// Changes in one plan at most: keeps its log entry well below the limit. The rest follows in the next.

@@ -6,9 +6,9 @@
 
 use super::draft::Draft;
 use super::slots::{SlotTasks, done_at};
-use crate::failover::PROBATION_MS;
+use crate::liveness::failover::PROBATION_MS;
 use crate::model::{Service, Task};
-use crate::moves;
+use crate::placement::moves;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 

@@ -36,7 +36,7 @@ use proto_model::revision::Time;
 
 use super::draft::Draft;
 use super::worklist::Worklist;
-use crate::failover::lease_end;
+use crate::liveness::failover::lease_end;
 use crate::model::Brake;
 use crate::plan::Change;
 use crate::reason::Reason;

@@ -4,8 +4,8 @@ use proto_model::limits::HEARTBEAT_MS;
 use proto_model::revision::Time;
 
 use super::draft::Draft;
-use crate::failover::{self, BRAKE_MS, Hold, PROBATION_MS};
-use crate::lease::Leases;
+use crate::liveness::failover::{self, BRAKE_MS, Hold, PROBATION_MS};
+use crate::liveness::lease::Leases;
 use crate::model::{Brake, Node};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;

@@ -10,9 +10,9 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, serves};
 use crate::model::{Service, Task};
 use crate::placement::filter::check_eligible;
+use crate::placement::slot_set::SlotSet;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 
 pub(super) fn stop(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slots<'_>) {
     let takes_over = slots.values().flat_map(SlotTasks::current_and_outdated).any(|t| serves(draft.state, t));

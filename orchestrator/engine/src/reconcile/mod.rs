@@ -48,10 +48,10 @@ mod worklist;
 
 use proto_model::revision::Time;
 
-use super::lease::Leases;
 use super::plan::Plan;
 use super::state::State;
 use super::state::addresses::address_free_at;
+use crate::liveness::lease::Leases;
 use draft::Draft;
 
 pub use crate::dependency::is_condition_met;

@@ -9,11 +9,11 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at};
 use super::worklist::Worklist;
 use crate::model::{Service, Task};
-use crate::moves::{active_on, cause, retry_at, stops_first};
+use crate::placement::moves::{active_on, cause, retry_at, stops_first};
+use crate::placement::{self, rebalance};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
 use crate::state::State;
-use crate::{placement, rebalance};
 
 /// Called by `replicas` for each replicated service. Slots with an outdated task are left to `rollout`.
 pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>) {

@@ -11,11 +11,11 @@ use proto_model::spec::Reservations;
 
 use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node};
-use crate::failover;
+use crate::liveness::failover;
 use crate::model::Service;
+use crate::placement::slot_set::SlotSet;
 use crate::plan::{Change, Unplaced};
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 use crate::state::State;
 
 /// The slots of a service that run two containers at once, also while the old one stops. They may reserve nothing.

@@ -10,12 +10,12 @@ use super::dependencies::may_start;
 use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, serves, slots};
 use super::{duplicates, misplaced, moves};
-use crate::failover;
+use crate::liveness::failover;
 use crate::model::{Service, Task};
 use crate::placement::Refusal;
+use crate::placement::slot_set::SlotSet;
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 use crate::state::State;
 
 pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
@@ -126,7 +126,7 @@ fn escalate(
     }
     let alone = tasks.current.len() == 1 && tasks.stopping.is_empty();
     if alone
-        && crate::moves::cause(draft.state, service, current).is_none()
+        && crate::placement::moves::cause(draft.state, service, current).is_none()
         && draft.placer.choose(service, Some(current.node)).is_ok()
     {
         create(draft, service, set, slot, Some(current.node), Reason::KeptFailing { failures });

@@ -25,13 +25,13 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node, overdue_at, serves, slots};
 use super::worklist::Worklist;
 use super::{moves, overlap};
-use crate::failover;
+use crate::liveness::failover;
 use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
+use crate::placement::slot_set::SlotSet;
 use crate::plan::{Change, Requires, Unplaceable};
 use crate::reason::Reason;
-use crate::slot_set::SlotSet;
 use crate::state::State;
 use crate::words::describe_exit;
 

@@ -7,7 +7,7 @@ use proto_model::task_state::Phase;
 use std::collections::BTreeMap;
 
 use crate::model::{Service, StopFirst, Task};
-use crate::slot_set::SlotSet;
+use crate::placement::slot_set::SlotSet;
 use crate::state::State;
 
 /// The tasks of one slot.

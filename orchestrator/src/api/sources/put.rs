@@ -17,8 +17,8 @@ use crate::access::CallContext;
 use crate::api::Api;
 use crate::api::changes::invalid;
 use crate::api::refusal::{missing, wrong_field};
+use crate::engine::git::sources::{bounded, build_nodes};
 use crate::engine::model::source::{ForgeSettings, SourceChange, SourceSettings};
-use crate::engine::sources::{bounded, build_nodes};
 use crate::enrolment::draw;
 use crate::pki::salt::salted;
 

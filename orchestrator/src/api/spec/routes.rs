@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
 
 use crate::engine::model::gateway::GatewayChange;
-use crate::engine::routes::users_of;
+use crate::engine::networking::routes::users_of;
 use crate::engine::{Command, Stamped, State, apply};
 use crate::errors;
 

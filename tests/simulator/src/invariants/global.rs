@@ -2,7 +2,7 @@
 //! goes. Restates from the manifest's side which nodes those are; that each of them has one in the end is `end`'s.
 
 use orchestrator::engine::model::{Node, Service};
-use orchestrator::engine::moves::is_vacated;
+use orchestrator::engine::placement::moves::is_vacated;
 use orchestrator::engine::plan::Change;
 use orchestrator::engine::{Command, State};
 use proto::id::{NodeId, Slot, TaskId};

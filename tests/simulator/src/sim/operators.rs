@@ -46,7 +46,9 @@ impl World {
         if self.rng.chance(if draining { 600 } else { 150 }) {
             self.ask_for(Command::DrainNode { node, draining: !draining });
         } else if self.rng.chance(200) {
-            self.ask_for(Command::Rebalance { moves: orchestrator::engine::rebalance::plan(&self.state, None) });
+            self.ask_for(Command::Rebalance {
+                moves: orchestrator::engine::placement::rebalance::plan(&self.state, None),
+            });
         }
     }
 

@@ -3,10 +3,10 @@
 use orchestrator::engine::command::Omitted;
 use orchestrator::engine::explain::alerts::{self, Moment};
 use orchestrator::engine::explain::preview::notices;
+use orchestrator::engine::git::sources::stopped_service;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
 use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{LifecycleAction, RecoveryStep};
-use orchestrator::engine::sources::stopped_service;
 use orchestrator::engine::{Command, Outcome, Rejection, assignments, explain};
 use proto::assignment::Desired;
 use proto::id::{NodeId, ServerId, SessionId};

@@ -10,7 +10,7 @@ use orchestrator::engine::explain::{self, NODES_LISTED_MAX};
 use orchestrator::engine::load::comparison::{SLOW_MAX_MS, Verdict, by_latency};
 use orchestrator::engine::load::{Observer, PROLONGED_MAX, VALUE_MAX};
 use orchestrator::engine::model::{CanaryStep, LoadStep, RecoveryStep};
-use orchestrator::engine::networks::LISTED_MAX;
+use orchestrator::engine::networking::networks::LISTED_MAX;
 use orchestrator::engine::placement::filter::Cpus;
 use orchestrator::engine::words::span;
 use orchestrator::engine::{Command, Outcome, adoption, assignments, endpoints};

@@ -2,7 +2,6 @@
 
 use orchestrator::engine::Command;
 use orchestrator::engine::apply::{self, NAMED_MAX, TOKENS_MAX};
-use orchestrator::engine::artifacts::LISTED_LAYERS_MAX;
 use orchestrator::engine::jobs::ONE_OFFS_MAX;
 use orchestrator::engine::model::console::ConsoleChange;
 use orchestrator::engine::model::copies::{BackupTarget, CopyChange};
@@ -12,9 +11,10 @@ use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{
     AlertChange, ArtifactChange, ConsoleUser, Grant, Grantee, ServerInfo, SettingsChange, StoredLogin,
 };
+use orchestrator::engine::networking::routes::ROUTES_MAX_BYTES;
 use orchestrator::engine::projection::console::BODY_MAX_BYTES;
 use orchestrator::engine::projection::gateway;
-use orchestrator::engine::routes::ROUTES_MAX_BYTES;
+use orchestrator::engine::shipping::artifacts::LISTED_LAYERS_MAX;
 use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest};
 use proto::export::{EXPORTS_MAX, Export, Signal};
 use proto::id::{BlobDigest, NodeId, ServerId};

@@ -6,11 +6,11 @@ use proto_model::preview::{name_of, parent_of_group};
 use proto_model::revision::Revision;
 
 use crate::command::Command;
+use crate::git::previews::reserved_for;
 use crate::model::SettingsChange;
 use crate::model::preview::PreviewPhase;
 use crate::model::source::SourceChange;
 use crate::outcome::{Outcome, Rejection};
-use crate::previews::reserved_for;
 use crate::state::State;
 
 pub(in crate::apply) fn refuse(state: &State, command: &Command) -> Option<Outcome> {

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use crate::apply::release::mark_removing;
 use crate::apply::{lifecycle, project, source, volume};
+use crate::git::previews::{PreviewStep, next_step, obstacle};
+use crate::git::sources::bounded;
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use crate::model::{LifecycleAction, Volume, VolumeKey};
-use crate::previews::{PreviewStep, next_step, obstacle};
-use crate::sources::bounded;
 use crate::state::State;
 
 /// How long a preview waits for a release after ctl has opened it. That outlasts a build.

@@ -16,9 +16,9 @@ use proto_model::preview::{POLICIES_MAX, group_of, name_of};
 use std::sync::Arc;
 
 use super::{done, project};
+use crate::git::previews::{holder_of, is_other_project, reserved_for};
 use crate::model::preview::{PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::outcome::{Outcome, Rejection};
-use crate::previews::{holder_of, is_other_project, reserved_for};
 use crate::state::State;
 pub(super) use guard::refuse;
 pub(super) use life::{after_release, stop_on};

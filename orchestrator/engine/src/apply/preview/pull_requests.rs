@@ -8,10 +8,10 @@ use std::sync::Arc;
 
 use super::life;
 use crate::apply::source;
+use crate::git::previews::listed_source;
+use crate::git::sources::bounded;
 use crate::model::preview::{PreviewPolicy, PullRequest};
 use crate::model::source::{Source, SourceChange, SourceSettings};
-use crate::previews::listed_source;
-use crate::sources::bounded;
 use crate::state::State;
 
 fn policy<'a>(state: &'a mut State, parent: &ProjectName) -> Option<&'a mut PreviewPolicy> {

@@ -8,7 +8,7 @@ use proto_model::id::ServiceKey;
 use proto_model::route::Route;
 use proto_model::route::rule::Rule;
 
-use crate::routes::{Obstacles, routes};
+use crate::networking::routes::{Obstacles, routes};
 use crate::state::State;
 
 /// Drops each route that clashes with a route of a service that has the better claim. `adopted` are the services that

@@ -15,9 +15,9 @@ use proto_model::spec::{
 };
 
 use crate::model::{FoundTask, Lifecycle, Rollout, RolloutState, Scaling, Service, Task};
-use crate::networks;
-use crate::routes::Obstacles;
-use crate::slot_set::slot_of;
+use crate::networking::networks;
+use crate::networking::routes::Obstacles;
+use crate::placement::slot_set::slot_of;
 use crate::state::State;
 use proto_model::compat::versions::ROUTE_CLASHES;
 

@@ -9,8 +9,8 @@ use proto_model::states::Severity::{Critical, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Condition, Conditions, Words};
-use crate::certificates::wanted;
-use crate::routes::routes;
+use crate::networking::certificates::wanted;
+use crate::networking::routes::routes;
 use crate::state::State;
 
 const DAY_MS: u64 = 86_400_000;

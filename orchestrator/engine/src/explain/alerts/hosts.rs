@@ -7,7 +7,7 @@ use proto_model::states::Severity::{Critical, Warning};
 use super::{Condition, Conditions, Moment, PATIENT_MS, SHORT_MS, Words};
 use crate::explain::node::why;
 use crate::model::{Node, Server};
-use crate::moves::active_on;
+use crate::placement::moves::active_on;
 use crate::state::State;
 
 pub(super) fn key(host: &str) -> String {

@@ -14,7 +14,7 @@ use crate::explain::{self, crashes, incidents, lost, ports};
 use crate::model::alert::service_alert_key as key;
 use crate::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
 use crate::placement::filter::check_eligible;
-use crate::slot_set::SlotSet;
+use crate::placement::slot_set::SlotSet;
 use crate::state::State;
 
 /// Longer than the minute for which one burst of load keeps a service at its limit.

@@ -3,7 +3,8 @@
 use orchestrator::engine::command::Enrolling;
 use orchestrator::engine::model::console::{ConsoleChange, GroupRole, OpenIdProvider, SignInProof};
 use orchestrator::engine::model::{AuditNote, Authority, ConsoleUser, Grant, RotationPhase, ServerInfo, Token};
-use orchestrator::engine::{Command, STATE_VERSION, rebalance};
+use orchestrator::engine::placement::rebalance;
+use orchestrator::engine::{Command, STATE_VERSION};
 use proto::id::{NodeId, ServerId};
 use proto::identity::{OperatorRole, Subject};
 use proto::needs::{Ability, Permission};

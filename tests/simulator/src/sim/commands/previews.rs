@@ -1,8 +1,9 @@
 //! Makes up the commands of previews: those of people, the leader's listings and seeds, and releases that may be late.
 
 use orchestrator::engine::command::Omitted;
+use orchestrator::engine::git::previews;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
-use orchestrator::engine::{Command, State, previews};
+use orchestrator::engine::{Command, State};
 use proto::id::ProjectName;
 use proto::preview::adapt;
 use proto::revision::Wall;

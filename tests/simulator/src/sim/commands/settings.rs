@@ -1,5 +1,6 @@
 //! Makes up commands about what is configured beside the projects: their settings, the gateway, alerts and exports.
 
+use orchestrator::engine::Command;
 use orchestrator::engine::model::export::{EventProgress, ExportChange};
 use orchestrator::engine::model::gateway::{
     AcmeOrder, ChallengeRecord, DelegatedServer, GatewayChange, ImagePort, KeyAndChain, ManagedCertificate,
@@ -7,7 +8,7 @@ use orchestrator::engine::model::gateway::{
 use orchestrator::engine::model::{
     Alert, AlertChange, AlertChannel, AlertStep, Quota, SettingsChange, StoredLogin, VariablesChange,
 };
-use orchestrator::engine::{Command, certificates};
+use orchestrator::engine::networking::certificates;
 use proto::export::{Export, ExportStatus, Signal};
 use proto::id::{BlobDigest, ProjectName};
 use proto::needs::Permission;

@@ -1,10 +1,11 @@
 //! Makes up the commands of Git sources: those of people, of the leader, and of attempts that may be outdated.
 
+use orchestrator::engine::Command;
+use orchestrator::engine::git::sources;
 use orchestrator::engine::model::Asker;
 use orchestrator::engine::model::source::{
     AttemptToken, Ending, ForgeSettings, SourceChange, SourceSettings, caller_name,
 };
-use orchestrator::engine::{Command, sources};
 use proto::id::{BlobDigest, ProjectName};
 use proto::states::ForgeKind;
 use std::sync::Arc;

@@ -2,13 +2,16 @@
 
 use orchestrator::engine::explain::alerts::{self, Moment};
 use orchestrator::engine::explain::route::{AllRoutes, route_verdict};
+use orchestrator::engine::git::{previews, sources};
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::copies::CopyKind;
+use orchestrator::engine::networking::{certificates, routes};
+use orchestrator::engine::placement::{rebalance, shutdown};
 use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
+use orchestrator::engine::shipping::{artifacts, images};
 use orchestrator::engine::{
-    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, artifacts, certificates, copies, dry_run,
-    explain, images, jobs, pools, previews, rebalance, routes, shutdown, sources,
+    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, copies, dry_run, explain, jobs, pools,
 };
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;

@@ -2,9 +2,10 @@
 
 use agent::engine::{Action, Step};
 use orchestrator::engine::copies::{self, Work};
+use orchestrator::engine::liveness::failover;
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::copies::{CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause};
-use orchestrator::engine::{Command, Outcome, Stamped, State, apply, assignments, failover, jobs};
+use orchestrator::engine::{Command, Outcome, Stamped, State, apply, assignments, jobs};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::LeaderTerm;
 use proto::id::{NodeId, SessionId, TaskId};

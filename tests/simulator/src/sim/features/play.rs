@@ -1,7 +1,8 @@
 //! Plays one case as its operator, and checks the promises.
 
 use orchestrator::engine::model::{CanaryPhase, LifecycleAction, Quota, RolloutState, Service, SettingsChange, Task};
-use orchestrator::engine::{Command, Outcome, Steer, admission, moves, rebalance};
+use orchestrator::engine::placement::{moves, rebalance};
+use orchestrator::engine::{Command, Outcome, Steer, admission};
 use proto::id::ServiceName;
 use proto::revision::Time;
 use proto::spec::ProjectSpec;

@@ -9,11 +9,12 @@ use proto_model::spec::ProjectSpec;
 use proto_model::zone::is_reserved_for;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::admission;
+use crate::networking::networks;
+use crate::networking::routes::{Obstacles, publishes, routes};
 use crate::outcome::FieldProblem;
 use crate::projection::gateway;
-use crate::routes::{Obstacles, publishes, routes};
 use crate::state::State;
-use crate::{admission, networks};
 
 /// A pattern that matches this is meant for any host.
 const UNLIKELY_HOST: &str = "zq7.xj3.invalid";

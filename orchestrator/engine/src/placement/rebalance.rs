@@ -9,8 +9,8 @@ use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
-use crate::moves;
 use crate::placement::filter::{TaskRequirements, check_eligible, check_node, usable};
+use crate::placement::moves;
 use crate::placement::{FreeCapacity, score};
 use crate::state::State;
 

@@ -8,11 +8,11 @@ use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::copies::{backup, takes_copies};
+use crate::git::sources::{NO_BUILD_NODE, build_nodes, says_more, unreported};
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use crate::model::source::Source;
 use crate::model::{Node, Volume, VolumeKey};
 use crate::placement::filter::check_eligible;
-use crate::sources::{NO_BUILD_NODE, build_nodes, says_more, unreported};
 use crate::state::State;
 
 /// What is due for a preview without anybody asking.

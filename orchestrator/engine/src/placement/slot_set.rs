@@ -6,8 +6,8 @@ use proto_model::id::{NodeId, Slot};
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::{Node, Service, Task};
-use crate::moves::is_vacated;
 use crate::placement::filter::check_eligible;
+use crate::placement::moves::is_vacated;
 use crate::state::State;
 
 /// The slots that a service should have.

@@ -7,8 +7,8 @@ use proto_model::limits::{HEARTBEAT_MS, LEASE_MS};
 use proto_model::revision::Time;
 use std::collections::BTreeMap;
 
-use super::model::node::CLOSED_GRACE_MS;
-use super::state::State;
+use crate::model::node::CLOSED_GRACE_MS;
+use crate::state::State;
 
 /// Extra lease time that a new leader gives every node to reconnect.
 pub const RECONNECT_ALLOWANCE_MS: u64 = 10_000;

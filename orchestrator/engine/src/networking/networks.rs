@@ -7,8 +7,8 @@ use proto_model::spec::{ContainerSpec, EndpointMode, NetworkAttachment, ServiceS
 use proto_model::template::has_placeholder;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::model::Service;
-use super::state::State;
+use crate::model::Service;
+use crate::state::State;
 
 /// Most names listed in one notice.
 pub const LISTED_MAX: usize = 8;

@@ -19,10 +19,10 @@ use proto_model::spec::{ContainerSpec, ProjectSpec, Upload};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::admission::pools;
-use super::model::{Artifact, ArtifactKey, Node, Service};
-use super::outcome::FieldProblem;
-use super::state::{POOLS, SHIPPING, State};
+use crate::admission::pools;
+use crate::model::{Artifact, ArtifactKey, Node, Service};
+use crate::outcome::FieldProblem;
+use crate::state::{POOLS, SHIPPING, State};
 
 /// How long an artifact outlasts the last release that used it. A new one is not part of a release yet, either.
 pub const UNUSED_KEPT_MS: u64 = 3_600_000;

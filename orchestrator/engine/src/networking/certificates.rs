@@ -5,7 +5,7 @@ use proto_model::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_l
 use std::collections::BTreeSet;
 
 use crate::model::gateway::{GatewayState, ManagedCertificate, OrderFailure};
-use crate::routes::{Obstacles, routes};
+use crate::networking::routes::{Obstacles, routes};
 use crate::state::State;
 
 /// After the first, second, ... failure in a row. Let's Encrypt allows five failed checks of a name in an hour.

@@ -7,8 +7,8 @@ use proto_model::id::NodeId;
 use proto_model::node::FEATURE_SERVER_HOST;
 
 use crate::model::{Service, Task};
-use crate::moves::{active_on, cause};
 use crate::placement::Placer;
+use crate::placement::moves::{active_on, cause};
 use crate::state::State;
 
 /// A task that is older than this was not created by the shutdown.

@@ -7,8 +7,8 @@ use proto_model::id::{NodeId, ServiceKey, TaskId};
 use proto_model::image_name::is_same_repository;
 use proto_model::spec::{ContainerSpec, MountSource, PullPolicy};
 
-use super::model::{Service, Task};
-use super::state::{IMAGES, State};
+use crate::model::{Service, Task};
+use crate::state::{IMAGES, State};
 
 /// Identifies an image by content. Exactly one field is set.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
