@@ -1,4 +1,4 @@
-//! Keeps State's copy of the zone's delegation up to date while this server leads. `engine::explain::zone` judges it.
+//! Keeps State's copy of the zone's delegation up to date while this server leads. `crate::explain::zone` judges it.
 //!
 //! Without a zone nothing is asked, and an unchanged delegation writes nothing. A lookup that fails changes nothing.
 
@@ -9,9 +9,9 @@ use proto::route::is_local_name;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::explain::zone::of_delegation;
 use crate::engine::model::gateway::{GatewayChange, NAME_SERVER_ADDRESSES_MAX};
 use crate::engine::{Command, State};
+use crate::explain::zone::of_delegation;
 use crate::http_client::Failure;
 use crate::raft::RaftHandle;
 use crate::{dns_lookup, leading};

@@ -40,4 +40,5 @@ pub mod switchboard;
 mod test_slack;
 
 pub use orchestrator_engine as engine;
+pub use orchestrator_explain as explain;
 pub use orchestrator_raft as raft;

@@ -99,7 +99,7 @@ pub fn waiting(state: &State) -> impl Iterator<Item = NodeId> {
     held.filter(|node| state.node(*node).is_some())
 }
 
-pub(crate) fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
+pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
     let adopted = |service: &Arc<Service>| {
         let of_service = match before.service(&service.key) {
             Some(known) => difference(known, service),

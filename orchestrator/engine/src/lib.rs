@@ -22,8 +22,6 @@ pub mod apply;
 pub mod command;
 pub mod copies;
 mod dependency;
-pub mod dry_run;
-pub mod explain;
 pub mod git;
 pub mod jobs;
 pub mod liveness;

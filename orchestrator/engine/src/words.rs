@@ -5,7 +5,7 @@ pub use proto_model::duration::span;
 use proto_model::revision::Wall;
 use proto_model::task_state::TaskStatus;
 
-pub(crate) fn ago(at: Wall, now: Wall) -> String {
+pub fn ago(at: Wall, now: Wall) -> String {
     match now.0.saturating_sub(at.0) {
         0..1000 => "just now".to_owned(),
         ms => format!("{} ago", span(ms)),
@@ -13,7 +13,7 @@ pub(crate) fn ago(at: Wall, now: Wall) -> String {
 }
 
 /// `a, b, c and 2 more`
-pub(crate) fn first_few(names: impl IntoIterator<Item = impl ToString>, shown: usize) -> String {
+pub fn first_few(names: impl IntoIterator<Item = impl ToString>, shown: usize) -> String {
     let mut names = names.into_iter();
     let named = Vec::from_iter(names.by_ref().take(shown).map(|name| name.to_string())).join(", ");
     match names.count() {
@@ -23,7 +23,7 @@ pub(crate) fn first_few(names: impl IntoIterator<Item = impl ToString>, shown: u
 }
 
 /// `exit code 137 (SIGKILL), killed for memory: ...`
-pub(crate) fn describe_exit(status: &TaskStatus) -> String {
+pub fn describe_exit(status: &TaskStatus) -> String {
     let mut words = match status.exit_code {
         Some(code) => format!("exit code {code}{}", signal_suffix(code)),
         None => "exit code unknown".to_owned(),

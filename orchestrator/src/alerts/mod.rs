@@ -29,9 +29,9 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::engine::explain::alerts::{Moment, conditions, steps};
 use crate::engine::model::AlertChange;
 use crate::engine::{Command, State};
+use crate::explain::alerts::{Moment, conditions, steps};
 use crate::leading;
 use crate::membership::{self, ANSWERED_WITHIN};
 use crate::pki::sealer::Sealer;

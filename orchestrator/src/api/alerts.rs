@@ -16,9 +16,9 @@ use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api, incidents};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
-use crate::engine::explain::alerts::{conditions, is_ending, is_listed, state_of};
 use crate::engine::model::{Alert, AlertChange, AlertChannel};
 use crate::engine::{Command, State};
+use crate::explain::alerts::{conditions, is_ending, is_listed, state_of};
 use crate::pki::salt::salted;
 
 const NAME_MAX_BYTES: usize = 63;

@@ -7,8 +7,9 @@ use tonic::Status;
 
 use super::{Api, spec};
 use crate::access::{CallContext, Caller};
-use crate::engine::{Command, Outcome, State, explain};
+use crate::engine::{Command, Outcome, State};
 use crate::errors;
+use crate::explain;
 
 pub(super) fn invalid(error: ConvertError) -> Status {
     errors::invalid(spec::unreadable(error).collect())

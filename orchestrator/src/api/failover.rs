@@ -7,11 +7,11 @@ use tonic::Status;
 use super::nodes::named;
 use super::{Api, changes};
 use crate::access::CallContext;
-use crate::engine::explain::drain::{Forecast, forecast};
-use crate::engine::explain::zone::drain_warning;
 use crate::engine::networking::zone;
 use crate::engine::placement::rebalance;
 use crate::engine::{Command, State};
+use crate::explain::drain::{Forecast, forecast};
+use crate::explain::zone::drain_warning;
 
 impl Api {
     pub(super) async fn node_called(&self, name: &str) -> Result<NodeId, Status> {

@@ -13,9 +13,9 @@ use super::{Api, zone};
 use crate::access::{CallContext, ProjectSet};
 use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
-use crate::engine::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
 use crate::engine::networking::routes::{routes, users_of};
 use crate::engine::projection::gateway::port;
+use crate::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
 use crate::pki::salt::salted;
 
 impl Api {

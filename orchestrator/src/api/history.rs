@@ -15,8 +15,8 @@ use super::timeline::{ChartSum, PathSum, marks};
 use super::{Answer, Api};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::engine::State;
-use crate::engine::explain::host_loss;
 use crate::engine::model::Node;
+use crate::explain::host_loss;
 use crate::switchboard::streams::StreamError;
 
 const NODES_AT_ONCE: usize = 64;

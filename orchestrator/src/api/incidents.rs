@@ -4,8 +4,8 @@ use proto::{command, v1};
 
 use crate::access::ProjectSet;
 use crate::engine::State;
-use crate::engine::explain::incidents;
 use crate::engine::load::UpdateErrors;
+use crate::explain::incidents;
 
 /// The incidents that had not ended by that time, oldest first.
 pub(super) fn since(state: &State, projects: &ProjectSet, since_unix_ms: u64) -> v1::IncidentList {

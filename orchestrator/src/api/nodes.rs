@@ -8,9 +8,10 @@ use tonic::Status;
 
 use super::{Api, changes, field_paths};
 use crate::access::CallContext;
-use crate::engine::explain::lost_data;
 use crate::engine::outcome::FieldProblem;
-use crate::engine::{Command, Outcome, State, dry_run};
+use crate::engine::{Command, Outcome, State};
+use crate::explain::dry_run;
+use crate::explain::lost_data;
 
 // === impl Api ===
 

@@ -13,7 +13,8 @@ use tonic::Status;
 use super::{Api, refusal};
 use crate::engine::command::VolumeAction;
 use crate::engine::model::VolumeKey;
-use crate::engine::{Command, State, dry_run};
+use crate::engine::{Command, State};
+use crate::explain::dry_run;
 
 /// Until the new inventory is in State. An agent of 0.3.0 sends none.
 const RESCAN_WITHIN: Duration = Duration::from_secs(5);

@@ -16,8 +16,6 @@ use super::changes::applied;
 use super::field_paths::APPLY;
 use super::{Api, difference, refusal, spec};
 use crate::engine::admission::isolation::unknown_blobs;
-use crate::engine::dry_run::{DryRun, Step, concerns, in_words, project_of, simulate};
-use crate::engine::explain::NoNode;
 use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
@@ -25,6 +23,8 @@ use crate::engine::placement::data::DataRules;
 use crate::engine::plan::{Change, Planned};
 use crate::engine::{Command, Outcome, State};
 use crate::errors;
+use crate::explain::NoNode;
+use crate::explain::dry_run::{DryRun, Step, concerns, in_words, project_of, simulate};
 
 /// Plans that are computed at once. More would take the processors from the leader and the log.
 static PLANNING: Semaphore = Semaphore::const_new(2);

@@ -19,10 +19,11 @@ use super::changes::{changed, invalid};
 use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api};
 use crate::access::{CallContext, admit_change};
-use crate::engine::explain::{self, preview::PreviewStatus};
 use crate::engine::git::previews::{listed_source, seed_volumes};
 use crate::engine::model::preview::{Preview, PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::engine::{Command, State};
+use crate::explain;
+use crate::explain::preview::PreviewStatus;
 
 const DAY_MS: u64 = 86_400_000;
 const MAX_DEFAULT: u32 = 5;

@@ -8,7 +8,8 @@ use super::changes::changed;
 use super::{Answer, Api, Flow};
 use crate::access::{admit, admit_change};
 use crate::engine::model::RecoveryStep;
-use crate::engine::{Command, State, adoption, dry_run};
+use crate::engine::{Command, State, adoption};
+use crate::explain::dry_run;
 use crate::restore::backup_file;
 
 const PART_BYTES: usize = 256 << 10;

@@ -14,11 +14,11 @@ use super::changes::{applied, invalid};
 use super::refusal::{both, missing};
 use super::spec::admit_undo;
 use crate::access::CallContext;
-use crate::engine::explain::rollout::slots;
-use crate::engine::explain::{canary, undo};
 use crate::engine::model::{Origin, Project, Release, Rollout, Service};
 use crate::engine::reconcile::SlotProgress;
 use crate::engine::{Command, Outcome, Stamped, State, Steer, apply};
+use crate::explain::rollout::slots;
+use crate::explain::{canary, undo};
 
 // === impl Api ===
 

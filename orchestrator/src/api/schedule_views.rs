@@ -2,9 +2,10 @@
 
 use proto::v1;
 
-use crate::engine::explain::copies::CopyStatus;
 use crate::engine::model::Service;
-use crate::engine::{State, explain, jobs};
+use crate::engine::{State, jobs};
+use crate::explain;
+use crate::explain::copies::CopyStatus;
 
 pub(super) fn job(state: &State, job: &Service) -> Option<v1::Job> {
     let (spec, record) = (job.spec.job.as_ref()?, state.job(&job.key));

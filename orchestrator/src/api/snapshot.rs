@@ -10,12 +10,13 @@ use tonic::Status;
 use super::views::Views;
 use super::volume_view::volume_view;
 use crate::access::ProjectSet;
-use crate::engine::explain::forwards_of;
+use crate::engine::State;
 use crate::engine::model::{Node, Project, Service, Task};
 use crate::engine::placement::FreeCapacity;
 use crate::engine::placement::slot_set::SlotSet;
 use crate::engine::projection::overlay::overlay_nodes;
-use crate::engine::{State, explain};
+use crate::explain;
+use crate::explain::forwards_of;
 
 /// The least time between two snapshots of a watch with a `TaskFilter`.
 pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from_millis(250);

@@ -22,7 +22,8 @@ use super::changes::invalid;
 use super::{Answer, Api, Flow};
 use crate::access::{CallContext, admit_change};
 use crate::engine::model::Task;
-use crate::engine::{Command, State, explain};
+use crate::engine::{Command, State};
+use crate::explain;
 use crate::switchboard::streams::NodeStream;
 
 /// A browser opens connections by the hundred, which would push all other reads out of the audit.

@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use super::schedule_views::copy_status;
 use crate::engine::State;
-use crate::engine::explain::copies;
 use crate::engine::model::Volume;
 use crate::engine::model::copies::CopyKind;
+use crate::explain::copies;
 
 pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Volume {
     let (key, slot) = (&volume.key, volume.key.slot());

@@ -10,9 +10,9 @@ use proto::v1;
 use super::Api;
 use crate::delegation;
 use crate::engine::State;
-use crate::engine::explain::dns::{DnsVerdict, verdict};
-use crate::engine::explain::zone::{finding, of_delegation, of_entries, removal_warnings};
 use crate::engine::networking::zone;
+use crate::explain::dns::{DnsVerdict, verdict};
+use crate::explain::zone::{finding, of_delegation, of_entries, removal_warnings};
 
 /// Of a request. A DNS answer holds fewer.
 const RESOLVED_MAX: usize = 256;

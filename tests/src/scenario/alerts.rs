@@ -1,8 +1,8 @@
 //! The commands of a script about alerts, and about the troubles that only they need.
 
 use orchestrator::engine::Command;
-use orchestrator::engine::explain::alerts::{Moment, conditions, is_listed, state_of, steps};
 use orchestrator::engine::model::{AlertChange, AlertChannel, Content};
+use orchestrator::explain::alerts::{Moment, conditions, is_listed, state_of, steps};
 use proto::compat::causes::{CHILD_KILLED, PROCESS_GONE};
 use proto::id::BlobDigest;
 use proto::node::{ClosedPort, NodeConditions};

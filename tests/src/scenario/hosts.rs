@@ -1,10 +1,10 @@
 //! The commands of a script about hosts that come and go.
 
 use orchestrator::engine::command::{Command, VolumeAction};
-use orchestrator::engine::explain;
 use orchestrator::engine::liveness::failover;
 use orchestrator::engine::model::{Grantee, VolumeKey};
 use orchestrator::engine::placement::rebalance;
+use orchestrator::explain;
 use proto::id::NodeId;
 use proto::node::NodeConditions;
 

@@ -14,12 +14,12 @@ mod show;
 mod spec;
 
 use orchestrator::engine::command::{Command, Stamped};
-use orchestrator::engine::explain::lost_data;
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::{LifecycleAction, Ranges, RunOptions};
 use orchestrator::engine::plan::Plan;
 use orchestrator::engine::reconcile::{Worklist, reconcile_listed};
 use orchestrator::engine::{Leases, Outcome, STATE_VERSION, State, Steer, apply, reconcile};
+use orchestrator::explain::lost_data;
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ProjectName, ServiceKey, Slot, TaskId};
 use proto::names::TypedName;

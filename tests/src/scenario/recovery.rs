@@ -1,7 +1,8 @@
 //! The commands of a script that begin with `recovery`.
 
 use orchestrator::engine::model::{RecoveryStep, Volume};
-use orchestrator::engine::{Command, Leases, Outcome, State, adoption, assignments, dry_run, endpoints};
+use orchestrator::engine::{Command, Leases, Outcome, State, adoption, assignments, endpoints};
+use orchestrator::explain::dry_run;
 use proto::id::{ServerId, SessionId};
 
 use super::{Done, World};

@@ -1,7 +1,8 @@
 //! What a script asks to see: tasks, services, endpoints, rollouts, events, and why.
 
 use orchestrator::engine::placement::slot_set::SlotSet;
-use orchestrator::engine::{endpoints, explain, next_deadline};
+use orchestrator::engine::{endpoints, next_deadline};
+use orchestrator::explain;
 use proto::revision::Wall;
 use std::fmt::Write;
 

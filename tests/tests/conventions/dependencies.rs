@@ -71,7 +71,7 @@ fn the_lower_crates_know_no_runtime_and_the_client_needs_no_server() {
         "netlink-packet-core",
     ];
     for (arguments, absent) in [
-        ("-p proto-model -p compose -p orchestrator-engine -p agent-engine", &acting[..]),
+        ("-p proto-model -p compose -p orchestrator-explain -p agent-engine", &acting[..]),
         ("-p gateway", &["tonic", "bollard"]),
         ("-p agent-dataplane", &["bollard", "agent"]),
         ("-p cli --target=aarch64-apple-darwin", &of_hosts[..]),

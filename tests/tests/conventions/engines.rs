@@ -4,7 +4,7 @@ use super::assert_none;
 use super::source::{Token, tokens, without_tests};
 use super::tree::{File, files, is_test};
 
-const ENGINES: [&str; 2] = ["orchestrator/engine/src/", "agent/engine/src/"];
+pub const ENGINES: [&str; 3] = ["orchestrator/engine/src/", "orchestrator/explain/src/", "agent/engine/src/"];
 const VARIANTS: &str = "tests/simulator/src/sim/commands/variants.rs";
 
 /// A limit's name in a file.

@@ -187,7 +187,7 @@ fn check_restrictions(file: &File) -> Vec<String> {
 #[test]
 fn engines_take_nothing_that_acts() {
     let mut broken = Vec::new();
-    for engine in ["orchestrator/engine/src/", "agent/engine/src/"] {
+    for engine in super::engines::ENGINES {
         let mut of_engine: Vec<File> = files(".rs").into_iter().filter(|f| f.path.starts_with(engine)).collect();
         let tests: Vec<String> = of_engine.iter().filter(|f| f.path.ends_with("/lib.rs")).flat_map(test_only).collect();
         of_engine.retain(|f| !tests.contains(&f.path));

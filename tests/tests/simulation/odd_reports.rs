@@ -1,11 +1,12 @@
 //! Nothing that an agent reports makes a server panic.
 
-use orchestrator::engine::dry_run::simulate;
 use orchestrator::engine::model::{Ranges, RecoveryStep};
 use orchestrator::engine::state::invariant::violations;
 use orchestrator::engine::{
-    Command, Leases, Plan, STATE_VERSION, Stamped, State, adoption, apply, assignments, endpoints, explain, reconcile,
+    Command, Leases, Plan, STATE_VERSION, Stamped, State, adoption, apply, assignments, endpoints, reconcile,
 };
+use orchestrator::explain;
+use orchestrator::explain::dry_run::simulate;
 use proto::assignment::{Assignment, Desired};
 use proto::id::{ClusterId, NodeId, ServerId, ServiceKey, SessionId, Slot, TaskId};
 use proto::node::{NodeConditions, OrphanedContainer};

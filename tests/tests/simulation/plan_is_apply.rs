@@ -2,9 +2,9 @@
 //!
 //! Random clusters, random specs; agents report one thing at a time in any order, as far as this test is concerned.
 
-use orchestrator::engine::dry_run::{DryRun, simulate};
 use orchestrator::engine::model::{Quota, Ranges, SettingsChange};
 use orchestrator::engine::{Command, Leases, Outcome, STATE_VERSION, Stamped, State, apply, next_deadline, reconcile};
+use orchestrator::explain::dry_run::{DryRun, simulate};
 use proptest::prelude::*;
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ProjectName, ServiceName, Slot};

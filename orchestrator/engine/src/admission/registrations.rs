@@ -76,7 +76,7 @@ pub fn used(state: &State, project: &ProjectName) -> u64 {
 }
 
 /// For `ctl why`: that other nodes do not see what some of the service's tasks have registered.
-pub(crate) fn unlisted(state: &State, service: &Service) -> Option<String> {
+pub fn unlisted(state: &State, service: &Service) -> Option<String> {
     let is_unlisted = |id, node| state.node(node).is_some_and(|node| node.conditions.unlisted_tasks.contains(&id));
     let count = state.tasks_of(&service.key).filter(|task| is_unlisted(task.id, task.node)).count();
     let tally = (count > 0).then(|| Tally::of_cluster(state))?;

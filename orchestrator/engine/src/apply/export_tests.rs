@@ -1,9 +1,9 @@
-//! Exports in State: replacement, the events that each gets, and their alerts.
+//! Exports in State: replacement, and the events that each gets.
 
-use proto_model::export::{Export, ExportStatus, Signal};
-use proto_model::id::{BlobDigest, NodeId};
+use proto_model::export::{Export, Signal};
+use proto_model::id::BlobDigest;
 use proto_model::limits::EVENTS_KEPT;
-use proto_model::node::{FEATURE_EXPORT, NodeConditions};
+use proto_model::node::FEATURE_EXPORT;
 use proto_model::revision::Wall;
 use proto_model::spec::BlobKind;
 
@@ -109,26 +109,4 @@ fn events_that_were_dropped_between_kept_ones_are_counted_too() {
     // The node's registration and the old event are kept in the place of two more.
     assert_eq!((&*batch.events[0].1.message, &*batch.events[1].1.message), ("old", "9"));
     assert_eq!((batch.events.len(), batch.missed, progress.status.lost_records), (500, 9, 0));
-}
-
-#[test]
-fn alerts_end_with_time_and_do_not_pass_to_a_new_export_of_the_name() {
-    use crate::explain::alerts::{Moment, conditions};
-
-    let causes = |world: &World, wall| {
-        let found = conditions(&world.0, &Moment { wall: Wall(wall), ..Moment::default() });
-        Vec::from_iter(found.into_values().map(|condition| condition.alert.cause))
-    };
-    let mut world = world(settings());
-    let (problem, last_loss) = ("refused".to_owned(), "a log was rotated".to_owned());
-    let status =
-        ExportStatus { since: Wall(1_000), problem, lost_records: 3, gaps: 0, last_loss, last_loss_at: Wall(2_000) };
-    let reported = NodeConditions { exports: [("store".to_owned(), status)].into(), ..NodeConditions::default() };
-    world.done(Command::ReportConditions { node: NodeId(1), conditions: reported });
-    assert_eq!(causes(&world, 3_000), ["on alpha, a log was rotated", "alpha: refused"]);
-    assert_eq!(causes(&world, 4_000_000), ["alpha: refused"]);
-    world.done(change(ExportChange::Remove));
-    world.at(2_500, put(settings(), false));
-    world.register(2, "beta", &[]);
-    assert_eq!(causes(&world, 3_000), ["beta: the agent is too old to export data; upgrade the agent"]);
 }

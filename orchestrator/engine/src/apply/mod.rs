@@ -26,8 +26,6 @@ mod exports;
 mod failover;
 mod gateway;
 #[cfg(test)]
-mod gateway_port_tests;
-#[cfg(test)]
 mod host_path_tests;
 mod identity;
 #[cfg(test)]
@@ -71,8 +69,6 @@ mod server;
 #[cfg(test)]
 mod shipping_tests;
 mod source;
-#[cfg(test)]
-mod source_tests;
 mod status;
 mod steer;
 mod undo;
@@ -80,10 +76,8 @@ mod undo;
 mod variable_tests;
 mod variables;
 mod volume;
-#[cfg(test)]
-mod world;
-#[cfg(test)]
-mod zone_tests;
+#[cfg(any(test, feature = "world"))]
+pub mod world;
 
 use crate::admission::pools;
 use crate::command::{Command, Omitted, Stamped};

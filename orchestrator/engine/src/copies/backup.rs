@@ -125,7 +125,7 @@ pub fn check_complete(state: &State, group: &Group) -> Result<(), String> {
 }
 
 /// Since when the volume has existed with this kind of copy, as far as the kept releases tell.
-pub(crate) fn wanted_since(state: &State, volume: &Volume, kind: CopyKind) -> Wall {
+pub fn wanted_since(state: &State, volume: &Volume, kind: CopyKind) -> Wall {
     let asks = |release: &&Release| {
         let policy = release.spec.copies.get(&volume.key.name);
         policy.is_some_and(|policy| match kind {
@@ -211,7 +211,7 @@ pub fn any_node(state: &State, location: &str) -> Result<NodeId, String> {
 }
 
 /// What to restore: the whole project if that brings more back, and cannot overwrite a volume that is not lost.
-pub(crate) fn restore_subject(state: &State, volume: &Volume) -> String {
+pub fn restore_subject(state: &State, volume: &Volume) -> String {
     let project = &volume.key.project;
     let named = || state.volumes_in(project).filter(|v| v.is_live() && !v.is_path() && v.key.slot().is_none());
     let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());

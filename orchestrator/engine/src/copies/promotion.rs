@@ -12,7 +12,7 @@ use crate::state::State;
 use crate::words::span;
 
 const RETRY_MS: u64 = 5_000;
-pub(crate) const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
+pub const OUTDATED: &str = "the standby copy is from before the volume's data was replaced";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Promotion {

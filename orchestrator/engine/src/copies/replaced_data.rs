@@ -18,18 +18,18 @@ pub const RECORDED_COPIES_MAX: usize = 64;
 
 /// A completed service whose work may be missing from the data that is used now.
 #[derive(Debug)]
-pub(crate) struct Replaced<'a> {
-    pub(crate) service: &'a Service,
+pub struct Replaced<'a> {
+    pub service: &'a Service,
     /// Such as "volume `data`".
     data: String,
 }
 
 impl Replaced<'_> {
-    pub(crate) fn cause(&self) -> String {
+    pub fn cause(&self) -> String {
         format!("{} completed before the data in {} was replaced", self.service.key.service, self.data)
     }
 
-    pub(crate) fn next(&self) -> String {
+    pub fn next(&self) -> String {
         let key = &self.service.key;
         // `ctl run` shows the output and the exit code, but starts only one container.
         let again = match has_one_task(self.service) {
@@ -39,7 +39,7 @@ impl Replaced<'_> {
         format!("it does not run again by itself; if the new data needs it, run `{again}`")
     }
 
-    pub(crate) fn notice(&self) -> String {
+    pub fn notice(&self) -> String {
         format!("{}, and {}", self.cause(), self.next())
     }
 }
@@ -48,7 +48,7 @@ pub(crate) fn has_one_task(service: &Service) -> bool {
     !service.is_global() && service.replicas() == 1
 }
 
-pub(crate) fn of<'a>(state: &State, service: &'a Service) -> Option<Replaced<'a>> {
+pub fn of<'a>(state: &State, service: &'a Service) -> Option<Replaced<'a>> {
     let current = state.tasks_of(&service.key).filter(|t| t.is_wanted() && t.spec_hash == service.spec_hash);
     let mut records = current.filter(|task| task.is_complete()).filter_map(|task| task.ran_on.as_ref()).peekable();
     records.peek().filter(|_| service.is_active())?;
@@ -58,7 +58,7 @@ pub(crate) fn of<'a>(state: &State, service: &'a Service) -> Option<Replaced<'a>
     Some(Replaced { service, data })
 }
 
-pub(crate) fn in_project<'a>(state: &'a State, project: &'a ProjectName) -> impl Iterator<Item = Replaced<'a>> {
+pub fn in_project<'a>(state: &'a State, project: &'a ProjectName) -> impl Iterator<Item = Replaced<'a>> {
     state.services_of(project).filter_map(move |service| of(state, service))
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn copies_under<'a>(state: &'a State, service: &'a Service) -> Vec<(O
 }
 
 /// The service and all that it depends on, the nearest first.
-pub(crate) fn with_dependencies<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Service> {
+pub fn with_dependencies<'a>(state: &'a State, service: &'a Service) -> Vec<&'a Service> {
     let (mut all, mut seen, mut next) = (vec![service], BTreeSet::from([&service.key.service]), 0);
     while let Some(dependant) = all.get(next).copied() {
         for name in dependant.spec.depends_on.keys().filter(|name| seen.insert(*name)) {

@@ -86,7 +86,7 @@ pub fn destination(
 }
 
 /// Whether a backup may have the volume's data. A restored State does not know the backups that were made after it.
-pub(crate) fn has_backups(state: &State, volume: &Volume) -> bool {
+pub fn has_backups(state: &State, volume: &Volume) -> bool {
     volume.backups.last_good.is_some()
         || state.recovery().is_some() && state.copy_policy(volume).is_some_and(|policy| policy.backup.is_some())
 }

@@ -59,7 +59,7 @@ pub(super) fn is_due(state: &State, group: &Group, target: &str, now: Time, wall
 }
 
 /// When the test after the last good one should begin. The first test also waits for the first scheduled backup.
-pub(crate) fn expected_at(state: &State, volume: &Volume, wall: Wall) -> Option<Wall> {
+pub fn expected_at(state: &State, volume: &Volume, wall: Wall) -> Option<Wall> {
     let policy = state.copy_policy(volume)?.backup.as_ref().filter(|_| volume.backups.last_good.is_some())?;
     let (log, since) = (&volume.restore_tests, wanted_since(state, volume, CopyKind::RestoreTest));
     let scheduled = next(&policy.test.as_ref()?.schedule, log, since, wall)?;

@@ -70,7 +70,7 @@ fn removable_volumes(state: &State, project: &ProjectName, preview: &Preview) ->
 }
 
 /// Whether something other than its preview uses the volume.
-pub(crate) fn is_held(state: &State, volume: &Volume) -> bool {
+pub fn is_held(state: &State, volume: &Volume) -> bool {
     volume.removal_refused
         || state.node(volume.key.node).is_some_and(|node| node.conditions.kept_volumes.contains(&volume.docker_name))
         || state.is_volume_used(volume)

@@ -59,7 +59,7 @@ pub fn task<'a>(state: &'a State, job: &ServiceKey, run: &JobRun) -> Option<&'a 
     state.tasks_of(&service(state, job, run)?.key).last()
 }
 
-pub(crate) fn sibling(job: &ServiceKey, name: &ServiceName) -> ServiceKey {
+pub fn sibling(job: &ServiceKey, name: &ServiceName) -> ServiceKey {
     ServiceKey { project: job.project.clone(), service: name.clone() }
 }
 
@@ -235,7 +235,7 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
 /// The `RunOrder::only_on` of each run that a scheduled time starts.
 ///
 /// If a job for every node has none, it gets one run all the same, which reports why it cannot be placed.
-pub(crate) fn nodes_of_runs(state: &State, job: &Service) -> Vec<Option<NodeId>> {
+pub fn nodes_of_runs(state: &State, job: &Service) -> Vec<Option<NodeId>> {
     let is_everywhere = job.spec.job.as_ref().is_some_and(|spec| spec.every_node);
     let takes_it =
         |node: &&Arc<Node>| is_everywhere && node.is_up() && !node.draining && check_eligible(&job.spec, node).is_ok();

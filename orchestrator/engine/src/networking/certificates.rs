@@ -53,7 +53,7 @@ pub fn wanted(state: &State) -> BTreeSet<String> {
 }
 
 /// Whether the hosts below a wildcard need no order of their own. They wait for that of the zone unless it fails.
-pub(crate) fn covers_hosts(gateway: &GatewayState, wildcard: &str) -> bool {
+pub fn covers_hosts(gateway: &GatewayState, wildcard: &str) -> bool {
     gateway.certificates.get(wildcard).is_some_and(|certificate| {
         certificate.directory.is_some()
             || certificate.failure.is_none() && gateway.zone_wildcard().as_deref() == Some(wildcard)

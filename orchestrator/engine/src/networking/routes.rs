@@ -15,14 +15,14 @@ pub const ROUTES_MAX_BYTES: usize = 1 << 20;
 
 /// A service as a message refers to it.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum ShownService<'a> {
+pub enum ShownService<'a> {
     Named(&'a ServiceKey),
     Foreign,
 }
 
 impl<'a> ShownService<'a> {
     /// Names the service, unless the message is limited to another project.
-    pub(crate) fn within(key: &'a ServiceKey, project: Option<&ProjectName>) -> Self {
+    pub fn within(key: &'a ServiceKey, project: Option<&ProjectName>) -> Self {
         if project.is_none_or(|project| *project == key.project) { Self::Named(key) } else { Self::Foreign }
     }
 }
@@ -46,7 +46,7 @@ pub enum Obstacle {
 
 impl Obstacle {
     /// With a `project`, the services of other projects are not named.
-    pub(crate) fn describe(&self, project: Option<&ProjectName>) -> String {
+    pub fn describe(&self, project: Option<&ProjectName>) -> String {
         match self {
             Self::SettingOff(setting) => format!("the gateway's setting `{setting}` is off"),
             Self::Published { port, by } => {

@@ -12,9 +12,9 @@ use crate::access::CallContext;
 use crate::api::Api;
 use crate::api::changes::invalid;
 use crate::api::refusal::{missing, wrong_field};
-use crate::engine::explain::route::{AllRoutes, route_verdict};
 use crate::engine::model::console::{ConsoleChange, GroupRole, OpenIdProvider};
 use crate::engine::projection::console;
+use crate::explain::route::{AllRoutes, route_verdict};
 use crate::openid;
 use crate::pki::salt::salted;
 

@@ -21,7 +21,8 @@ use super::{Answer, Api, Flow};
 use crate::access::{CallContext, admit, admit_change};
 use crate::copies::Progress;
 use crate::engine::model::copies::CopyChange;
-use crate::engine::{Command, SCHEDULES, State, explain};
+use crate::engine::{Command, SCHEDULES, State};
+use crate::explain;
 
 const NODE_AWAITED: std::time::Duration = std::time::Duration::from_secs(4);
 

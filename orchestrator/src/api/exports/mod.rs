@@ -18,11 +18,11 @@ use tonic::{Request, Response, Status};
 use super::changes::changed;
 use super::{Answer, Api};
 use crate::access::admit_change;
-use crate::engine::explain::export::health;
 use crate::engine::model::Event;
 use crate::engine::model::export::{ExportChange, StoredExport};
 use crate::engine::{Command, State};
 use crate::event_export;
+use crate::explain::export::health;
 use request::NewExport;
 
 /// Shorter than ctl's deadline for a change.

@@ -21,8 +21,9 @@ use self::merge::{Merge, MergeStep};
 use self::reader::{Reader, ReaderEvent};
 use self::search::Coverage;
 use super::{Api, Flow};
+use crate::engine::State;
 use crate::engine::model::Task;
-use crate::engine::{State, explain};
+use crate::explain;
 use crate::switchboard::{Feed, OpenError, Pushed, Switchboard};
 
 /// Tasks whose logs one request may follow.

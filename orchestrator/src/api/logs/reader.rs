@@ -13,8 +13,9 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::engine::State;
 use crate::engine::model::Task;
-use crate::engine::{State, explain};
+use crate::explain;
 use crate::switchboard::{Feed, OpenError, Pushed, Switchboard};
 
 /// Messages of one container that may wait to be merged.

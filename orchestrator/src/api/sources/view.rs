@@ -8,9 +8,9 @@ use proto::v1;
 use sha2::{Digest, Sha256};
 
 use crate::engine::State;
-use crate::engine::explain::source::status;
 use crate::engine::model::source::{Attempt, Source, SourceSettings};
 use crate::engine::projection::console;
+use crate::explain::source::status;
 
 pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> v1::SourceSummary {
     let (settings, status) = (&source.settings, status(state, project, source, wall));

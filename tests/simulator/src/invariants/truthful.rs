@@ -1,9 +1,10 @@
 //! `ctl ps`, `ctl why`, the metrics' counts and the alerts agree with each other, and with what the nodes have reported.
 //! Once a node has reported that a process is gone, no other node is told to send it connections.
 
-use orchestrator::engine::explain::alerts::{Conditions, Moment, conditions};
+use orchestrator::engine::State;
 use orchestrator::engine::model::{Service, Task};
-use orchestrator::engine::{State, explain};
+use orchestrator::explain;
+use orchestrator::explain::alerts::{Conditions, Moment, conditions};
 use proto::states::{AlertKind, ServiceState, TaskState};
 
 use super::Promise;

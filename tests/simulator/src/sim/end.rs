@@ -1,8 +1,8 @@
 //! Liveness: once troubles have ended everything becomes as asked, or has a reason that this world's programs explain.
 
-use orchestrator::engine::explain;
 use orchestrator::engine::model::{RolloutState, Service, Task};
 use orchestrator::engine::placement::{FreeCapacity, place, place_on};
+use orchestrator::explain;
 use proto::id::{NodeId, ServiceKey, Slot};
 use proto::spec::{DependencyCondition, HealthSpec};
 use proto::task_state::Phase;

@@ -2,10 +2,10 @@
 //!
 //! The gateways' counts are made up. The nodes' reports, the leader's verdict, rollouts and alerts are production code.
 
-use orchestrator::engine::explain::alerts::{Moment, conditions};
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::{LifecycleAction, Ranges};
 use orchestrator::engine::{Command, Leases, Outcome, STATE_VERSION, Stamped, State, apply, reconcile};
+use orchestrator::explain::alerts::{Moment, conditions};
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ServiceKey};
 use proto::load::{LoadReport, RouteResponses};

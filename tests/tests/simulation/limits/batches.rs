@@ -1,8 +1,6 @@
 //! Limits on the work of one round. What is left over is done in the next, or is said to be left.
 
 use orchestrator::engine::Command;
-use orchestrator::engine::dry_run::{DryRun, IDLE_WAITS_MAX, PLANS_MAX, TASKS_LOOKED_AT_MAX, simulate};
-use orchestrator::engine::explain::alerts::{self, Condition, Conditions, Moment};
 use orchestrator::engine::load::{self, Observer};
 use orchestrator::engine::model::export::EventProgress;
 use orchestrator::engine::model::node::CLOSED_GRACE_MS;
@@ -10,6 +8,8 @@ use orchestrator::engine::model::{AlertChange, Service};
 use orchestrator::engine::placement::rebalance::{self, MOVES_MAX};
 use orchestrator::engine::projection::exports::{BATCH_BYTES_MAX, BATCH_EVENTS_MAX, BATCH_SPAN_MAX_MS, next_events};
 use orchestrator::engine::reconcile::{OVERLAPPING_SLOTS_MAX, PLAN_MAX_CHANGES};
+use orchestrator::explain::alerts::{self, Condition, Conditions, Moment};
+use orchestrator::explain::dry_run::{DryRun, IDLE_WAITS_MAX, PLANS_MAX, TASKS_LOOKED_AT_MAX, simulate};
 use proto::id::NodeId;
 use proto::load::LoadReport;
 use proto::node::{NodeConditions, NodeInfo};

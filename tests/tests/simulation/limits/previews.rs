@@ -1,13 +1,14 @@
 //! The limits of previews, and what ends or holds one.
 
 use orchestrator::engine::command::Omitted;
-use orchestrator::engine::explain::alerts::{self, Moment};
-use orchestrator::engine::explain::preview::notices;
 use orchestrator::engine::git::sources::stopped_service;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
 use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{LifecycleAction, RecoveryStep};
-use orchestrator::engine::{Command, Outcome, Rejection, assignments, explain};
+use orchestrator::engine::{Command, Outcome, Rejection, assignments};
+use orchestrator::explain;
+use orchestrator::explain::alerts::{self, Moment};
+use orchestrator::explain::preview::notices;
 use proto::assignment::Desired;
 use proto::id::{NodeId, ServerId, SessionId};
 use proto::inventory::Inventory;

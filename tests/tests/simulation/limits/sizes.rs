@@ -2,11 +2,6 @@
 
 use orchestrator::engine::admission::registrations::retain_admissible;
 use orchestrator::engine::apply::COUNTER_MAX;
-use orchestrator::engine::explain::alerts::{
-    AFFECTED_MAX, Conditions, Moment, TEXT_MAX_CHARS, UNGROUPED_MAX, conditions,
-};
-use orchestrator::engine::explain::node::LINES_MAX;
-use orchestrator::engine::explain::{self, NODES_LISTED_MAX};
 use orchestrator::engine::load::comparison::{SLOW_MAX_MS, Verdict, by_latency};
 use orchestrator::engine::load::{Observer, PROLONGED_MAX, VALUE_MAX};
 use orchestrator::engine::model::{CanaryStep, LoadStep, RecoveryStep};
@@ -14,6 +9,9 @@ use orchestrator::engine::networking::networks::LISTED_MAX;
 use orchestrator::engine::placement::filter::Cpus;
 use orchestrator::engine::words::span;
 use orchestrator::engine::{Command, Outcome, adoption, assignments, endpoints};
+use orchestrator::explain::alerts::{AFFECTED_MAX, Conditions, Moment, TEXT_MAX_CHARS, UNGROUPED_MAX, conditions};
+use orchestrator::explain::node::LINES_MAX;
+use orchestrator::explain::{self, NODES_LISTED_MAX};
 use proto::assignment::{Assignment, AssignmentSet};
 use proto::discovery::{
     DiscoveryApi, REGISTRATION_BYTES_PER_NODE_MAX, REGISTRATION_BYTES_PER_PROJECT_MAX, REGISTRATION_BYTES_PER_TASK_MAX,

@@ -1,8 +1,8 @@
 //! Chooses the parts of a command: mostly what State has, and sometimes what it has not.
 
-use orchestrator::engine::dry_run;
 use orchestrator::engine::model::{Asker, Service, Volume};
 use orchestrator::engine::{Command, State};
+use orchestrator::explain::dry_run;
 use proto::id::{BlobDigest, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
 use proto::revision::{Revision, Time, Wall};
 use std::cell::RefCell;

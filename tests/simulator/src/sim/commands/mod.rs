@@ -23,13 +23,13 @@ mod sources;
 pub mod variants;
 mod views;
 
-use orchestrator::engine::explain::alerts::{self, Moment};
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::{AlertChange, Ranges, RecoveryStep};
 use orchestrator::engine::state::invariant::violations;
 use orchestrator::engine::{
     Command, FIRST_RELEASE, Leases, Outcome, STATE_VERSION, Stamped, State, apply, jobs, reconcile,
 };
+use orchestrator::explain::alerts::{self, Moment};
 use proto::id::{ClusterId, NodeId, RequestId, ServerId};
 use proto::revision::{Time, Wall};
 use std::collections::BTreeSet;

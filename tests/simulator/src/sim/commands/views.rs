@@ -1,7 +1,5 @@
 //! Asks State everything that nodes, operators and the leader's loops ask it. Only a panic counts, not the answers.
 
-use orchestrator::engine::explain::alerts::{self, Moment};
-use orchestrator::engine::explain::route::{AllRoutes, route_verdict};
 use orchestrator::engine::git::{previews, sources};
 use orchestrator::engine::load::Observer;
 use orchestrator::engine::model::copies::CopyKind;
@@ -11,8 +9,11 @@ use orchestrator::engine::projection::{exports, gateway};
 use orchestrator::engine::reconcile::{Worklist, next_deadline_listed};
 use orchestrator::engine::shipping::{artifacts, images};
 use orchestrator::engine::{
-    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, copies, dry_run, explain, jobs, pools,
+    AssignmentProjection, Command, EndpointProjection, Leases, Plan, State, copies, jobs, pools,
 };
+use orchestrator::explain::alerts::{self, Moment};
+use orchestrator::explain::route::{AllRoutes, route_verdict};
+use orchestrator::explain::{self, dry_run};
 use proto::id::{SessionId, Slot};
 use proto::pool::Pool;
 use proto::revision::{Time, Wall};

@@ -1,8 +1,8 @@
 //! What must hold of the database's data and of its copies.
 
-use orchestrator::engine::explain;
 use orchestrator::engine::model::Volume;
 use orchestrator::engine::model::copies::CopyKind;
+use orchestrator::explain;
 use proto::id::NodeId;
 use proto::task_state::Phase;
 

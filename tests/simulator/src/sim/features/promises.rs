@@ -1,7 +1,7 @@
 //! What counts as ready, as well spread, and as an answer of `ctl why`. The first two look at the hosts' containers.
 
-use orchestrator::engine::explain;
 use orchestrator::engine::model::Service;
+use orchestrator::explain;
 use proto::id::{NodeId, ServiceName};
 use proto::revision::Wall;
 use proto::spec::{ProjectSpec, ServiceSpec};

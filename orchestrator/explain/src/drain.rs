@@ -1,0 +1,68 @@
+//! Forecasts what draining a node does with each of its tasks: where it goes, or why it stays.
+
+use proto_model::id::{NodeId, TaskId};
+
+use orchestrator_engine::model::{Service, Task};
+use orchestrator_engine::placement::Placer;
+use orchestrator_engine::placement::moves::{active_on, obstacle, stops_first};
+use orchestrator_engine::state::State;
+
+/// What a drain does with a task.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Forecast {
+    pub task: TaskId,
+    pub to: Option<NodeId>,
+    pub stays: bool,
+    pub note: String,
+}
+
+/// What draining the node would do from now on, whether or not that has begun.
+pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
+    let mut placer = Placer::new(state, state.clock());
+    let mut tasks: Vec<_> = active_on(state, node).collect();
+    tasks.sort_by_key(|(service, task)| (service.is_global(), &task.service, task.slot));
+    let mut all: Vec<Forecast> = Vec::new();
+    for (service, task) in tasks {
+        let fate = match service.is_global() {
+            _ if !state.is_node_up(node) => Err(super::task(state, task).reason),
+            _ if !task.is_wanted() || service.removing || service.is_stopped() => Ok((None, "is stopping".to_owned())),
+            _ if service.is_one_off() => Ok((None, "is a one-off task: the drain waits for it to finish".to_owned())),
+            true if all.iter().any(|other| other.stays) => {
+                Err("the service is global, so this task stops only after all other tasks have left the node"
+                    .to_owned())
+            }
+            true => Ok((None, "global service: stops last".to_owned())),
+            false => destination(state, &mut placer, service, task),
+        };
+        let stays = fate.is_err();
+        let (to, note) = fate.unwrap_or_else(|why| (None, why));
+        all.push(Forecast { task: task.id, to, stays, note });
+    }
+    all
+}
+
+fn destination(
+    state: &State,
+    placer: &mut Placer<'_>,
+    service: &Service,
+    task: &Task,
+) -> Result<(Option<NodeId>, String), String> {
+    let mut others = state.tasks_in(&task.service, task.slot).filter(|t| t.node != task.node);
+    if let Some(next) = others.find(|t| t.is_wanted() && state.is_node_up(t.node)) {
+        let summary = super::task(state, next);
+        let note = format!("its replacement is {}: {}", summary.state, summary.reason);
+        return Ok((Some(next.node), note.trim_end_matches(": ").to_owned()));
+    }
+    if let Some(why) = obstacle(state, service, task) {
+        return Err(why);
+    }
+    if task.spec_hash != service.spec_hash && service.rollout.as_ref().is_some_and(|r| !r.is_running()) {
+        return Err("the service's update stopped before it finished; see `ctl rollout status SERVICE`".to_owned());
+    }
+    if let Some(owner) = &task.container.isolation.network_of {
+        return Ok((None, format!("moves with `{owner}`, whose network it uses")));
+    }
+    let to = placer.choose(service, Some(task.node)).map_err(|why| why.to_string())?;
+    placer.take(to, service);
+    Ok((Some(to), if stops_first(service) { "stops before its replacement starts" } else { "" }.to_owned()))
+}

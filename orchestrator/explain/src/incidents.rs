@@ -1,0 +1,119 @@
+//! The words for a service whose requests fail, or have failed.
+
+use proto_model::command;
+use proto_model::hint::CommandLine;
+use proto_model::id::ServiceKey;
+use proto_model::revision::Wall;
+use proto_model::route::Route;
+use proto_schedule::{rfc3339, utc};
+
+use super::{Explanation, NOTHING_TO_DO, counts};
+use orchestrator_engine::model::{FailedRequests, Incident, Service};
+use orchestrator_engine::state::State;
+use orchestrator_engine::words::{ago, span};
+
+/// How long `ctl why` mentions an incident that has ended.
+const MENTIONED_MS: u64 = 86_400_000;
+/// How long after an update it mentions a rise of errors that has not become an incident.
+const RISE_MENTIONED_MS: u64 = 120_000;
+
+/// The open incident, unless the service has since been stopped or has gone down, which then explains it.
+pub fn present<'a>(state: &'a State, service: &Service) -> Option<&'a Incident> {
+    let incident = state.alerts().open_incident(&service.key)?;
+    (service.is_active() && !service.is_asleep() && counts(state, service).ready > 0).then_some(incident)
+}
+
+/// The share, the statuses, the paths, the start and the release.
+pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
+    let figures = if incident.ended.is_some() { &incident.worst } else { &incident.latest };
+    let routes = state.service(key).map(|service| on_routes(service, figures)).unwrap_or_default();
+    let release = incident.release.zip(state.project(&key.project));
+    let release =
+        release.map(|(number, project)| format!(" with {}", project.release_in_words(number))).unwrap_or_default();
+    format!("{figures}{routes}; this began at {}{release}", utc(incident.began.0))
+}
+
+/// Says where the requests fail, unless that is on all routes of the service.
+pub fn on_routes(service: &Service, figures: &FailedRequests) -> String {
+    let failing = Vec::from_iter(service.spec.routes.iter().filter(|route| figures.routes.contains(&route.name)));
+    if failing.is_empty() || failing.len() == service.spec.routes.len() {
+        return String::new();
+    }
+    let address = |route: &Route| {
+        let rule = route.check().ok()?;
+        Some(format!("{}{}", rule.claims().first()?, rule.paths().first().unwrap_or(&"")))
+    };
+    let named = failing.into_iter().map(|route| address(route).unwrap_or_else(|| route.name.clone()));
+    format!(" (at {:.200})", Vec::from_iter(named).join(", "))
+}
+
+/// Shows the incident's paths and log lines, also after its end.
+pub fn command(key: &ServiceKey, incident: &Incident) -> CommandLine {
+    command!("ctl why {} --since {}", key, rfc3339(incident.began.0))
+}
+
+pub(super) fn next(service: &Service, incident: &Incident) -> String {
+    let look = format!("`{}` shows the failing paths and the log lines", command(&service.key, incident));
+    with_undo(look, service, incident.release)
+}
+
+/// Adds the command that undoes `release`, if that is the service's latest update.
+fn with_undo(look: String, service: &Service, release: Option<u64>) -> String {
+    let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
+    match rollout.filter(|rollout| rollout.back.is_none() && rollout.from.is_some()) {
+        Some(_) => {
+            format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", service.key))
+        }
+        None => look,
+    }
+}
+
+/// The cause and the next step, if this route's requests fail.
+pub(super) fn of_route(state: &State, key: &ServiceKey, route: &Route) -> Option<(String, String)> {
+    let service = state.service(key)?;
+    let incident = present(state, service).filter(|incident| incident.latest.routes.contains(&route.name))?;
+    Some((cause(state, key, incident), next(service, incident)))
+}
+
+/// Failing requests are the cause if nothing else is wrong, and otherwise a detail.
+pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, wall: Wall) {
+    let key = &service.key;
+    match present(state, service) {
+        Some(open) if told.next == NOTHING_TO_DO => {
+            (told.cause, told.next) = (cause(state, key, open), next(service, open))
+        }
+        Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(service, open))),
+        None => told.detail.extend(last_ended(state, key, wall)),
+    }
+}
+
+/// Repeats the warning of `ctl apply` while it is too early for an incident. `risen` gives the services whose errors
+/// rose during a release.
+pub fn add_rise(
+    told: &mut Explanation,
+    state: &State,
+    key: &ServiceKey,
+    wall: Wall,
+    risen: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
+) {
+    let rollouts = state.services_of(&key.project).filter_map(|service| service.rollout.as_ref());
+    let (Some(service), Some(latest)) = (state.service(key), rollouts.max_by_key(|one| one.release)) else { return };
+    let is_old = latest.ended_at.is_some_and(|at| wall.0.saturating_sub(at.0) >= RISE_MENTIONED_MS);
+    let last = state.alerts().incidents.get(key).and_then(|all| all.last());
+    let is_recorded = last.is_some_and(|incident| incident.release == Some(latest.release));
+    if told.next != NOTHING_TO_DO || latest.back.is_some() || is_old || is_recorded {
+        return;
+    }
+    if let Some((_, figures)) = risen(latest.release).into_iter().find(|(of, _)| of == key) {
+        let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
+        told.cause = format!("errors rose during the update: {figures}");
+        told.next = with_undo(look, service, Some(latest.release));
+    }
+}
+
+fn last_ended(state: &State, key: &ServiceKey, wall: Wall) -> Option<String> {
+    let last = state.alerts().incidents.get(key)?.last()?;
+    let ended = last.ended.filter(|at| wall.0.saturating_sub(at.0) < MENTIONED_MS)?;
+    let (lasted, when) = (span(ended.0.saturating_sub(last.began.0)), ago(ended, wall));
+    Some(format!("requests failed for {lasted}, until {when}; see `{}`", command(key, last)))
+}

@@ -1,0 +1,152 @@
+//! Says whether a project runs the newest commit of its Git source, and if not, why.
+
+use proto_model::command;
+use proto_model::id::ProjectName;
+use proto_model::revision::Wall;
+use proto_model::states::{AttemptState, ServiceState, SourceState};
+
+use super::{Explanation, NOTHING_TO_DO};
+use orchestrator_engine::git::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room_for, stopped_service};
+use orchestrator_engine::model::Origin;
+use orchestrator_engine::model::source::{Attempt, Head, Intent, Source};
+use orchestrator_engine::state::State;
+use orchestrator_engine::words::{ago, span};
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SourceStatus {
+    pub state: SourceState,
+    pub cause: String,
+    pub next: String,
+}
+
+pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> SourceStatus {
+    let branch = &source.settings.branch;
+    let (word, cause, next) = match (&source.head, source.attempts.last()) {
+        (_, Some(last)) if source.running().is_some() => of_attempt(state, project, last),
+        _ if source.is_paused => (
+            SourceState::Paused,
+            match source.head.as_ref().map(|head| &head.intent) {
+                Some(Intent::Overridden(how)) => format!("{how}, and the source is paused"),
+                _ => format!("the source is paused, so new commits on {branch} are not deployed"),
+            },
+            format!("to deploy them again, run `{}`", command!("ctl source resume {}", project)),
+        ),
+        _ if let Some(problem) = &source.poll_problem => (
+            SourceState::Unreachable,
+            format!("branch {branch} cannot be read (first failure {}): {}", ago(problem.since, wall), problem.text),
+            format!("polling continues; to try now, run `{}`", command!("ctl source sync {}", project)),
+        ),
+        (Some(Head { commit, intent: Intent::Overridden(how), .. }), _) if source.sync.is_none() => (
+            SourceState::Overridden,
+            format!("{how} since commit {commit:.7} was seen on {branch}"),
+            format!(
+                "the next commit will be deployed; to deploy {commit:.7} now, run `{}`",
+                command!("ctl source sync {}", project)
+            ),
+        ),
+        (Some(head @ Head { intent: Intent::Due, .. }), _) => {
+            let (why, next) = match stopped_service(state, project) {
+                Some(key) => (
+                    format!("{key} is stopped, and an apply would start it"),
+                    format!("it will be deployed after `{}`", command!("ctl start {}", key)),
+                ),
+                None => (delay(state, project, source, head), "it will be deployed as soon as that changes".to_owned()),
+            };
+            (SourceState::Waiting, format!("commit {:.7} on {branch} is not deployed yet: {why}", head.commit), next)
+        }
+        (Some(_), Some(last)) if source.sync.is_none() => of_attempt(state, project, last),
+        _ => {
+            (SourceState::Waiting, format!("branch {branch} is being read"), "its newest commit is deployed".to_owned())
+        }
+    };
+    SourceStatus { state: word, cause, next }
+}
+
+fn delay(state: &State, project: &ProjectName, source: &Source, head: &Head) -> String {
+    match (build_nodes(state, Some(source)).first(), source.attempts.last()) {
+        (None, _) => NO_BUILD_NODE.to_owned(),
+        _ if !head.awaited.is_empty() => head.awaited.clone(),
+        (_, Some(last)) if head.interruptions > 0 => format!("attempt {} was interrupted: {}", last.number, last.cause),
+        (Some(node), _) if !has_room_for(state, project, *node) => {
+            format!("{} is busy with other builds", state.node_name(*node))
+        }
+        _ => "its attempt has not begun".to_owned(),
+    }
+}
+
+fn of_attempt(state: &State, project: &ProjectName, attempt: &Attempt) -> (SourceState, String, String) {
+    let (commit, cause) = (format!("commit {:.7}", attempt.commit), &attempt.cause);
+    let (logs, sync) = (command!("ctl source logs {}", project), command!("ctl source sync {}", project));
+    let (release, follow) = (attempt.release.unwrap_or_default(), format!("to follow it, run `{logs} --follow`"));
+    let polling = format!("the branch is polled every {}", span(POLL_EVERY_MS));
+    let retry = format!("see `{logs}`; then push a fix, or try the same commit again with `{sync}`");
+    let mut canaries = state.services_of(project).filter_map(|service| Some((&service.key, service.open_canary()?)));
+    // The release has a life of its own after the attempt has stopped watching it.
+    match attempt.state {
+        AttemptState::Deployed | AttemptState::Failed if let Some(why) = rollback_of(state, project, release) => {
+            (SourceState::Failed, format!("{commit} was rolled back as release {release}: {why}"), retry)
+        }
+        AttemptState::Deployed if let Some((key, canary)) = canaries.next() => (
+            SourceState::RollingOut,
+            format!("{commit} is release {release}, and {key} has not finished its canary update"),
+            super::canary::next(key, canary),
+        ),
+        AttemptState::Failed if is_serving(state, project, release) => {
+            (SourceState::UpToDate, format!("{commit} runs as release {release}, after early trouble"), polling)
+        }
+        AttemptState::Building => {
+            (SourceState::Building, format!("{commit} is being built on {}", state.node_name(attempt.node)), follow)
+        }
+        AttemptState::RollingOut => {
+            (SourceState::RollingOut, format!("{commit} rolls out as release {release}"), follow)
+        }
+        AttemptState::Deployed => {
+            (SourceState::UpToDate, format!("{commit} was deployed as release {release}"), polling)
+        }
+        AttemptState::Failed if attempt.release.is_some() => (
+            SourceState::Failed,
+            format!("{commit} is release {release}, which is not ready and has not been rolled back: {cause}"),
+            format!("it may still become ready; see `{}`", command!("ctl ps -p {}", project)),
+        ),
+        AttemptState::Failed => (SourceState::Failed, format!("{commit} was not deployed: {cause}"), retry),
+        AttemptState::Superseded | AttemptState::Cancelled | AttemptState::Interrupted => (
+            SourceState::Overridden,
+            format!("the outcome of {commit} is unknown: {cause}"),
+            format!("the next commit will be deployed; to deploy this one again, run `{sync}`"),
+        ),
+    }
+}
+
+fn rollback_of<'a>(state: &'a State, project: &ProjectName, release: u64) -> Option<&'a str> {
+    state.project(project)?.releases.iter().find_map(|one| match &one.origin {
+        Origin::RolledBack { of, cause, .. } if *of == release => Some(cause.as_str()),
+        _ => None,
+    })
+}
+
+fn is_serving(state: &State, project: &ProjectName, release: u64) -> bool {
+    let mut services = state.services_of(project).filter(|service| !service.is_one_off());
+    state.project(project).is_some_and(|project| project.release == release)
+        && services.all(|service| {
+            let word = super::service(state, service).state;
+            matches!(word, ServiceState::Running | ServiceState::Sleeping | ServiceState::Complete)
+                && service.rollout.as_ref().is_none_or(|rollout| rollout.is_done())
+        })
+}
+
+/// The answer of `ctl why` for a project that has a source, but no release yet.
+pub(super) fn before_first_release(state: &State, project: &ProjectName, wall: Wall) -> Option<Explanation> {
+    let SourceStatus { cause, next, .. } = status(state, project, state.source(project)?, wall);
+    Some(Explanation { now: format!("{project} has a source, but is not deployed"), cause, next, detail: Vec::new() })
+}
+
+/// A project that is behind its branch has that as its cause, unless it has a more pressing one.
+pub(super) fn add_to_project(told: &mut Explanation, state: &State, project: &ProjectName, wall: Wall) {
+    let Some(source) = state.source(project) else { return };
+    let SourceStatus { state: word, cause, next } = status(state, project, source, wall);
+    if word != SourceState::UpToDate && told.next == NOTHING_TO_DO {
+        (told.cause, told.next) = (cause, next);
+    } else {
+        told.detail.push(format!("source: {cause}"));
+    }
+}
