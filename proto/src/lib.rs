@@ -8,6 +8,7 @@ pub mod dns_client;
 #[cfg(target_os = "linux")]
 pub mod heap;
 pub mod hello;
+pub mod host_plan;
 pub mod host_routes;
 pub mod journal;
 pub mod log_lines;

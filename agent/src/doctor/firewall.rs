@@ -5,7 +5,7 @@
 use proto::finding::{Finding, Level};
 use proto::overlay::VXLAN_PORT;
 
-use super::plan::HostPlan;
+use proto::host_plan::HostPlan;
 
 /// Where VXLAN comes from: private networks, and the inside of encrypted tunnels. It has no authentication of its own.
 const VXLAN_SENDERS: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "247.0.0.0/8"];

@@ -3,7 +3,6 @@
 //! An agent runs the checks for `ctl doctor`. The host commands run the same ones before anything is installed.
 
 mod firewall;
-mod plan;
 
 use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 use std::path::Path;
@@ -22,7 +21,7 @@ use crate::host_checks::{AGENT_DISK_REMEDY, disk_problem};
 use crate::runtime::{ContainerRuntime, EngineInfo};
 use crate::self_test::has_ufw;
 
-pub use plan::HostPlan;
+pub use proto::host_plan::HostPlan;
 
 /// Less than a server waits for its nodes.
 const HURRIED_WITHIN: Duration = Duration::from_secs(4);

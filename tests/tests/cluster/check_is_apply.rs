@@ -1,9 +1,9 @@
 //! Promise: `ctl apply` accepts what `ctl check` accepts, unless check has said that the cluster decides.
 
-use cli::args::{Args, Target};
-use cli::output::{Buffer, Terminal};
-use cli::paths::Places;
-use cli::session::Session;
+use cli_ctl::args::{Args, Target};
+use cli_ctl::output::{Buffer, Terminal};
+use cli_ctl::paths::Places;
+use cli_ctl::session::Session;
 use proptest::prelude::*;
 use proptest::sample::subsequence;
 use proptest::strategy::ValueTree;
@@ -86,7 +86,7 @@ async fn ctl(dir: &Path, line: &str) -> (bool, String, String) {
         env: [("DOCKER_HOST".to_owned(), "unix:///nowhere.sock".to_owned())].into(),
     };
     let args = Args::of_words(std::iter::once("ctl").chain(line.split(' '))).expect("a command line");
-    let exit = cli::run_and_report(&mut session, &args.command).await;
+    let exit = cli_ctl::run_and_report(&mut session, &args.command).await;
     (exit.code() == 0, out.text(), err.text())
 }
 

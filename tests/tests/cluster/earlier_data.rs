@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use agent::ledger::{Ledger, StoredFile};
-use cli::client::Client;
+use cli_ctl::client::Client;
 use orchestrator::server::{ServerConfig, start};
 use proto::assignment::Assignment;
 use proto::task_state::Phase;

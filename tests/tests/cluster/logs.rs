@@ -10,12 +10,12 @@ use agent::link::ServerAddress;
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
 use clap::Parser;
-use cli::args::{Args, Target};
-use cli::client::Client;
-use cli::client::logs::Logs;
-use cli::output::{Buffer, Terminal};
-use cli::paths::Places;
-use cli::session::Session;
+use cli_ctl::args::{Args, Target};
+use cli_ctl::client::Client;
+use cli_ctl::client::logs::Logs;
+use cli_ctl::output::{Buffer, Terminal};
+use cli_ctl::paths::Places;
+use cli_ctl::session::Session;
 use proto::id::TaskId;
 use proto::revision::Wall;
 use proto::v1;
@@ -32,7 +32,7 @@ async fn ctl(dir: &Path, line: &str, (out, err): (Buffer, Buffer)) -> u8 {
     let terminal = Terminal::on(out, err);
     let mut session =
         Session { terminal, target: Target::default(), places, dir: dir.to_owned(), env: Default::default() };
-    cli::run_and_report(&mut session, &args.command).await.code()
+    cli_ctl::run_and_report(&mut session, &args.command).await.code()
 }
 
 async fn said(dir: &Path, line: &str) -> (u8, String, String) {

@@ -11,12 +11,12 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent::runtime::fake::FakeRuntime;
-use cli::args::{Args, Target};
-use cli::client::Client;
-use cli::output::{Buffer, Terminal};
-use cli::paths::Places;
-use cli::session::Session;
-use cli::wait::Watch;
+use cli_ctl::args::{Args, Target};
+use cli_ctl::client::Client;
+use cli_ctl::output::{Buffer, Terminal};
+use cli_ctl::paths::Places;
+use cli_ctl::session::Session;
+use cli_ctl::wait::Watch;
 use proto::peer::{StoredIdentity, explain};
 use proto::revision::Wall;
 use proto::v1;
@@ -162,7 +162,7 @@ async fn changes(client: Client, tally: &Tally) {
 async fn endless(site: &Site, tally: &Tally, line: &str, out: &Mutex<Buffer>) {
     let (mut session, printed, errors) = session(site.dir.path());
     *out.lock().expect("nobody panics with it") = printed;
-    let exit = cli::run_and_report(&mut session, &words(line).command).await;
+    let exit = cli_ctl::run_and_report(&mut session, &words(line).command).await;
     tally.failed(line, &format!("it ended with {exit:?}: {}", errors.text()));
 }
 
@@ -224,7 +224,7 @@ async fn settled(site: &Site) -> Client {
     let token = site.token_file("operator", &site.operator_token(OPERATOR, "admin", "").await);
     let (mut first, _, said) = session(site.dir.path());
     let add = format!("context add {OPERATOR} --server {} --token-file {}", site.operators(), token.display());
-    let exit = cli::run_and_report(&mut first, &words(&add).command).await;
+    let exit = cli_ctl::run_and_report(&mut first, &words(&add).command).await;
     assert_eq!(exit.code(), 0, "{}", said.text());
     let client = first.client().await.expect("it is let in");
     let digest = client.put_blob("", v1::BlobKind::Secret, b"a secret".to_vec()).await.expect("is stored");

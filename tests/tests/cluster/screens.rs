@@ -7,10 +7,10 @@
 use agent::Config;
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
-use cli::args::{Args, Target};
-use cli::output::{Buffer, Terminal};
-use cli::paths::Places;
-use cli::session::Session;
+use cli_ctl::args::{Args, Target};
+use cli_ctl::output::{Buffer, Terminal};
+use cli_ctl::paths::Places;
+use cli_ctl::session::Session;
 use orchestrator::server::{RunningServer, ServerConfig};
 use proto::id::TaskId;
 use proto::revision::Wall;
@@ -138,7 +138,7 @@ impl Screen {
         let screen = Buffer::default();
         let mut session = self.session(&screen);
         let args = Args::of_words(std::iter::once("ctl").chain(line.split_whitespace())).expect("a command line");
-        let exit = tokio::time::timeout(PATIENCE, cli::run_and_report(&mut session, &args.command)).await;
+        let exit = tokio::time::timeout(PATIENCE, cli_ctl::run_and_report(&mut session, &args.command)).await;
         let exit = exit.unwrap_or_else(|_| panic!("`ctl {line}` does not end: {}", screen.text()));
         (screen.text(), exit.code())
     }
@@ -179,7 +179,7 @@ impl Screen {
             }
         };
         tokio::select! {
-            exit = cli::run_and_report(&mut session, &args.command) => panic!("it ended with {exit:?}: {}", screen.text()),
+            exit = cli_ctl::run_and_report(&mut session, &args.command) => panic!("it ended with {exit:?}: {}", screen.text()),
             told = tokio::time::timeout(PATIENCE, told) => told.unwrap_or_else(|_| panic!("no `{what}`: {}", screen.text())),
         }
         self.keep(line, &screen.text(), 0);

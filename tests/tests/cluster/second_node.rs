@@ -4,11 +4,11 @@
 use std::path::Path;
 
 use clap::Parser;
-use cli::args::Args;
-use cli::args::Target;
-use cli::output::Terminal;
-use cli::paths::Places;
-use cli::session::Session;
+use cli_ctl::args::Args;
+use cli_ctl::args::Target;
+use cli_ctl::output::Terminal;
+use cli_ctl::paths::Places;
+use cli_ctl::session::Session;
 use proto::id::RequestId;
 use proto::v1;
 use proto::v1::agents_client::AgentsClient;
@@ -24,10 +24,10 @@ async fn ctl(dir: &Path, line: &str) -> (u8, String, String) {
     let places = Places { state: dir.join("state"), system_socket: dir.join("api.sock"), config: dir.join("config") };
     let target = Target { context: args.target.context.clone(), ..Target::default() };
     let mut session = Session { terminal, target, places, dir: dir.to_owned(), env: Default::default() };
-    let exit = match cli::run(&mut session, &args.command).await {
+    let exit = match cli_ctl::run(&mut session, &args.command).await {
         Ok(exit) => exit,
         Err(failure) => {
-            cli::report(&mut session.terminal, &failure);
+            cli_ctl::report(&mut session.terminal, &failure);
             failure.exit
         }
     };

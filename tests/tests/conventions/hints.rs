@@ -14,10 +14,10 @@ const PROSE: [&str; 7] = ["can", "cannot", "has", "in", "is", "needs", "now"];
 /// Strings that only look like a printed command: the file, how the string begins, and what it is.
 const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("agent/src/doctor/firewall.rs", "", "a script with loops, whose only values are ports"),
-    ("cli/src/command/run/mod.rs", "--entrypoint {problem}", "a sentence about that flag"),
-    ("cli/src/host/units.rs", "orchestrator --join", "a line of a systemd unit, which has its own quoting"),
-    ("cli/src/remote/host.rs", "`wherry {}`", "the name of a subcommand that failed"),
-    ("cli/src/remote/host.rs", "rm -f", "a script that ctl runs, of quoted words"),
+    ("cli/ctl/src/command/run/mod.rs", "--entrypoint {problem}", "a sentence about that flag"),
+    ("cli/ctl/src/host/units.rs", "orchestrator --join", "a line of a systemd unit, which has its own quoting"),
+    ("cli/ctl/src/remote/host.rs", "`wherry {}`", "the name of a subcommand that failed"),
+    ("cli/ctl/src/remote/host.rs", "rm -f", "a script that ctl runs, of quoted words"),
 ];
 
 /// Whether a word has a `{}` or `{name}`. `{ctl}` is by convention a command that is already built.

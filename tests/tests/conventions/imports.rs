@@ -118,25 +118,25 @@ const RESTRICTIONS: &[Restriction] = &[
     Restriction {
         name: &["orchestrator"],
         within: "cli/",
-        may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
-        instead: "speak with the server through cli::client; only `dev` holds one",
+        may: &["cli/src/bin/wherry/"],
+        instead: "speak with the server through cli_ctl::client; only `wherry` holds one",
     },
     Restriction {
         name: &["agent"],
         within: "cli/",
-        may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
-        instead: "speak with the server through cli::client; only `dev` holds an agent",
+        may: &["cli/src/bin/wherry/"],
+        instead: "speak with the server through cli_ctl::client; only `wherry` holds an agent",
     },
     Restriction {
         name: &["agent_dataplane"],
         within: "cli/",
-        may: &["cli/src/dev/", "cli/src/bin/wherry.rs"],
-        instead: "speak with the server through cli::client; only `dev` holds a data plane",
+        may: &["cli/src/bin/wherry/"],
+        instead: "speak with the server through cli_ctl::client; only `wherry` holds a data plane",
     },
     Restriction {
         name: &["orchestrator", "server"],
         within: "",
-        may: &["orchestrator/src/program.rs", "cli/src/dev/"],
+        may: &["orchestrator/src/program.rs", "cli/src/bin/wherry/"],
         instead: "`server` is the composition root: take what you need as an argument",
     },
     Restriction {
@@ -289,8 +289,8 @@ fn a_climbed_fence_is_noticed() {
         ("orchestrator/raft/src/log_store/mod.rs", "use sled::Db;"),
         ("orchestrator/src/leader/mod.rs", "fn f(r: openraft::Raft<T>) {}"),
         ("agent/src/worker/mod.rs", "use bollard::{Docker};"),
-        ("cli/src/command/apply.rs", "use orchestrator::engine::State;"),
-        ("cli/src/command/logs.rs", "fn f() { agent::run(); }"),
+        ("cli/ctl/src/command/apply.rs", "use orchestrator::engine::State;"),
+        ("cli/ctl/src/command/logs.rs", "fn f() { agent::run(); }"),
         ("agent/src/node.rs", "use orchestrator::server;"),
         ("orchestrator/src/leader/mod.rs", "use super::server::Running;"),
         ("orchestrator/src/api/words.rs", "use crate::dispatcher::Sessions;"),
@@ -303,7 +303,7 @@ fn a_climbed_fence_is_noticed() {
     for (path, text) in [
         ("orchestrator/raft/src/log_store/mod.rs", "use redb::Database;\nuse openraft::storage;"),
         ("agent/src/runtime/docker/exec.rs", "use bollard::Docker;"),
-        ("cli/src/dev/cluster.rs", "use orchestrator::server::start;\nfn f() { agent::run(); }"),
+        ("cli/src/bin/wherry/dev_cluster.rs", "use orchestrator::server::start;\nfn f() { agent::run(); }"),
         ("agent/dataplane/src/dns/tcp.rs", "use super::server::Shared;"),
     ] {
         assert_eq!(check_restrictions(&snippet(path, text)), [""; 0], "{path}: {text}");

@@ -111,7 +111,7 @@ fn unknown_commands(ctl: &Command, page: &File) -> Vec<String> {
 
 /// With the global flags copied into each subcommand.
 fn built_ctl() -> Command {
-    let mut ctl = cli::args::Args::command();
+    let mut ctl = cli_ctl::args::Args::command();
     ctl.build();
     ctl
 }

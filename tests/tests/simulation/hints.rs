@@ -34,7 +34,7 @@ fn any_text_reaches_ctl_unchanged() {
         let line = command!("ctl volume abandon {} --node {}", text, text).to_string();
         assert!(!line.contains(|c: char| c.is_control() || c == '`'), "{line:?}");
         let words = ["ctl".to_owned()].into_iter().chain(pasted(shell, &line));
-        let parsed = format!("{:?}", cli::args::Args::try_parse_from(words).expect("ctl accepts the hint"));
+        let parsed = format!("{:?}", cli_ctl::args::Args::try_parse_from(words).expect("ctl accepts the hint"));
         assert!(parsed.contains(&format!("volume: {text:?}")), "{line}: {parsed}");
         assert!(parsed.contains(&format!("node: Some({text:?})")), "{line}: {parsed}");
     };

@@ -1,6 +1,6 @@
 //! Manifests of several files: what is included, extended, merged, left out. The transcript is `assembled.txt`: a title after `###`, the
 //! command line after `$`, files after `--- NAME`, and after `>>>` what came out: notices and fields, or problems.
-//! `WHERRY_UPDATE_EXPECT=1 cargo test -p cli assembled` writes what is so now; read the difference before committing it.
+//! `WHERRY_UPDATE_EXPECT=1 cargo test -p compose assembled` writes what is so now; read the difference before committing it.
 
 use std::collections::BTreeMap;
 

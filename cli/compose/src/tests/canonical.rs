@@ -85,7 +85,7 @@ fn every_example_and_every_key_means_the_same_again() {
     }
 }
 
-/// The transcript: a title after `###`, a manifest, `>>>`, what is printed. `WHERRY_UPDATE_EXPECT=1 cargo test -p cli canonical` writes
+/// The transcript: a title after `###`, a manifest, `>>>`, what is printed. `WHERRY_UPDATE_EXPECT=1 cargo test -p compose canonical` writes
 /// what is printed now; read the difference before committing it.
 const TRANSCRIPT: &str = include_str!("canonical.txt");
 

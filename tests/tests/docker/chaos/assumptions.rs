@@ -63,7 +63,7 @@ async fn ctl_resends_a_change_whose_connection_broke() {
     let site = Site::new(LONG).await;
     let (server, socket) = (site.dir.path().join("api.sock"), site.dir.path().join("relay.sock"));
     let relay = UnixListener::bind(&socket).expect("binds");
-    let client = cli::client::Client::connect(&socket).await.expect("connects");
+    let client = cli_ctl::client::Client::connect(&socket).await.expect("connects");
     relay.accept().await.expect("the client's probe");
     let next = async || (relay.accept().await.expect("a call").0, UnixStream::connect(&server).await.expect("it runs"));
     let relaying = async {

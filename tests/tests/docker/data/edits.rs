@@ -1,6 +1,6 @@
 //! A volume is its name in Docker: the cluster follows edits of the file, and other projects do not get at it.
 
-use cli::client::Client;
+use cli_ctl::client::Client;
 use proto::v1;
 use tests::docker::engine_kind::EngineKind;
 use tests::docker::host::Host;

@@ -10,8 +10,6 @@ use tokio::time::timeout;
 
 use crate::exit::Failure;
 
-pub use agent::doctor::HostPlan;
-
 const PING_DEADLINE: Duration = Duration::from_secs(5);
 pub const DOCKER_DEFAULT: &str = "unix:///var/run/docker.sock";
 
@@ -26,12 +24,7 @@ pub fn root(what: &str, hint: &str) -> Result<(), Failure> {
 
 /// The host can load the network's rules. Checked before a running agent of an earlier version is stopped.
 pub fn network() -> Result<(), Failure> {
-    agent_dataplane::network::kernel::check_host().map_err(Failure::refused)
-}
-
-/// The checks that an agent runs for `ctl doctor`.
-pub async fn host(docker: &str, plan: &HostPlan<'_>) -> Vec<proto::finding::Finding> {
-    agent::doctor::check(&agent::runtime::docker::DockerRuntime::new(docker), plan).await
+    super::embedded().check_network().map_err(Failure::refused)
 }
 
 /// Checks that Docker responds on a local unix socket.

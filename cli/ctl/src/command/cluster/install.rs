@@ -69,7 +69,7 @@ pub async fn uninstall(session: &mut Session, args: &InstallArgs) -> Result<Exit
         }
         let agent = &host.layout.agent;
         if agent.is_dir() {
-            dev::cluster::remove_dataplane(agent).await.map_err(cannot("remove the network rules of", agent))?;
+            dev::embedded().remove_dataplane(agent).await.map_err(cannot("remove the network rules of", agent))?;
         }
     }
     installation.remove()?;

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use proto::command;
 
-use super::cluster::DevConfig;
+use super::config::DevConfig;
 use super::home::Home;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};

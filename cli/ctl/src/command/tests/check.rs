@@ -221,10 +221,10 @@ async fn config_prints_the_file_or_a_part_of_it() {
 }
 
 /// Stacks as people publish them: `fixtures/published/NAME` with `check.txt`, what is not honoured as written.
-/// `WHERRY_UPDATE_EXPECT=1 cargo test -p cli published` writes what is so now.
+/// `WHERRY_UPDATE_EXPECT=1 cargo test -p cli-ctl published` writes what is so now.
 #[tokio::test]
 async fn what_is_said_about_published_files() {
-    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/published");
+    let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/published");
     let mut wrong = Vec::new();
     for entry in std::fs::read_dir(root).expect("the fixtures are there") {
         let dir = entry.expect("readable").path();

@@ -92,7 +92,7 @@ fn page() -> String {
 
 #[test]
 fn the_reference_says_what_the_help_says() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/commands.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/commands.md");
     if std::env::var_os("WHERRY_UPDATE_EXPECT").is_some() {
         std::fs::write(path, page()).expect("writes");
     }

@@ -344,10 +344,10 @@ async fn for_dev_cluster(
     local: &LocalEngine,
     build: &SharedBuild,
 ) -> Result<String, Failure> {
-    let before = crate::dev::built::ImagesBefore::of(&dev_endpoint(shipment).unwrap_or_default()).await;
+    let before = crate::dev::embedded().images(&dev_endpoint(shipment).unwrap_or_default()).await;
     let id = on_this_machine(session, shipment, local, None, build, &local.facts.arch).await?;
     if let Some(dir) = shipment.client.socket().and_then(std::path::Path::parent) {
-        before.note_new(dir, &id);
+        crate::dev::embedded().record_built_image(&dir.join("agent"), &id, before);
     }
     Ok(id)
 }

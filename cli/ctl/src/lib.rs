@@ -1,8 +1,8 @@
 //! ctl, the command line client that runs Compose files on a cluster.
 //!
 //! `args` defines the command line, `command/` has one module per command, `client` calls the API, `output/` formats, and
-//! `complete/` does tab completion. The crate `compose` turns Compose files into a spec. Only `dev/`, the one-node
-//! cluster, imports the server and the agent, and it exists on Linux only.
+//! `complete/` does tab completion. The crate `compose` turns Compose files into a spec. `dev/`, the one-node
+//! cluster, exists on Linux only.
 
 mod archive;
 pub mod args;
@@ -65,10 +65,6 @@ use session::Session;
 
 /// Runs ctl with the given argv and returns its exit code.
 pub fn main(words: Vec<OsString>) -> ExitCode {
-    #[cfg(target_os = "linux")]
-    if dev::dataplane::is_called() {
-        return dev::dataplane::main(words);
-    }
     proto::panics::abort_except_on(Some(proto::panics::TERMINAL_THREAD));
     #[cfg(target_os = "linux")]
     if let [_, step, disk, memory] = words.as_slice()

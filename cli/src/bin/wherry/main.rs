@@ -1,5 +1,10 @@
 //! The multi-call binary `wherry`. `argv[0]` or the first argument selects the program; the default is `ctl`.
 
+#[cfg(target_os = "linux")]
+mod dev_cluster;
+#[cfg(target_os = "linux")]
+mod embedded;
+
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
@@ -28,7 +33,11 @@ fn main() -> ExitCode {
             eprintln!("error: servers and agents run on Linux only");
             ExitCode::FAILURE
         }
-        Some(Program::Ctl) | None => cli::main(words),
+        Some(Program::Ctl) | None => {
+            #[cfg(target_os = "linux")]
+            cli_ctl::dev::embedded::register(&embedded::ServerAndAgent);
+            cli_ctl::main(words)
+        }
     }
 }
 
@@ -45,6 +54,8 @@ fn role(name: &str) -> Option<Program> {
         "orchestrator" => Some(Program::Orchestrator),
         "agent" => Some(Program::Agent),
         "dataplane" => Some(Program::Dataplane),
+        #[cfg(target_os = "linux")]
+        agent_dataplane::protocol::PROGRAM_NAME => Some(Program::Dataplane),
         _ => None,
     }
 }

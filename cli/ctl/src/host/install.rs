@@ -13,11 +13,11 @@ use crate::complete;
 use crate::exit::{Failure, cannot};
 
 const UNITS: [(&str, &str); 3] = [
-    ("etc/systemd/system/wherry-server.service", include_str!("../../../packaging/systemd/wherry-server.service")),
-    ("etc/systemd/system/wherry-agent.service", include_str!("../../../packaging/systemd/wherry-agent.service")),
+    ("etc/systemd/system/wherry-server.service", include_str!("../../../../packaging/systemd/wherry-server.service")),
+    ("etc/systemd/system/wherry-agent.service", include_str!("../../../../packaging/systemd/wherry-agent.service")),
     (
         "etc/systemd/system/wherry-dataplane.service",
-        include_str!("../../../packaging/systemd/wherry-dataplane.service"),
+        include_str!("../../../../packaging/systemd/wherry-dataplane.service"),
     ),
 ];
 /// Where each shell looks when a command is first completed.

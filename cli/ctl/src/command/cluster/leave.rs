@@ -59,7 +59,7 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     for role in [Role::Agent, Role::Server] {
         processes::end(&layout, role).await?;
     }
-    let removed = dev::cluster::remove_node(&layout.agent, docker).await;
+    let removed = dev::embedded().remove_node(&layout.agent, docker).await;
     let warning =
         removed.map_err(|error| Failure::refused(format!("cannot remove this host's containers: {error:#}")))?;
     session.terminal.notes(warning);

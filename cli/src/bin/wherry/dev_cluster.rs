@@ -1,54 +1,19 @@
-//! Starts, stops and cleans up a dev cluster: a server and an agent inside this process. Called by `command/dev`.
+//! Starts and stops a dev cluster: a server and an agent inside this process.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
 
-use agent::runtime::ContainerRuntime;
-use agent::runtime::docker::DockerRuntime;
 use anyhow::{Context, anyhow};
+use cli_ctl::dev::config::DevConfig;
+use cli_ctl::dev::embedded::DevCluster;
+use cli_ctl::dev::turn::Turn;
 use orchestrator::server::{RunningServer, ServerConfig};
 use proto::needs::Permission;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
-use super::turn::Turn;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DevConfig {
-    pub name: String,
-    /// The cluster's directory. Must exist, be private, and be locked by this process.
-    pub dir: PathBuf,
-    /// The containers' address range. `None`: the stored one, or for a new cluster the first free one.
-    pub range: Option<String>,
-    /// The Docker Engine, `unix:///var/run/docker.sock`.
-    pub docker: String,
-    /// Extra privileges that containers may request (`--allow`).
-    pub allow: BTreeSet<Permission>,
-    /// The labels of its node, for placement.
-    pub labels: BTreeMap<String, String>,
-}
-
-impl DevConfig {
-    /// The unix socket that ctl connects to.
-    pub fn api_socket(&self) -> PathBuf {
-        self.dir.join("api.sock")
-    }
-    /// The unix socket that the agent connects to.
-    pub fn agents_socket(&self) -> PathBuf {
-        self.dir.join("agents.sock")
-    }
-    pub fn server_dir(&self) -> PathBuf {
-        self.dir.join("server")
-    }
-    pub fn agent_dir(&self) -> PathBuf {
-        self.dir.join("agent")
-    }
-}
-
 #[derive(Debug)]
 pub struct Cluster {
-    config: DevConfig,
     server: RunningServer,
     agent: Agent,
 }
@@ -75,7 +40,7 @@ pub async fn start(config: DevConfig) -> anyhow::Result<Cluster> {
     if let Some(turn) = turn {
         turn.pass_when_routed(config.api_socket());
     }
-    Ok(Cluster { config, server, agent })
+    Ok(Cluster { server, agent })
 }
 
 fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
@@ -95,7 +60,7 @@ fn server_config(config: &DevConfig) -> anyhow::Result<ServerConfig> {
     })
 }
 
-fn agent_config(config: &DevConfig) -> agent::Config {
+pub fn agent_config(config: &DevConfig) -> agent::Config {
     agent::Config {
         data_dir: config.agent_dir(),
         server: agent::link::ServerAddress::Unix(config.agents_socket()),
@@ -145,28 +110,22 @@ impl Agent {
 
 // === impl Cluster ===
 
-impl Cluster {
-    pub fn api_socket(&self) -> PathBuf {
-        self.config.api_socket()
-    }
-
-    /// Gracefully stops all containers, dependents first, then agent and server. The next start runs them again.
-    pub async fn stop_with_tasks(self) -> anyhow::Result<()> {
+#[async_trait::async_trait]
+impl DevCluster for Cluster {
+    async fn stop_with_tasks(self: Box<Self>) -> anyhow::Result<()> {
         self.agent.halt.cancel();
         let stopped = self.agent.task.await;
         self.server.shutdown().await;
         Ok(stopped??)
     }
 
-    /// Ends agent and server. Containers are left as they are.
-    pub async fn shutdown(self) -> anyhow::Result<()> {
+    async fn shutdown(self: Box<Self>) -> anyhow::Result<()> {
         self.agent.stop().await;
         self.server.shutdown().await;
         Ok(())
     }
 
-    /// Resolves when server or agent ended by itself, with the reason.
-    pub async fn lost(&self) -> anyhow::Error {
+    async fn lost(&self) -> anyhow::Error {
         let mut ended = self.agent.ended.clone();
         tokio::select! {
             error = self.server.lost() => error.into(),
@@ -176,25 +135,4 @@ impl Cluster {
             },
         }
     }
-}
-
-/// Removes the containers, network and mounts of a stopped agent, for `ctl cluster leave`. May return a warning.
-pub async fn remove_node(agent_dir: &std::path::Path, docker: &str) -> anyhow::Result<Option<String>> {
-    Ok(agent::teardown_at(agent_dir, docker).await?)
-}
-
-/// Ends a stopped node's data plane, and removes its rules and routes.
-pub async fn remove_dataplane(agent_dir: &std::path::Path) -> std::io::Result<()> {
-    agent_dataplane::program::remove(&agent_dataplane::protocol::DataplaneDir::open(agent_dir)?).await
-}
-
-/// Removes a stopped cluster's containers, Docker network and mounts, and the given volumes. Idempotent.
-/// May return a warning.
-pub async fn remove_traces(config: &DevConfig, volumes: &[String]) -> anyhow::Result<Option<String>> {
-    let warning = agent::teardown(&agent_config(config)).await?;
-    let engine = DockerRuntime::new(&config.docker);
-    for volume in volumes {
-        engine.remove_volume(volume).await?;
-    }
-    Ok(warning)
 }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use proto::command;
 use proto::finding::{Finding, Level};
 use proto::hint::CommandLine;
+use proto::host_plan::HostPlan;
 
 use super::files::have_same_content;
 use super::install::version_of;
@@ -12,7 +13,7 @@ use super::layout::{JOINED_AS_SERVER, Role};
 use super::supervisor::Supervisor;
 use super::{agent_files, processes, saved_flags};
 use crate::args::HostSelection;
-use crate::dev::checks::{self, HostPlan};
+use crate::dev::{checks, embedded};
 use crate::exit::Failure;
 use crate::host_report::HostReport;
 use crate::time::now_ms;
@@ -30,7 +31,7 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         wireguard_port: asked.wireguard_port.or(earlier.wireguard_port),
     };
     let docker = asked.docker.as_deref().or(earlier.docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
-    let mut findings = checks::host(docker, &plan).await;
+    let mut findings = embedded().check_host(docker, &plan).await;
     let start = start_command(host, asked, server.is_some());
     let is_about_boot = |finding: &&mut Finding| finding.check == "system" && finding.level != Level::Ok;
     if let Some(finding) = findings.iter_mut().find(is_about_boot).filter(|_| plan.is_set_up) {

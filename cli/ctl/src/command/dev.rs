@@ -19,8 +19,9 @@ use super::logs::{LogFormat, Printer};
 use crate::args::{DevArgs, DevCommand, DevDownArgs, DevPlace, ManifestArgs, Waiting};
 use crate::client::logs::Logs;
 use crate::client::{CallError, Client};
-use crate::dev::cluster::{self, Cluster, DevConfig};
+use crate::dev::config::DevConfig;
 use crate::dev::daemon::Build;
+use crate::dev::embedded::{DevCluster, embedded};
 use crate::dev::home::Home;
 use crate::dev::{checks, daemon};
 use crate::exit::{Exit, Failure};
@@ -193,7 +194,7 @@ async fn foreground(
     let mut end = EndSignals::new()?;
     session.terminal.say(&format!("starting dev cluster {}", paint(BOLD, &config.name)));
     let started = now_ms();
-    let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
+    let cluster = embedded().start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
     // Poll the signal first, so that Ctrl-C stops the cluster and not just a wait inside `live`.
     let lived = tokio::select! {
         biased;
@@ -216,7 +217,7 @@ async fn foreground(
     Ok(if exit == Exit::Interrupted { Exit::Done } else { exit })
 }
 
-async fn stop(session: &mut Session, cluster: Cluster, name: &str) -> Result<(), Failure> {
+async fn stop(session: &mut Session, cluster: Box<dyn DevCluster>, name: &str) -> Result<(), Failure> {
     session.terminal.say("\nstopping… (press Ctrl-C again to exit immediately)");
     cluster.stop_with_tasks().await.map_err(|e| Failure::refused(format!("containers could not be stopped: {e:#}")))?;
     let (again, down) = (dev_line(command!("ctl dev"), name), dev_line(command!("ctl dev down"), name));
@@ -291,7 +292,7 @@ async fn serve(home: &Home, config: DevConfig) -> Result<Exit, Failure> {
         home.lock()?.ok_or_else(|| Failure::refused(format!("dev cluster `{}` is already running", config.name)))?;
     proto::journal::open("info");
     let mut end = EndSignals::new()?;
-    let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
+    let cluster = embedded().start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
     tokio::select! {
         () = end.next() => {}
         error = cluster.lost() => return Err(Failure::refused(format!("the cluster exited: {}", proto::chain::in_one_line(error.as_ref())))),
@@ -357,7 +358,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
                 home.lock()?.ok_or_else(|| Failure::refused("the dev cluster is still starting").hint("try again"))?;
             proto::journal::open("error");
             session.terminal.say(&paint(DIM, "the cluster is stopped; starting it to remove its containers"));
-            let cluster = cluster::start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
+            let cluster = embedded().start(config.clone()).await.map_err(|e| start_failed(&config, &e))?;
             (daemon::ready(&home, &config, None).await?, Some((cluster, lock)))
         }
     };
@@ -376,7 +377,7 @@ async fn down(session: &mut Session, args: &DevDownArgs) -> Result<Exit, Failure
     let is_discarded = |v: &v1::Volume| v.service.is_some() && !is_generated_name(&v.docker_name);
     let (unnamed, kept): (Vec<v1::Volume>, Vec<v1::Volume>) = kept.into_iter().partition(is_discarded);
     let unnamed: Vec<String> = unnamed.into_iter().map(|v| v.docker_name).collect();
-    let warning = cluster::remove_traces(&config, &unnamed).await.map_err(|e| Failure::refused(format!("{e:#}")))?;
+    let warning = embedded().remove_cluster(&config, &unnamed).await.map_err(|e| Failure::refused(format!("{e:#}")))?;
     session.terminal.notes(warning);
     home.remove()?;
     session.terminal.line(&format!("dev cluster {} removed", config.name))?;

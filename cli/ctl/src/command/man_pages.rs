@@ -63,7 +63,7 @@ mod tests {
     fn each_listed_command_has_a_page_with_its_flags_and_examples() {
         let dir = tempfile::tempdir().expect("a directory");
         write_all(dir.path()).expect("writes");
-        let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts/help");
+        let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("../transcripts/help");
         let count = |dir: &Path| std::fs::read_dir(dir).expect("a directory").count();
         assert_eq!(count(dir.path()), count(&transcripts));
         let page = std::fs::read_to_string(dir.path().join("ctl-source-add.1")).expect("a page");

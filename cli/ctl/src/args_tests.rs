@@ -33,10 +33,10 @@ fn each_command_is_in_one_group_of_the_help() {
     assert_eq!(grouped, shown, "change `GROUPS` in help.rs");
 }
 
-/// Golden: `WHERRY_UPDATE_EXPECT=1 cargo test -p cli help` writes them anew.
+/// Golden: `WHERRY_UPDATE_EXPECT=1 cargo test -p cli-ctl help` writes them anew.
 #[test]
 fn help_reads_as_it_should() {
-    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts/help");
+    let dir = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../transcripts/help");
     for words in &listed(&Args::command(), "") {
         let name = if words.is_empty() { "ctl".to_owned() } else { words.replace(' ', "-") };
         let path = dir.join(format!("{name}.txt"));

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use proto::overlay::WIREGUARD_PORT;
-use proto::peer::{AGENTS_PORT, OPERATORS_PORT};
+use crate::overlay::WIREGUARD_PORT;
+use crate::peer::{AGENTS_PORT, OPERATORS_PORT};
 
 /// What the host is, or is to be.
 #[derive(Debug, Clone, Copy)]
@@ -18,11 +18,11 @@ pub struct HostPlan<'a> {
 }
 
 impl HostPlan<'_> {
-    pub(super) fn tcp_ports(&self) -> Vec<u16> {
+    pub fn tcp_ports(&self) -> Vec<u16> {
         if self.is_server { vec![OPERATORS_PORT, AGENTS_PORT] } else { Vec::new() }
     }
 
-    pub(super) fn wireguard_port(&self) -> u16 {
+    pub fn wireguard_port(&self) -> u16 {
         self.wireguard_port.unwrap_or(WIREGUARD_PORT)
     }
 }
