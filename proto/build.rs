@@ -1,6 +1,9 @@
 //! Compiles `wherry/v1/*.proto` without a system protoc.
 
+use std::path::Path;
+
 use prost::Message;
+use prost_types::FileDescriptorSet;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo:rerun-if-changed=wherry");
@@ -30,6 +33,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         source.location.retain(|place| place.leading_comments.is_some());
     }
     std::fs::write(out.join("wherry_v1.bin"), embedded.encode_to_vec())?;
+    write_call_types(&descriptors, &out)?;
     // `src/redacted.rs` says what is shown of those that carry keys.
     let unshown = [
         "wherry.v1.AwsSigning",
@@ -59,4 +63,35 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .skip_debug(unshown)
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+/// Gives `src/calls` the request and response types of each call, so that its table need not repeat the schema.
+fn write_call_types(schema: &FileDescriptorSet, out: &Path) -> std::io::Result<()> {
+    let has_id = |name: &str| {
+        let named = schema.file.iter().flat_map(|file| &file.message_type).filter(|message| message.name() == name);
+        named.flat_map(|message| &message.field).any(|field| field.type_name() == ".wherry.v1.RequestId")
+    };
+    let (mut aliases, mut unary) = (String::new(), String::new());
+    for service in schema.file.iter().flat_map(|file| &file.service) {
+        let module = service.name().to_lowercase();
+        for method in &service.method {
+            let call = method.name();
+            let request = method.input_type().trim_start_matches(".wherry.v1.");
+            let response = method.output_type().trim_start_matches(".wherry.v1.");
+            aliases += &format!("pub type {call} = crate::v1::{request};\n");
+            if method.client_streaming() || method.server_streaming() || request != format!("{call}Request") {
+                continue;
+            }
+            let id = if has_id(request) { "Some(&mut self.request)" } else { "None" };
+            unary += &format!(
+                "impl UnaryRequest for v1::{request} {{
+                    type Response = v1::{response};
+                    const ROW: &'static Row = &{module}::{call};
+                    fn id_mut(&mut self) -> Option<&mut Option<v1::RequestId>> {{ {id} }}
+                }}\n"
+            );
+        }
+    }
+    std::fs::write(out.join("request_of.rs"), aliases)?;
+    std::fs::write(out.join("unary_requests.rs"), unary)
 }

@@ -4,8 +4,8 @@
 
 use async_trait::async_trait;
 use hyper_util::rt::TokioIo;
+use proto::calls::agents;
 use proto::id::{BlobDigest, NodeId, ProjectName};
-use proto::limits::{MESSAGE_MAX_BYTES, SERVER_MESSAGE_MAX_BYTES};
 use proto::login::RegistryAccess;
 use proto::peer::Remote;
 use proto::v1;
@@ -83,8 +83,8 @@ fn endpoint() -> Endpoint {
 
 fn client(channel: Channel) -> AgentsClient<Channel> {
     AgentsClient::new(channel)
-        .max_decoding_message_size(SERVER_MESSAGE_MAX_BYTES)
-        .max_encoding_message_size(MESSAGE_MAX_BYTES)
+        .max_decoding_message_size(agents::Session.response_max_bytes())
+        .max_encoding_message_size(agents::Session.request_max_bytes)
 }
 
 // === impl Host ===

@@ -35,6 +35,7 @@ mod restore;
 pub mod rotation;
 pub mod server;
 pub mod servers;
+mod size_limit;
 mod sources;
 pub mod switchboard;
 mod test_slack;

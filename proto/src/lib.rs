@@ -2,6 +2,7 @@
 //!
 //! The plain types come from `proto-model` and are re-exported; `convert` translates between them and the messages.
 
+pub mod calls;
 pub mod convert;
 pub mod copies;
 pub mod dns_client;

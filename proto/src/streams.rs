@@ -8,8 +8,6 @@ pub use v1::stream_output::Output;
 
 /// The size in which data is read and sent.
 pub const CHUNK_BYTES: usize = 64 * 1024;
-/// The largest message that an operator may send on a stream: 128 KiB of data and their framing.
-pub const INPUT_MAX_BYTES: usize = 129 * 1024;
 
 /// The cause in Docker's message about a process that did not start, and the exit code that a shell would give.
 pub fn start_failure(message: &str) -> (&str, i32) {

@@ -4,8 +4,8 @@
 
 use async_trait::async_trait;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
+use proto::calls::servers;
 use proto::id::{ClusterId, ServerId};
-use proto::limits::PEER_MESSAGE_MAX_BYTES;
 use proto::peer::{Credentials, KeyError, PrivateKey, Remote, Trust, explain_status};
 use proto::v1;
 use proto::v1::servers_client::ServersClient;
@@ -127,8 +127,9 @@ impl Peers {
 
     fn client(&self, to: &Peer, what: Use) -> Result<ServersClient<Channel>, TransportError> {
         let channel = self.channel(&to.address, what).map_err(|cause| unreachable(to.id, cause))?;
-        let max = PEER_MESSAGE_MAX_BYTES;
-        Ok(ServersClient::new(channel).max_decoding_message_size(max).max_encoding_message_size(max))
+        Ok(ServersClient::new(channel)
+            .max_decoding_message_size(servers::Append.response_max_bytes())
+            .max_encoding_message_size(servers::Append.request_max_bytes))
     }
 
     async fn ask<Q: Message, A: Message, F>(

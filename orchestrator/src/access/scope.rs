@@ -1,14 +1,14 @@
 //! Checks the caller's role in each project that a request names.
 //!
-//! Every operator API call goes through `admit`, so a request type with no scope in `rights` does not compile.
+//! Every operator API call goes through `admit`, so a request type with no scope in `proto::calls` does not compile.
 
+use proto::calls::{About, ScopedRequest};
 use proto::id::ProjectName;
 use proto::preview::group_of;
 use std::sync::Arc;
 use tonic::{Request, Status};
 
 use super::CallContext;
-use super::rights::{About, ScopedRequest};
 
 /// Like `admit`, but also returns the call's context, which a change needs for the audit log.
 pub fn admit_change<T: ScopedRequest>(request: Request<T>) -> Result<(Arc<CallContext>, T), Status> {

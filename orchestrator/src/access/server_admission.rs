@@ -50,9 +50,9 @@ pub fn hears(state: &State, id: ServerId, call: &str) -> Result<(), Status> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::rights::TABLE;
     use crate::engine::model::ServerInfo;
     use crate::engine::{Command, STATE_VERSION, Stamped, apply};
+    use proto::calls::TABLE;
     use proto::revision::{Time, Wall};
     use tonic::Code;
 

@@ -3,7 +3,7 @@
 //! Delegates to the unary handlers. A change that only the leader can answer is forwarded as a full call.
 
 use futures_util::{StreamExt, stream};
-use proto::limits::MESSAGE_MAX_BYTES;
+use proto::calls::control::{ApplyProject, DeleteProject, DeleteService, LabelNode, ScaleService};
 use proto::v1;
 use proto::v1::change::Change;
 use proto::v1::change_answer::Answer;
@@ -16,15 +16,10 @@ use tower::Layer;
 use super::{Api, Flow};
 use crate::access::{CallContext, admit_part};
 use crate::not_leader::is_for_another;
+use crate::size_limit::SizeLimited;
 
 /// Maximum in-flight changes per stream; further ones wait.
 const UNDER_WAY: usize = 64;
-
-const APPLY_PROJECT: &str = "/wherry.v1.Control/ApplyProject";
-const DELETE_PROJECT: &str = "/wherry.v1.Control/DeleteProject";
-const DELETE_SERVICE: &str = "/wherry.v1.Control/DeleteService";
-const SCALE_SERVICE: &str = "/wherry.v1.Control/ScaleService";
-const LABEL_NODE: &str = "/wherry.v1.Control/LabelNode";
 
 // === impl Api ===
 
@@ -66,23 +61,23 @@ impl Api {
     async fn make_here(&self, stream_call: &CallContext, change: Change) -> Result<Answer, Status> {
         match change {
             Change::ApplyProject(request) => {
-                let (call, request) = admit_part(stream_call, APPLY_PROJECT, request)?;
+                let (call, request) = admit_part(stream_call, ApplyProject.call, request)?;
                 self.apply(&call, request).await.map(Answer::Applied)
             }
             Change::DeleteProject(request) => {
-                let (call, request) = admit_part(stream_call, DELETE_PROJECT, request)?;
+                let (call, request) = admit_part(stream_call, DeleteProject.call, request)?;
                 self.remove_project(&call, request).await.map(Answer::Changed)
             }
             Change::DeleteService(request) => {
-                let (call, request) = admit_part(stream_call, DELETE_SERVICE, request)?;
+                let (call, request) = admit_part(stream_call, DeleteService.call, request)?;
                 self.remove_service(&call, request).await.map(Answer::Changed)
             }
             Change::ScaleService(request) => {
-                let (call, request) = admit_part(stream_call, SCALE_SERVICE, request)?;
+                let (call, request) = admit_part(stream_call, ScaleService.call, request)?;
                 self.scale(&call, request).await.map(Answer::Changed)
             }
             Change::LabelNode(request) => {
-                let (call, request) = admit_part(stream_call, LABEL_NODE, request)?;
+                let (call, request) = admit_part(stream_call, LabelNode.call, request)?;
                 self.label(&call, request).await.map(Answer::Changed)
             }
         }
@@ -90,23 +85,26 @@ impl Api {
 
     /// Sends the change as a unary call through the forwarding layer, which waits for a leader.
     async fn make_elsewhere(&self, stream_call: &CallContext, change: Change) -> Result<Answer, Status> {
-        let control = ControlServer::new(self.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES);
+        let control = ControlServer::new(self.clone());
+        let control = SizeLimited::new(control, ControlServer::max_decoding_message_size);
         let mut leader = ControlClient::new(self.forward.layer(control));
         match change {
             Change::ApplyProject(request) => {
-                let answer = leader.apply_project(stream_call.request(APPLY_PROJECT, request)).await;
+                let answer = leader.apply_project(stream_call.request(ApplyProject.call, request)).await;
                 answer.map(Response::into_inner).map(Answer::Applied)
             }
             Change::DeleteProject(request) => {
-                changed(leader.delete_project(stream_call.request(DELETE_PROJECT, request)).await)
+                changed(leader.delete_project(stream_call.request(DeleteProject.call, request)).await)
             }
             Change::DeleteService(request) => {
-                changed(leader.delete_service(stream_call.request(DELETE_SERVICE, request)).await)
+                changed(leader.delete_service(stream_call.request(DeleteService.call, request)).await)
             }
             Change::ScaleService(request) => {
-                changed(leader.scale_service(stream_call.request(SCALE_SERVICE, request)).await)
+                changed(leader.scale_service(stream_call.request(ScaleService.call, request)).await)
             }
-            Change::LabelNode(request) => changed(leader.label_node(stream_call.request(LABEL_NODE, request)).await),
+            Change::LabelNode(request) => {
+                changed(leader.label_node(stream_call.request(LabelNode.call, request)).await)
+            }
         }
     }
 }

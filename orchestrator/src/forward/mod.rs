@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use proto::calls::{CallRoute, control, route};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
@@ -23,7 +24,6 @@ use tonic::codegen::http::{Request, Response};
 use tonic::metadata::MetadataValue;
 use tower::{Layer, Service};
 
-use crate::access::rights::{CallRoute, route};
 use crate::access::{CallContext, RevocableBody};
 use crate::not_leader::is_not_leading;
 use crate::raft::{Leadership, Peers, RaftTerm};
@@ -35,7 +35,7 @@ const LEADER_BRIEFLY_WITHIN: Duration = Duration::from_secs(1);
 /// Delay between forwarding attempts.
 const AGAIN: Duration = Duration::from_millis(50);
 /// Answered locally if the client asks for a stale read.
-const GET_SNAPSHOT: &str = "/wherry.v1.Control/GetSnapshot";
+const GET_SNAPSHOT: &str = control::GetSnapshot.call;
 
 /// A tower layer that forwards calls to the leader while this server is a follower.
 #[derive(Debug, Clone)]

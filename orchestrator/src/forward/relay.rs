@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
-use proto::limits::MESSAGE_MAX_BYTES;
+use proto::calls::request_max_bytes;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -42,7 +42,7 @@ impl BufferedRequest {
         let call = CallContext::of(request.extensions())?;
         let (parts, body) = request.into_parts();
         let mut anonymous = (*call.caller() == Caller::Nobody).then(AnonymousBody::default);
-        let (body, _) = whole(body, MESSAGE_MAX_BYTES + FRAME_BYTES, anonymous.as_mut()).await?;
+        let (body, _) = whole(body, request_max_bytes(parts.uri.path()) + FRAME_BYTES, anonymous.as_mut()).await?;
         Ok(BufferedRequest { parts, call, body, _anonymous: anonymous })
     }
 
@@ -94,7 +94,11 @@ pub(super) async fn pass(
         let call = CallContext::of(request.extensions()).map_err(|status| status.message().to_owned())?;
         addressed(request, &call.for_servers())
     } else {
-        BufferedRequest::of(request).await.map_err(|status| status.message().to_owned())?.for_another()
+        match BufferedRequest::of(request).await {
+            Ok(kept) => kept.for_another(),
+            // The request is at fault, and not the way to the leader.
+            Err(status) => return Ok(status.into_http()),
+        }
     };
     let is_bulk = BULK.iter().any(|prefix| request.uri().path().starts_with(prefix));
     let channel = if is_bulk { peers.one_stream(address)? } else { peers.calls(address)? };

@@ -14,6 +14,7 @@ mod to_json;
 mod webhook;
 
 use futures_util::future::{BoxFuture, Either};
+use proto::calls::METRICS;
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tonic::Status;
@@ -21,11 +22,9 @@ use tonic::body::Body;
 use tonic::codegen::http::{Method, Request, Response, header};
 use tower::{Layer, Service};
 
-use crate::access::rights::METRICS;
 use crate::errors;
 use body::SharedBody;
 use routes::Route;
-pub use webhook::WEBHOOK_MAX_BYTES;
 
 const DESCRIPTION_PATH: &str = "/v1/openapi.json";
 const GRPC: &str = "application/grpc";

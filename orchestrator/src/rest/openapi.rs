@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+use proto::calls::Right;
 use serde_json::{Map, Value, json};
 use std::sync::LazyLock;
 
 use super::routes::{ROUTES, Route, Segment, comment, error_message};
 use super::to_json::value_kind;
 use super::{EVENTS, JSON};
-use crate::access::rights::Right;
 
 pub(super) static DESCRIPTION: LazyLock<Bytes> = LazyLock::new(|| describe().to_string().into());
 
@@ -68,7 +68,7 @@ impl Schemas {
             (Right::No, _) => "deployer",
             _ => "viewer",
         };
-        let needs = if route.is_public() { String::new() } else { format!("\n\nNeeds the role `{role}`.") };
+        let needs = if route.rights.is_public() { String::new() } else { format!("\n\nNeeds the role `{role}`.") };
         let text = comment(&call.parent_file(), call.path()) + &needs;
         let output = self.message(&call.output());
         let success = if call.is_server_streaming() {
@@ -92,7 +92,7 @@ impl Schemas {
         if route.has_body() {
             operation["requestBody"] = json!({"content": {JSON: {"schema": self.message(&call.input())}}});
         }
-        if route.is_public() {
+        if route.rights.is_public() {
             operation["security"] = json!([]);
         }
         operation

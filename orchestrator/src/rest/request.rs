@@ -15,11 +15,6 @@ use super::body::SharedBody;
 use super::from_json::Reader;
 use super::routes::{Route, Segment};
 
-/// Twice the largest project.
-const MAX_BYTES: usize = 2 << 20;
-/// For the calls that need no token.
-const PUBLIC_MAX_BYTES: usize = 16 << 10;
-
 /// The body is read and parsed only when the call asks for it, which is after the gate has let the caller in.
 pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Request<Body> {
     let (parts, body) = request.into_parts();
@@ -51,7 +46,7 @@ pub(super) fn call(
 
 /// The request's encoded message, from its body, path and query.
 async fn message(route: &Route, uri: Uri, body: SharedBody) -> Result<Vec<u8>, Status> {
-    let text = body.read(if route.is_public() { PUBLIC_MAX_BYTES } else { MAX_BYTES }, route.is_public()).await?;
+    let text = body.read(route.rights.json_max_bytes(), route.rights.is_public()).await?;
     let json = if text.is_empty() { Ok(json!({})) } else { serde_json::from_slice(&text) };
     let json = json.map_err(|error| Status::invalid_argument(format!("the request body is not JSON: {error}")))?;
     let mut reader = Reader::default();

@@ -2,10 +2,9 @@
 //! where its comment has a line such as `HTTP: PUT /v1/projects/{project=project.name}`.
 
 use prost_reflect::{DescriptorPool, FileDescriptor, MessageDescriptor, MethodDescriptor};
+use proto::calls::{Right, Row, TABLE};
 use std::sync::LazyLock;
 use tonic::codegen::http::Method;
-
-use crate::access::rights::{Right, Row, TABLE};
 
 const ANNOTATION: &str = "HTTP: ";
 
@@ -97,11 +96,6 @@ impl Route {
             Segment::Parameter { .. } => !part.is_empty(),
         };
         self.segments.len() == parts.len() && self.segments.iter().zip(parts).all(fits)
-    }
-
-    /// Whether it needs no token.
-    pub(super) fn is_public(&self) -> bool {
-        self.rights.nobody == Right::Yes
     }
 
     /// Whether the description puts the fields into a body, and not into the query.

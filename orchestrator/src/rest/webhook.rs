@@ -1,17 +1,13 @@
 //! Turns a forge's `POST /hooks/PROJECT` into the call `NotifySource`. The body is passed on as bytes, and never parsed.
 
 use prost::Message;
-use proto::source::WEBHOOK_PATH;
+use proto::source::{WEBHOOK_MAX_BYTES, WEBHOOK_PATH};
 use proto::v1;
 use tonic::body::Body;
 use tonic::codegen::http::{Method, Request, header};
 
 use super::body::SharedBody;
 use super::routes::{self, Route};
-use crate::engine::projection::console::BODY_MAX_BYTES;
-
-/// What the gateway lets through. Polling finds a push whose webhook is larger.
-pub const WEBHOOK_MAX_BYTES: usize = BODY_MAX_BYTES as usize;
 
 /// `None` if the request is no webhook.
 pub(super) fn route<B>(request: &Request<B>) -> Option<&'static Route> {

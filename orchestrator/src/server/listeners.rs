@@ -3,7 +3,6 @@
 //! Operators and agents have ports of their own, so that the load of one does not delay the other.
 
 use futures_util::{Stream, StreamExt, TryStreamExt};
-use proto::limits::{MESSAGE_MAX_BYTES, PEER_MESSAGE_MAX_BYTES};
 use proto::v1::agent_streams_server::AgentStreamsServer;
 use proto::v1::agents_server::AgentsServer;
 use proto::v1::alerts_server::AlertsServer;
@@ -43,8 +42,9 @@ use crate::enrolment::EnrolmentService;
 use crate::errors::UniformErrors;
 use crate::forward::Forward;
 use crate::listener::{Conn, Limits, Listener, UnixConn, listen};
-use crate::rest::{Rest, WEBHOOK_MAX_BYTES};
+use crate::rest::Rest;
 use crate::servers::ServersService;
+use crate::size_limit::SizeLimited;
 
 /// Longest an operator's unary call may take, in seconds. Streams are bounded by keepalive instead.
 const CALL_MAX_S: u64 = 30;
@@ -54,12 +54,13 @@ const KEEPALIVE_S: u64 = 5;
 const KEEPALIVE_ANSWER_S: u64 = 10;
 /// Streams of one connection at once.
 const STREAMS_MAX: u32 = 1024;
-/// Maximum message size for the enrolment service, which accepts unauthenticated callers.
-const ENROLMENT_MESSAGE_MAX_BYTES: usize = 16 * 1024;
-/// The same for the console's service, whose largest message is text for a terminal.
-const CONSOLE_MESSAGE_MAX_BYTES: usize = 65 * 1024;
-/// The same for the service of sources, whose largest message is a webhook.
-const SOURCES_MESSAGE_MAX_BYTES: usize = WEBHOOK_MAX_BYTES + 4096;
+
+/// A generated server, with the size limits of the table of calls.
+macro_rules! limited {
+    ($server:expr) => {
+        SizeLimited::new($server, |server, bytes| server.max_decoding_message_size(bytes))
+    };
+}
 
 /// The protobuf descriptors of all served gRPC services.
 pub(super) const SCHEMAS: [&[u8]; 4] = [
@@ -116,8 +117,7 @@ impl Ports {
         stop: &CancellationToken,
     ) -> Vec<JoinHandle<()>> {
         let [operators, agents] = self.listeners;
-        let enrolment_service =
-            || EnrolmentServer::new(enrolment.clone()).max_decoding_message_size(ENROLMENT_MESSAGE_MAX_BYTES);
+        let enrolment_service = || limited!(EnrolmentServer::new(enrolment.clone()));
         let routes = api_routes(services.api.clone()).await.add_service(enrolment_service());
         let server = layered(gate, &services.forward);
         let for_operators = server.clone().timeout(Duration::from_secs(CALL_MAX_S));
@@ -188,44 +188,35 @@ async fn api_routes(api: Api) -> Routes {
     };
     let compiled = "the schema was compiled into this program";
     let (v1, v1alpha) = (reflection().build_v1().expect(compiled), reflection().build_v1alpha().expect(compiled));
-    with_api(Routes::new(health).add_service(v1).add_service(v1alpha), api)
+    with_api(Routes::new(limited!(health)).add_service(limited!(v1)).add_service(limited!(v1alpha)), api)
 }
 
 fn with_api(routes: Routes, api: Api) -> Routes {
-    let routes = routes.add_service(RecoveryServer::new(api.clone()));
-    let tasks = TasksServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
-    let services = ServicesServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
-    let history = HistoryServer::new(api.clone()).max_decoding_message_size(proto::streams::INPUT_MAX_BYTES);
-    let routes = routes.add_service(CopiesServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
-    let routes = routes.add_service(ExportsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
-    let routes =
-        routes.add_service(SourcesServer::new(api.clone()).max_decoding_message_size(SOURCES_MESSAGE_MAX_BYTES));
-    let routes = routes.add_service(PreviewsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
-    let routes = routes.add_service(AlertsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
-    let routes = routes.add_service(ProjectsServer::new(api.clone()).max_decoding_message_size(MESSAGE_MAX_BYTES));
-    let routes =
-        routes.add_service(ConsoleServer::new(api.clone()).max_decoding_message_size(CONSOLE_MESSAGE_MAX_BYTES));
-    let routes = routes.add_service(crate::api::metrics::MetricsPages(api.clone()));
-    routes.add_service(services).add_service(history).add_service(tasks).add_service(control(api))
-}
-
-fn control(api: Api) -> ControlServer<Api> {
-    ControlServer::new(api).max_decoding_message_size(MESSAGE_MAX_BYTES).max_encoding_message_size(usize::MAX)
+    routes
+        .add_service(limited!(AlertsServer::new(api.clone())))
+        .add_service(limited!(ConsoleServer::new(api.clone())))
+        .add_service(limited!(ControlServer::new(api.clone())))
+        .add_service(limited!(CopiesServer::new(api.clone())))
+        .add_service(limited!(ExportsServer::new(api.clone())))
+        .add_service(limited!(HistoryServer::new(api.clone())))
+        .add_service(limited!(PreviewsServer::new(api.clone())))
+        .add_service(limited!(ProjectsServer::new(api.clone())))
+        .add_service(limited!(RecoveryServer::new(api.clone())))
+        .add_service(limited!(ServicesServer::new(api.clone())))
+        .add_service(limited!(SourcesServer::new(api.clone())))
+        .add_service(limited!(TasksServer::new(api.clone())))
+        .add_service(crate::api::metrics::MetricsPages(api))
 }
 
 /// The services on the cluster port: for agents, for other servers, and for forwarded operator calls.
 fn cluster_routes(services: &Services) -> Routes {
-    let servers = ServersServer::new(services.servers.clone())
-        .max_decoding_message_size(PEER_MESSAGE_MAX_BYTES)
-        .max_encoding_message_size(PEER_MESSAGE_MAX_BYTES);
+    let servers = limited!(ServersServer::new(services.servers.clone()));
     with_api(agents_routes(services.dispatcher.clone()).add_service(servers), services.api.clone())
 }
 
 fn agents_routes(dispatcher: Dispatcher) -> Routes {
-    let agents = AgentsServer::new(dispatcher.clone())
-        .max_decoding_message_size(MESSAGE_MAX_BYTES)
-        .max_encoding_message_size(usize::MAX);
-    Routes::new(agents).add_service(AgentStreamsServer::new(dispatcher))
+    let agents = limited!(AgentsServer::new(dispatcher.clone()));
+    Routes::new(agents).add_service(limited!(AgentStreamsServer::new(dispatcher)))
 }
 
 /// Serves the operator API on its unix socket.

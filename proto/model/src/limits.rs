@@ -50,7 +50,7 @@ pub const BATCH_MAX_BYTES: usize = 512 * 1024;
 pub const PEER_MESSAGE_MAX_BYTES: usize = 16 << 20;
 /// Bytes of one gRPC message from an operator or agent.
 pub const MESSAGE_MAX_BYTES: usize = 8 << 20;
-/// Bytes of one message to an agent. The largest is the endpoint table, with about 50 for each task of the cluster.
+/// Bytes of one message to an agent or ctl: room for the endpoint table, or the usage samples, of 50 000 tasks.
 pub const SERVER_MESSAGE_MAX_BYTES: usize = 64 << 20;
 /// Milliseconds without a heartbeat before a node is marked down.
 pub const LEASE_MS: u64 = 3_000;

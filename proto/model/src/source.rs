@@ -17,6 +17,8 @@ pub const SOURCE_NAME_MAX_BYTES: usize = 500;
 pub const STEP_COMMAND: &str = "source-step";
 /// Followed by the project's name.
 pub const WEBHOOK_PATH: &str = "/hooks/";
+/// Of a webhook's body. Polling finds a push whose webhook is larger.
+pub const WEBHOOK_MAX_BYTES: usize = 512 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scheme {

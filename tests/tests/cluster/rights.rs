@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use bytes::{Buf, BufMut};
-use orchestrator::access::rights::TABLE;
+use proto::calls::TABLE;
 use proto::peer::{Remote, Trust};
 use proto::v1;
 use tests::site::{LONG, Site, channel_as, hello};

@@ -13,7 +13,8 @@ pub const LINK_IS_OVER: &str =
 
 /// For each client address. A page loads some dozens of files, and a terminal sends a request for each key.
 const RATE_LIMIT: RateLimit = RateLimit { average: 100, period_ms: 1_000, burst: 500 };
-pub const BODY_MAX_BYTES: u64 = 512 << 10;
+/// Webhooks are the largest requests on this route.
+pub const BODY_MAX_BYTES: u64 = proto_model::source::WEBHOOK_MAX_BYTES as u64;
 
 /// The port and addresses of the servers' API. A route has one port, so it is the one that most servers have.
 pub fn servers(state: &State) -> Option<(u16, Vec<IpAddr>)> {

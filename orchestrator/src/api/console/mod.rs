@@ -5,6 +5,7 @@ mod releases;
 mod sign_in;
 mod terminal;
 
+use proto::calls::{Right, Row, TABLE};
 use proto::identity::OperatorRole;
 use proto::roles::Roles;
 use proto::v1;
@@ -12,7 +13,7 @@ use proto::v1::console_server::Console;
 use tonic::{Request, Response, Status};
 
 use super::{Answer, Api, Flow, changes};
-use crate::access::rights::{Right, Row, TABLE, right};
+use crate::access::rights::right;
 use crate::access::{Caller, admit, admit_change};
 use crate::engine::model::console::ConsoleChange;
 pub(super) use terminal::Terminals;

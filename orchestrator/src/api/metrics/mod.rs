@@ -5,6 +5,7 @@
 mod exposition;
 
 use futures_util::future::BoxFuture;
+use proto::calls::METRICS;
 use proto::streams::{Action, Output};
 use proto::v1;
 use serde_json::{Value, json};
@@ -17,7 +18,6 @@ use tonic::server::NamedService;
 
 use super::{Api, snapshot};
 use crate::access::ProjectSet;
-use crate::access::rights::METRICS;
 use crate::engine::State;
 
 #[derive(Debug, Clone)]

@@ -63,7 +63,7 @@ pub fn admit_middlewares(
     let concerned = middlewares.keys().filter_map(|name| users.get(name.as_str())).flatten();
     let concerned = BTreeSet::from_iter(concerned.map(|key| &key.project));
     let command = Command::ChangeGateway { change: GatewayChange::PutMiddlewares { middlewares, replace } };
-    if crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))? > LOG_ENTRY_MAX_BYTES / 2 {
+    if crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))? > LOG_ENTRY_MAX_BYTES {
         return Err(errors::too_large("the middlewares are too large for one change; define fewer at a time"));
     }
     let (mut after, at, wall) = (state.clone(), state.clock(), state.wall());
