@@ -40,6 +40,7 @@ mod route_size;
 pub mod source;
 pub mod spec;
 pub mod states;
+pub mod sync;
 pub mod syntax;
 pub mod task_state;
 pub mod template;
