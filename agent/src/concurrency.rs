@@ -3,15 +3,15 @@
 //! Permits are given in the order of arrival. A project gets only a part of them, and the rest of its work waits outside
 //! of that queue.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use proto::sync::WeakMap;
+use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A kind of work, and a project. The node's own queue has no project.
 type Queue<K> = (K, Option<String>);
 
 #[derive(Debug, Clone)]
-pub struct ConcurrencyLimit<K>(Arc<Mutex<BTreeMap<Queue<K>, Arc<Semaphore>>>>);
+pub struct ConcurrencyLimit<K>(Arc<WeakMap<Queue<K>, Semaphore>>);
 
 /// It is given back when it is dropped.
 #[derive(Debug, Default)]
@@ -28,15 +28,10 @@ impl<K: Ord + Copy> ConcurrencyLimit<K> {
     pub async fn take(&self, kind: K, project: &str, project_max: usize, node_max: usize) -> Permit {
         let mut permit = Permit::default();
         for (whose, max) in [(Some(project.to_owned()), project_max), (None, node_max)] {
+            let queue = self.0.get_or_create((kind, whose), || Semaphore::new(max));
             // Nothing closes a queue.
-            permit.0.extend(self.queue((kind, whose), max).acquire_owned().await.ok());
+            permit.0.extend(queue.acquire_owned().await.ok());
         }
         permit
-    }
-
-    fn queue(&self, queue: Queue<K>, max: usize) -> Arc<Semaphore> {
-        let mut queues = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        queues.retain(|_, queue| Arc::strong_count(queue) > 1);
-        Arc::clone(queues.entry(queue).or_insert_with(|| Arc::new(Semaphore::new(max))))
     }
 }

@@ -1,10 +1,11 @@
 //! Divides connections, memory and CPU time, so that no task or project can take them from the others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use proto_model::id::{ProjectName, TaskId};
+use proto_model::sync::WeakMap;
 
 /// Prometheus keeps one connection open for each service.
 pub const CONNECTIONS: Limits = Limits { guaranteed: 8, task: 512, project: 1_024, node: 2_048 };
@@ -70,15 +71,11 @@ impl Drop for Share {
 pub struct Turn(tokio::sync::Mutex<Duration>);
 
 #[derive(Debug, Default)]
-pub struct Turns(Mutex<BTreeMap<TaskId, Weak<Turn>>>);
+pub struct Turns(WeakMap<TaskId, Turn>);
 
 impl Turns {
     pub fn of(&self, task: TaskId) -> Arc<Turn> {
-        let mut turns = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        turns.retain(|_, turn| turn.strong_count() > 0);
-        let turn = turns.get(&task).and_then(Weak::upgrade).unwrap_or_default();
-        turns.insert(task, Arc::downgrade(&turn));
-        turn
+        self.0.get_or_create(task, Turn::default)
     }
 }
 

@@ -12,15 +12,13 @@ mod uploads;
 
 use proto::artifact::Manifest;
 use proto::id::ProjectName;
-use std::collections::BTreeMap;
+use proto::sync::WeakMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 
 use crate::files::BlobSource;
 use crate::runtime::ContainerRuntime;
 use store::Store;
-
-type Turn = tokio::sync::Mutex<()>;
 
 /// Gets tasks the artifacts that they use.
 #[derive(Debug, Clone)]
@@ -29,23 +27,16 @@ pub struct Artifacts {
     runtime: Arc<dyn ContainerRuntime>,
     source: Arc<dyn BlobSource>,
     /// So that replicas which start together load an image, or fill a volume, once.
-    turns: Arc<Mutex<BTreeMap<String, Weak<Turn>>>>,
+    locks: Arc<WeakMap<String, tokio::sync::Mutex<()>>>,
 }
 
 impl Artifacts {
     pub fn new(data_dir: &Path, runtime: Arc<dyn ContainerRuntime>, source: Arc<dyn BlobSource>) -> Artifacts {
-        Artifacts { data_dir: data_dir.to_owned(), runtime, source, turns: Arc::default() }
+        Artifacts { data_dir: data_dir.to_owned(), runtime, source, locks: Arc::default() }
     }
 
-    async fn turn(&self, subject: &str) -> tokio::sync::OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(subject).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert(subject.to_owned(), Arc::downgrade(&turn));
-            turn
-        };
-        turn.lock_owned().await
+    async fn lock(&self, subject: &str) -> tokio::sync::OwnedMutexGuard<()> {
+        self.locks.get_or_create(subject.to_owned(), Default::default).lock_owned().await
     }
 
     /// An artifact with all its layers on this node. It needs no server if it has been here before.
@@ -62,7 +53,7 @@ impl Artifacts {
     pub async fn load_image(&self, project: &ProjectName, id: &str) -> Result<(), String> {
         let engine = self.runtime.engine().ok_or("no node has a copy")?;
         let name = proto::artifact::local_name(project, id);
-        let _turn = self.turn(&name).await;
+        let _lock = self.lock(&name).await;
         if engine.image(&name).await.is_ok_and(|image| image.is_some()) {
             return Ok(());
         }

@@ -2,15 +2,15 @@
 //! has sent. The count of a project includes all its uploads in progress, and what earlier ones have left.
 
 use proto::id::ProjectName;
+use proto::sync::WeakMap;
 use proto::v1::ArtifactRoom;
-use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 /// The bytes of each project that has an upload in progress.
 #[derive(Debug, Clone, Default)]
-pub struct Rooms(Arc<Mutex<BTreeMap<ProjectName, Weak<AtomicU64>>>>);
+pub struct Rooms(Arc<WeakMap<ProjectName, AtomicU64>>);
 
 /// What is left for one artifact. Clones count together.
 #[derive(Debug, Clone)]
@@ -31,11 +31,7 @@ impl Rooms {
     /// There is no limit if the server has sent none. `stored` measures what the node has of the project.
     pub fn open(&self, project: &ProjectName, limits: Option<ArtifactRoom>, stored: impl FnOnce() -> u64) -> Room {
         let Some(limits) = limits.filter(|limits| limits.artifact_bytes < u64::MAX) else { return Room::unlimited() };
-        let mut projects = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        projects.retain(|_, bytes| bytes.strong_count() > 0);
-        let counted = projects.get(project).and_then(Weak::upgrade);
-        let of_project = counted.unwrap_or_else(|| Arc::new(AtomicU64::new(stored())));
-        projects.insert(project.clone(), Arc::downgrade(&of_project));
+        let of_project = self.0.get_or_create(project.clone(), || AtomicU64::new(stored()));
         Room { limits: Arc::new(limits), of_artifact: Arc::default(), of_project }
     }
 }

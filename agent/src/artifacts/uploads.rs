@@ -96,7 +96,7 @@ impl Artifacts {
         identity: &Identity,
         volume: NewVolume<'_>,
     ) -> Result<(), Failure> {
-        let _turn = self.turn(volume.name).await;
+        let _lock = self.lock(volume.name).await;
         let markers = self.data_dir.join("filling");
         let marker = markers.join(volume.name);
         let is_unfinished = |dir: &Path| marker.exists() && is_empty(dir);
