@@ -3,9 +3,10 @@
 //! Never blocks on a server. The worker adds statuses, the session sends batches, and they stay until acknowledged.
 
 use proto::id::TaskId;
+use proto::sync::Mutex;
 use proto::task_state::{Phase, TaskStatus};
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::sync::Notify;
 
 /// Reports in one batch: bounds the message and the log entry it becomes.
@@ -49,7 +50,7 @@ impl Reporter {
 
     pub fn lock(&self) -> MutexGuard<'_, Outbox> {
         // Every method leaves the outbox consistent, so a poisoned lock is safe to use.
-        self.outbox.lock().unwrap_or_else(PoisonError::into_inner)
+        self.outbox.lock()
     }
 }
 

@@ -4,12 +4,12 @@
 //! never had their files on this node. For the others the tmpfs grows, so that what ran before a reboot runs after it.
 
 use proto::id::{ProjectName, TaskId};
+use proto::sync::Mutex;
 use rustix::mount::{MountFlags, UnmountFlags};
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 const TMPFS_MAGIC: u64 = 0x0102_1994;
@@ -121,7 +121,7 @@ impl SecretMemory {
         len: usize,
         is_new: bool,
     ) -> Result<(), String> {
-        let (mut tasks, bytes) = (self.tasks(), in_pages(len as u64, self.page_bytes));
+        let (mut tasks, bytes) = (self.tasks.lock(), in_pages(len as u64, self.page_bytes));
         let held = tasks.entry(task).or_default();
         if held.project.replace(project.clone()).is_none() {
             // Without it, the next agent counts the task only towards the node's limit.
@@ -155,11 +155,7 @@ impl SecretMemory {
     }
 
     pub fn retain(&self, alive: &BTreeSet<TaskId>) {
-        self.tasks().retain(|task, _| alive.contains(task));
-    }
-
-    fn tasks(&self) -> MutexGuard<'_, BTreeMap<TaskId, Held>> {
-        self.tasks.lock().unwrap_or_else(PoisonError::into_inner)
+        self.tasks.lock().retain(|task, _| alive.contains(task));
     }
 
     fn resize(&self, bytes: u64) {

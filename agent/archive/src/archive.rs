@@ -5,11 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::{fmt, fs};
 
 use agent_export::Source;
 use proto_model::id::ProjectName;
+use proto_model::sync::Mutex;
 
 use crate::block::{DAY_NS, Period};
 use crate::gap::{Cause, Gap, moment};
@@ -60,7 +61,7 @@ impl Archive {
 
     /// Other projects have been deleted. That only decides whose logs give way when the budget is used up.
     pub fn set_projects(&self, projects: BTreeSet<ProjectName>) {
-        *lock(&self.projects) = projects;
+        *self.projects.lock() = projects;
     }
 
     /// Continues the logs that were open when the agent stopped.
@@ -71,7 +72,7 @@ impl Archive {
         for project in subdirectories(&self.dir)? {
             for dir in subdirectories(&project)? {
                 if let Some(writer) = Manifest::load(&dir).ok().and_then(|manifest| Writer::resume(&dir, &manifest)) {
-                    lock(&self.writers).entry(dir).or_insert_with(|| Arc::new(Mutex::new(writer)));
+                    self.writers.lock().entry(dir).or_insert_with(|| Arc::new(Mutex::new(writer)));
                 }
             }
         }
@@ -92,7 +93,7 @@ impl Archive {
             let gap = Manifest::new(source).gap(Period { from: 0, to: now_ns }, Cause::Driver);
             return self.record(&self.dir.join(&gap.project), vec![gap]);
         }
-        self.writer_of(source)?.map_or(Ok(()), |writer| lock(&writer).save(now_ns))
+        self.writer_of(source)?.map_or(Ok(()), |writer| writer.lock().save(now_ns))
     }
 
     /// The names of the projects that it has logs of.
@@ -103,13 +104,13 @@ impl Archive {
     /// Deletes all logs of a project, unless one of them is still followed.
     pub fn forget(&self, project: &ProjectName) -> io::Result<()> {
         // A sweep would take the half-deleted logs for damaged ones.
-        let (_sweep, writers, dir) = (lock(&self.last_sweep), lock(&self.writers), self.dir.join(project.as_str()));
+        let (_sweep, writers, dir) = (self.last_sweep.lock(), self.writers.lock(), self.dir.join(project.as_str()));
         if dir.exists() && !writers.keys().any(|log| log.starts_with(&dir)) { fs::remove_dir_all(dir) } else { Ok(()) }
     }
 
     fn writer_of(&self, source: &Source) -> io::Result<Option<Arc<Mutex<Writer>>>> {
         let dir = self.dir.join(source.origin.service.project.as_str()).join(&source.origin.container);
-        let mut writers = lock(&self.writers);
+        let mut writers = self.writers.lock();
         if source.files.is_ok() && !writers.contains_key(&dir) {
             let manifest = match Manifest::load(&dir) {
                 Err(error) if is_lost(&error) => {
@@ -127,9 +128,9 @@ impl Archive {
     /// Gives a turn to each log that is due, and keeps the limits. A log that fails does not hold up the others.
     pub fn work(&self, now_ns: u64) -> (Progress, Option<io::Error>) {
         let (mut progress, mut failure) = (Progress::Unused, self.sweep_if_due(0, now_ns).err());
-        let writers = lock(&self.writers).clone();
+        let writers = self.writers.lock().clone();
         for (dir, writer) in writers {
-            let mut writer = lock(&writer);
+            let mut writer = writer.lock();
             match turn_if_due(&mut writer, now_ns) {
                 Ok(own) => progress = progress.max(own),
                 Err(error) => {
@@ -140,7 +141,7 @@ impl Archive {
             let (is_closed, written_bytes) = (writer.is_closed, std::mem::take(&mut writer.written_bytes));
             drop(writer);
             if is_closed {
-                lock(&self.writers).remove(&dir);
+                self.writers.lock().remove(&dir);
             }
             if written_bytes > 0 {
                 failure = self.sweep_if_due(written_bytes, now_ns).err().or(failure);
@@ -150,7 +151,7 @@ impl Archive {
     }
 
     fn sweep_if_due(&self, written_bytes: u64, now_ns: u64) -> io::Result<()> {
-        let (mut last, shortage_bytes) = (lock(&self.last_sweep), disk_shortage(&self.dir));
+        let (mut last, shortage_bytes) = (self.last_sweep.lock(), disk_shortage(&self.dir));
         last.written_since_bytes += written_bytes;
         if last.at_ns.abs_diff(now_ns) >= SWEEP_EVERY_NS
             || last.written_since_bytes >= self.limits.headroom_bytes()
@@ -166,7 +167,7 @@ impl Archive {
     /// Returns the bytes that are left.
     pub(crate) fn sweep(&self, shortage_bytes: u64, now_ns: u64) -> io::Result<u64> {
         let (mut sweep, oldest_ns, mut outcome) = (Sweep::default(), self.limits.oldest_ns(now_ns), Ok(()));
-        let existing = lock(&self.projects).clone();
+        let existing = self.projects.lock().clone();
         let is_deleted = |of: &Manifest| !existing.is_empty() && !existing.contains(&of.origin.service.project);
         for project in subdirectories(&self.dir)? {
             for dir in subdirectories(&project)? {
@@ -175,7 +176,7 @@ impl Archive {
                     Err(error) => outcome = outcome.and(self.delete_unreadable(&project, &dir, error, now_ns)),
                 }
             }
-            let _guard = lock(&self.writers);
+            let _guard = self.writers.lock();
             outcome = outcome.and(change_project_gaps(&project, |gaps| gaps.retain(|gap| gap.period.to >= oldest_ns)));
             // This succeeds only if nothing is left of the project.
             let _ = fs::remove_dir(&project);
@@ -191,7 +192,7 @@ impl Archive {
         if !is_lost(&error) {
             return Err(error);
         }
-        if lock(&self.writers).contains_key(dir) {
+        if self.writers.lock().contains_key(dir) {
             return Ok(());
         }
         fs::remove_dir_all(dir)?;
@@ -208,8 +209,8 @@ impl Archive {
 
     /// The files go first, because a full disk has no room for a new manifest.
     fn delete_chunks(&self, dir: &Path, causes: &[Option<Cause>]) -> io::Result<()> {
-        let writer = lock(&self.writers).get(dir).cloned();
-        let _guard = writer.as_deref().map(lock);
+        let writer = self.writers.lock().get(dir).cloned();
+        let _guard = writer.as_deref().map(Mutex::lock);
         let mut manifest = Manifest::load(dir)?;
         let count = causes.len().min(manifest.chunks.len());
         let deleted = Vec::from_iter(manifest.chunks.drain(..count));
@@ -227,17 +228,17 @@ impl Archive {
     }
 
     fn record(&self, project: &Path, new: Vec<Gap>) -> io::Result<()> {
-        let _guard = lock(&self.writers);
+        let _guard = self.writers.lock();
         change_project_gaps(project, |gaps| new.into_iter().for_each(|gap| gap.add_to(gaps)))
     }
 
     pub fn search(&self, query: Query) -> io::Result<(Search, Coverage)> {
         // A writer may hold the only handle of a file that Docker has just deleted.
-        let writers = lock(&self.writers).clone();
+        let writers = self.writers.lock().clone();
         for (dir, writer) in writers {
             if query.targets.iter().any(|target| dir.starts_with(self.dir.join(target.project.as_str()))) {
                 // `work` reports the error.
-                let _ = turn_if_due(&mut lock(&writer), query.now_ns);
+                let _ = turn_if_due(&mut writer.lock(), query.now_ns);
             }
         }
         let note = self.horizon(&query);
@@ -268,10 +269,6 @@ fn turn_if_due(writer: &mut Writer, now_ns: u64) -> io::Result<Progress> {
     }
     writer.take_turn(now_ns)?;
     Ok(if writer.is_behind { Progress::Behind } else { Progress::CaughtUp })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl fmt::Debug for Archive {

@@ -2,11 +2,12 @@
 //! `network/dial_log` write here, and `meter` reads.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::id::ServiceKey;
 use proto::load::{LoadPolicy, WAKE_WITHIN_MS};
+use proto::sync::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
@@ -30,25 +31,21 @@ impl Demand {
         let Some(is_asleep) = self.policies.borrow().get(key).filter(|p| p.can_sleep).map(|p| p.is_asleep) else {
             return;
         };
-        if self.asked().insert(key.clone(), Instant::now()).is_none() && is_asleep {
+        if self.asked.lock().insert(key.clone(), Instant::now()).is_none() && is_asleep {
             self.urgent.notify_one();
         }
     }
 
     /// The sleeping services that a client may still wait for. They stay listed, since a report can be lost.
     pub(crate) fn to_wake(&self, policies: &LoadPolicies) -> Vec<ServiceKey> {
-        let mut asked = self.asked();
+        let mut asked = self.asked.lock();
         asked.retain(|_, at| at.elapsed() < WAKE_WITHIN);
         asked.keys().filter(|key| is_asleep(policies, key)).cloned().collect()
     }
 
     /// The other services that were asked for since the last call.
     pub(crate) fn take_used(&self, policies: &LoadPolicies) -> BTreeSet<ServiceKey> {
-        self.asked().extract_if(.., |key, _| !is_asleep(policies, key)).map(|(key, _)| key).collect()
-    }
-
-    fn asked(&self) -> MutexGuard<'_, BTreeMap<ServiceKey, Instant>> {
-        self.asked.lock().unwrap_or_else(PoisonError::into_inner)
+        self.asked.lock().extract_if(.., |key, _| !is_asleep(policies, key)).map(|(key, _)| key).collect()
     }
 }
 

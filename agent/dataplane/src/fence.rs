@@ -129,7 +129,7 @@ impl Fence {
 
     /// Not synced: no container outlives a boot.
     fn write(&self, name: &str, content: &[u8]) -> io::Result<()> {
-        static WRITING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+        static WRITING: proto::sync::Mutex<()> = proto::sync::Mutex::new(());
         let (_alone, beside) = (WRITING.lock(), self.dir.join("new"));
         fs::create_dir_all(&self.dir)?;
         fs::write(&beside, content)?;

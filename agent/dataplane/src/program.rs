@@ -324,7 +324,7 @@ impl Dataplane {
 
     async fn save_plan(&self) {
         /// A write goes on when its caller is cancelled; the next one must not overtake it.
-        static WRITING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+        static WRITING: proto::sync::Mutex<()> = proto::sync::Mutex::new(());
         let (plans, path) = (self.plan.subscribe(), self.dir.file(PLAN_FILE));
         let write = move || {
             let _alone = WRITING.lock();

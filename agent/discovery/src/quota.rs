@@ -1,11 +1,11 @@
 //! Divides connections, memory and CPU time, so that no task or project can take them from the others.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto_model::id::{ProjectName, TaskId};
-use proto_model::sync::WeakMap;
+use proto_model::sync::{Mutex, WeakMap};
 
 /// Prometheus keeps one connection open for each service.
 pub const CONNECTIONS: Limits = Limits { guaranteed: 8, task: 512, project: 1_024, node: 2_048 };
@@ -45,7 +45,7 @@ impl Quota {
     }
 
     pub fn take(&self, project: &ProjectName, task: TaskId, amount: usize) -> Option<Share> {
-        let (mut held, limits) = (self.held.lock().unwrap_or_else(PoisonError::into_inner), self.limits);
+        let (mut held, limits) = (self.held.lock(), self.limits);
         let of_task = amount + held.get(&task).map_or(0, |(_, held)| *held);
         let of_project = amount + held.values().filter(|(of, _)| of == project).map(|(_, held)| held).sum::<usize>();
         let of_node = amount + held.values().map(|(_, held)| held).sum::<usize>();
@@ -59,7 +59,7 @@ impl Quota {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.held.lock();
         if let Some((project, before)) = held.remove(&self.task).filter(|(_, before)| *before > self.amount) {
             held.insert(self.task, (project, before - self.amount));
         }

@@ -1,10 +1,10 @@
 //! The catalog and the registry behind one lock. Each change is saved and published before its call returns.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Instant, UNIX_EPOCH};
 
 use proto_model::discovery::Registrations;
 use proto_model::id::ClusterId;
+use proto_model::sync::Mutex;
 use tokio::sync::watch;
 
 use crate::directory::{Caller, Catalog, Directory};
@@ -33,19 +33,19 @@ impl State {
     pub fn new(store: Store, cluster: ClusterId, catalog: Catalog) -> State {
         let sources = Mutex::new(Sources { catalog, registry: store.load(cluster), owns_store: false });
         let state = State { directory: watch::Sender::default(), store, cluster, sources };
-        state.publish(&state.sources());
+        state.publish(&state.sources.lock());
         state
     }
 
     /// Reads what a predecessor has accepted in its last moments.
     pub fn take_over_store(&self) {
-        let mut sources = self.sources();
+        let mut sources = self.sources.lock();
         (sources.registry, sources.owns_store) = (self.store.load(self.cluster), true);
         self.publish(&sources);
     }
 
     pub fn follow(&self, catalog: Catalog) {
-        let mut sources = self.sources();
+        let mut sources = self.sources.lock();
         if catalog.prune(&mut sources.registry) {
             self.save(&sources);
         }
@@ -54,7 +54,7 @@ impl State {
     }
 
     pub fn change(&self, caller: &Caller, change: Change) -> Result<(), Refusal> {
-        let mut sources = self.sources();
+        let mut sources = self.sources.lock();
         let Sources { catalog, registry, .. } = &mut *sources;
         if catalog.change(registry, caller, change, Instant::now())? {
             self.save(&sources);
@@ -66,12 +66,12 @@ impl State {
     pub fn end_loans(&self) {
         let is_due = self.directory.borrow().succession.is_due(unix_ms());
         if is_due {
-            self.publish(&self.sources());
+            self.publish(&self.sources.lock());
         }
     }
 
     pub fn registrations(&self) -> Registrations {
-        let sources = self.sources();
+        let sources = self.sources.lock();
         sources.registry.all().into_iter().filter(|(task, _)| sources.catalog.tasks.contains_key(task)).collect()
     }
 
@@ -88,10 +88,6 @@ impl State {
     fn publish(&self, sources: &Sources) {
         let next = self.directory.borrow().next(&sources.catalog, &sources.registry, unix_ms());
         self.directory.send_replace(next);
-    }
-
-    fn sources(&self) -> MutexGuard<'_, Sources> {
-        self.sources.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,11 +1,12 @@
 //! One export's problems and losses on this node, and how often they are reported.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 use proto_model::export::ExportStatus;
 use proto_model::revision::Wall;
+use proto_model::sync::Mutex;
 
 use crate::cursor::unix_ns;
 
@@ -86,7 +87,7 @@ impl Health {
     }
 
     fn findings(&self) -> MutexGuard<'_, Findings> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

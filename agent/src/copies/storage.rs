@@ -10,6 +10,7 @@
 //! ```
 //! `copy` is renamed before it is deleted, so that a half-deleted copy is never taken for a whole one.
 
+use proto::sync::Mutex;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -17,7 +18,7 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 use tokio_util::sync::CancellationToken;
 
@@ -78,7 +79,7 @@ impl Storage {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
-        let mut queues = self.turns.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut queues = self.turns.0.lock();
         queues.retain(|_, queue| Arc::strong_count(&queue.turn) > 1);
         queues
     }

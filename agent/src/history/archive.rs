@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use agent_archive::{Archive, Coverage, Limits, Progress, Query, Search};
 use proto::endpoint::EndpointTable;
 use proto::id::ProjectName;
+use proto::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -141,7 +142,7 @@ impl LogArchive {
 
     /// `None` if too many searches are running.
     pub fn admit(&self, projects: BTreeSet<ProjectName>) -> Option<SearchPermit> {
-        let mut searches = self.searches.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut searches = self.searches.lock();
         searches.retain(|search| search.strong_count() > 0);
         let own = searches.iter().filter_map(Weak::upgrade).filter(|other| !other.is_disjoint(&projects)).count();
         let max = if own == 0 { SEARCHES_MAX } else { CONTESTED_SEARCHES };

@@ -11,10 +11,11 @@ mod timeline;
 mod traffic;
 mod usage;
 
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::VecDeque;
 use std::path::Path;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use tokio::sync::broadcast;
 
 pub use archive::{LogArchive, SearchPermit};
@@ -51,7 +52,7 @@ impl NodeHistory {
         let store = self.store.clone();
         let done = tokio::task::spawn_blocking(move || {
             let store = store.ok_or("keeps no history of resource usage and logs, as its containers are simulated")?;
-            let mut store = store.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut store = store.lock();
             work(&mut store).map_err(|error| store.after_failure(&error))
         });
         async {

@@ -9,7 +9,7 @@ use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -54,7 +54,7 @@ impl Sampler {
                 let _ = self.history.with_store(move |store| store.put(RecordKind::HourlyUsage, at_ms, 0, bytes)).await;
             }
             {
-                let mut recent = self.history.recent.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut recent = self.history.recent.lock();
                 let before = recent.front().map_or(&[][..], |(_, frame)| &frame.series[..]);
                 self.history.timeline.count_usage(before, &frame.series);
                 recent.truncate(SAMPLES as usize - 1);
@@ -136,7 +136,7 @@ impl NodeHistory {
             });
             (frames, problem) = stored.await.unwrap_or_else(|problem| (BTreeMap::new(), Some(problem)));
         }
-        let recent = self.recent.lock().unwrap_or_else(PoisonError::into_inner);
+        let recent = self.recent.lock();
         frames.extend(recent.iter().filter(|(at_ms, _)| *at_ms >= from).cloned());
         let chosen: Vec<u64> = moments().filter_map(|moment| Some(*frames.range(moment..).next()?.0)).collect();
         (chosen.iter().filter_map(|at_ms| frames.remove(at_ms)).collect(), Vec::from_iter(problem))

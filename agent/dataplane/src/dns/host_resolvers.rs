@@ -5,10 +5,10 @@
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use proto::dns_client::nameservers;
+use proto::sync::Mutex;
 
 /// resolv.conf has no syntax for another port.
 const PORT: u16 = 53;
@@ -49,7 +49,7 @@ impl HostResolvers {
 
     /// The resolvers in the order to ask them; empty when the host has none.
     pub fn current(&self) -> Vec<SocketAddr> {
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         if seen.looked.is_some_and(|at| at.elapsed() < self.look_again_after) {
             return seen.servers.clone();
         }

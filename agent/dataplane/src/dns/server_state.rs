@@ -4,9 +4,10 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use proto::ranges::Cidr;
+use proto::sync::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

@@ -4,7 +4,7 @@
 //! listener, and are passed on.
 
 use std::net::IpAddr;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -86,7 +86,7 @@ impl ConnectionPermit {
         if !shared.serves(client) {
             return None;
         }
-        let mut held = shared.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = shared.connections.lock();
         let total: usize = held.values().sum();
         let of_client = held.entry(client).or_default();
         if total >= CONNECTIONS_MAX || *of_client >= CONNECTIONS_PER_CLIENT_MAX {
@@ -102,7 +102,7 @@ impl ConnectionPermit {
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        let mut held = self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.shared.connections.lock();
         if let Some(count) = held.get_mut(&self.client) {
             *count -= 1;
             if *count == 0 {

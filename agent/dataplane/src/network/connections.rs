@@ -4,7 +4,9 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use proto::sync::Mutex;
 
 // Socket states in /proc/net/tcp.
 const ESTABLISHED: &str = "01";
@@ -18,11 +20,11 @@ pub struct Connections(Arc<Mutex<BTreeSet<IpAddr>>>);
 
 impl Connections {
     pub fn replace(&self, connected: BTreeSet<IpAddr>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = connected;
+        *self.0.lock() = connected;
     }
 
     pub fn reach(&self, addresses: &[IpAddr]) -> bool {
-        let connected = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let connected = self.0.lock();
         addresses.iter().any(|address| connected.contains(address))
     }
 }

@@ -3,10 +3,11 @@
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::spec::Protocol;
+use proto::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::watch;
@@ -81,7 +82,7 @@ async fn serve_udp(socket: UdpSocket, shared: Shared) {
         if TALKATIVE_PORTS.contains(&client.port()) {
             continue;
         }
-        let is_allowed = shared.rate.lock().unwrap_or_else(PoisonError::into_inner).allows(client.ip(), Instant::now());
+        let is_allowed = shared.rate.lock().allows(client.ip(), Instant::now());
         let authority = Arc::clone(&shared.authority.borrow());
         let reply = match is_allowed {
             true => authority.respond(&packet[..length], Transport::Udp, turn()),

@@ -20,11 +20,12 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use proto::command;
 use proto::host_routes::is_for_containers;
+use proto::sync::Mutex;
 use proto::zone::PublicZone;
 use tokio::sync::watch;
 

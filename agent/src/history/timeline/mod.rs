@@ -12,13 +12,14 @@ mod tests;
 use proto::id::{ProjectName, ServiceKey};
 use proto::peer::now_ms;
 use proto::route::traffic::{PathLimits, RouteTraffic};
+use proto::sync::Mutex;
 use proto::traffic::PATHS_IN_RESPONSE;
 use proto::v1;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -78,7 +79,7 @@ impl Timeline {
     fn add(&self, project: &str, service: &str, measured: &Measured) {
         let moment =
             Interval { project: project.into(), service: service.into(), at_ms: measured.first_ms, span_ms: 0 };
-        locked(&self.unsaved).add(moment.widened(MINUTE_MS), measured);
+        self.unsaved.lock().add(moment.widened(MINUTE_MS), measured);
     }
 
     /// Saves each minute when it has ended, and the unfinished one at `stop`.
@@ -90,7 +91,7 @@ impl Timeline {
             let saved = tokio::task::spawn_blocking(move || {
                 let saved = timeline.save(if is_last { u64::MAX } else { now_ms() });
                 if round.is_multiple_of(TIDY_EVERY_MINUTES) && !is_last {
-                    locked(&timeline.files).tidy(now_ms(), DISK_MAX_BYTES)?;
+                    timeline.files.lock().tidy(now_ms(), DISK_MAX_BYTES)?;
                 }
                 saved
             });
@@ -105,19 +106,19 @@ impl Timeline {
 
     /// The names of the projects that it has files of. It blocks.
     pub(super) fn stored_projects(&self) -> io::Result<Vec<String>> {
-        locked(&self.files).projects()
+        self.files.lock().projects()
     }
 
     /// Deletes the files of a project. It blocks.
     pub(super) fn forget(&self, project: &ProjectName) -> io::Result<()> {
-        let files = locked(&self.files);
+        let files = self.files.lock();
         let dir = files.dir.join(project.as_str());
         if dir.exists() { std::fs::remove_dir_all(dir) } else { Ok(()) }
     }
 
     fn save(&self, ended_by_ms: u64) -> io::Result<()> {
-        let mut files = locked(&self.files);
-        let mut ended = locked(&self.unsaved).take_ended(ended_by_ms);
+        let mut files = self.files.lock();
+        let mut ended = self.unsaved.lock().take_ended(ended_by_ms);
         ended.keep(PATHS_IN_MINUTE);
         files.append(&ended)
     }
@@ -186,12 +187,12 @@ impl Query<'_> {
                 visit(interval, measured);
             }
         };
-        let files = locked(&self.timeline.files);
+        let files = self.timeline.files.lock();
         let problem = match self.scan_files(&files, kind, &mut visit) {
             Ok(loss) => loss.map(|why| format!("lacks part of this period, because {why}")),
             Err(error) => Some(format!("cannot read its history in {}: {error}", files.dir.display())),
         };
-        for (interval, measured) in locked(&self.timeline.unsaved).intervals.iter().filter(|(of, _)| self.wants(of)) {
+        for (interval, measured) in self.timeline.unsaved.lock().intervals.iter().filter(|(of, _)| self.wants(of)) {
             visit(interval.clone(), measured);
         }
         self.problem = problem.or(self.problem.take());
@@ -243,8 +244,4 @@ impl Query<'_> {
         let unlisted = if project == NODE { 0 } else { u64::MAX };
         self.request.projects_created_unix_ms.get(project).copied().unwrap_or(unlisted)
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

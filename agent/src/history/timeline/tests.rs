@@ -38,7 +38,7 @@ fn paths(answer: &v1::GetUsageResponse) -> Vec<(&str, u64)> {
 }
 
 fn tidy(timeline: &Timeline, at: u64, max_bytes: u64) {
-    locked(&timeline.files).tidy(START + at, max_bytes).unwrap();
+    timeline.files.lock().tidy(START + at, max_bytes).unwrap();
 }
 
 #[test]
@@ -99,7 +99,7 @@ fn the_largest_project_gives_way_and_is_told() {
         timeline.save(u64::MAX).unwrap();
     }
     tidy(&timeline, DAY, 40_960);
-    assert!(locked(&timeline.files).size_of("noisy").unwrap() <= 32_768);
+    assert!(timeline.files.lock().size_of("noisy").unwrap() <= 32_768);
     let (shop, newest) = (ask(&timeline, "shop", 0..DAY), ask(&timeline, "noisy", 23 * HOUR..DAY));
     assert_eq!((paths(&shop), shop.problems.len()), (vec![("/", 1)], 0));
     assert_eq!((paths(&newest).len(), newest.problems.len()), (PATHS_IN_MINUTE.route + 1, 0));

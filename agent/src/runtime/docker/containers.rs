@@ -15,9 +15,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::label;
 use proto::needs::Grants;
 use proto::spec::{ContainerSpec, Logging};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub(super) const CREATE: &str = "create a container";
@@ -58,7 +57,7 @@ impl DockerRuntime {
         }
         let made = Box::pin(self.make_bounded(request, facts, body)).await?;
         warnings.extend(made.warnings);
-        self.created().insert(made.id.clone());
+        self.shared.created.lock().insert(made.id.clone());
         Ok(Created { id: made.id, warnings })
     }
 
@@ -191,7 +190,7 @@ impl DockerRuntime {
             other => other?,
         };
         let v = seen::may_clear_volumes(&inspected);
-        self.created().remove(id);
+        self.shared.created.lock().remove(id);
         loop {
             let options = RemoveContainerOptions { v, force: false, link: false };
             let removed = self
@@ -223,25 +222,17 @@ impl DockerRuntime {
         let seen = seen::container(&inspected)
             .map_err(|error| RuntimeError::Nonsense { call: INSPECT, cause: error.to_string() })?;
         let container = Container { state: seen.state.ended(on_request), drift: self.drift(&inspected), ..seen };
-        self.last_seen().insert(container.id.clone(), container.clone());
+        self.shared.last_seen.lock().insert(container.id.clone(), container.clone());
         Ok(container)
     }
 
-    fn created(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.shared.created.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn drift(&self, inspected: &Inspected) -> Option<&'static str> {
-        seen::drift(inspected).filter(|_| !self.created().contains(&inspected.id))
-    }
-
-    fn last_seen(&self) -> MutexGuard<'_, BTreeMap<String, Container>> {
-        self.shared.last_seen.lock().unwrap_or_else(PoisonError::into_inner)
+        seen::drift(inspected).filter(|_| !self.shared.created.lock().contains(&inspected.id))
     }
 
     /// The container as it was last seen, if the kernel still has that process in it.
     fn still_running(&self, id: &str) -> Option<Container> {
-        let known = self.last_seen().get(id).cloned()?;
+        let known = self.shared.last_seen.lock().get(id).cloned()?;
         matches!(known.state, ContainerState::Running { pid, .. } if super::process::belongs_to(pid, id))
             .then_some(known)
     }
@@ -287,7 +278,8 @@ impl DockerRuntime {
         let seen: Vec<Option<Container>> = stream::iter(looks).buffer_unordered(INSPECTIONS).try_collect().await?;
         let mut seen: Vec<Container> = seen.into_iter().flatten().collect();
         seen.sort_by(|a, b| (a.task, &a.id).cmp(&(b.task, &b.id)));
-        *self.last_seen() = seen.iter().map(|container| (container.id.clone(), container.clone())).collect();
+        *self.shared.last_seen.lock() =
+            seen.iter().map(|container| (container.id.clone(), container.clone())).collect();
         Ok(seen)
     }
 

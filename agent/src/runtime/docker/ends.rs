@@ -13,7 +13,6 @@ use bollard::query_parameters::EventsOptions;
 use futures_util::StreamExt;
 use proto::revision::Wall;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::PoisonError;
 use std::time::Duration;
 
 const EVENTS: &str = "read a container's exit events";
@@ -38,7 +37,7 @@ impl DockerRuntime {
             return Ok(None);
         }
         let key = (seen.id.clone(), seen.state.finished_at.clone());
-        let known = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
+        let known = self.shared.ends.lock().get(&key).copied();
         if let Some(known) = known {
             return Ok(known);
         }
@@ -47,7 +46,7 @@ impl DockerRuntime {
         };
         let own = seen.config.stop_signal.as_deref().unwrap_or_default();
         let on_request = self.events_tell(&seen.id, own, began, ended, limit).await?;
-        let mut ends = self.shared.ends.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut ends = self.shared.ends.lock();
         if ends.len() >= ENDS_MAX {
             ends.clear();
         }

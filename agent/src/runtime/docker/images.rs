@@ -13,7 +13,6 @@ use proto::needs::{NodePolicy, Permission};
 use shipping::docker_config::DockerConfig;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 
 const INFO: &str = "get engine info";
 const IMAGE: &str = "inspect an image";
@@ -120,15 +119,12 @@ impl DockerRuntime {
 
     pub(super) async fn confirm_digest(&self, reference: &str) -> bool {
         let (_, digest) = image::split_reference(reference);
-        if !self.in_registry().contains(digest) && self.digest_in_registry(reference, &Default::default()).await.is_ok()
+        if !self.shared.in_registry.lock().contains(digest)
+            && self.digest_in_registry(reference, &Default::default()).await.is_ok()
         {
-            self.in_registry().insert(digest.to_owned());
+            self.shared.in_registry.lock().insert(digest.to_owned());
         }
-        self.in_registry().contains(digest)
-    }
-
-    fn in_registry(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.shared.in_registry.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.in_registry.lock().contains(digest)
     }
 
     /// The host's own login is read anew each time, because a cloud's token lasts only hours. Also returns why it could
@@ -185,7 +181,7 @@ impl DockerRuntime {
         if pulled.is_ok()
             && let Ok(Some(image)) = self.image_info(reference).await
         {
-            self.in_registry().insert(image.id);
+            self.shared.in_registry.lock().insert(image.id);
         }
         let pulled = pulled.map_err(|error| match error {
             RuntimeError::Refused { cause, .. } | RuntimeError::Conflict { cause, .. } => {

@@ -8,7 +8,6 @@ use proto::inventory::{Content, Inventory, is_path};
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
-use std::sync::{MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::task::spawn_blocking;
 
@@ -65,13 +64,9 @@ impl DockerRuntime {
         Ok(inventory)
     }
 
-    fn stalled_paths(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.shared.stalled_paths.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// A stalled path is not looked at again until it has answered, since each look occupies a thread.
     async fn look_at_path(&self, path: String) -> Look {
-        if self.stalled_paths().contains(&path) {
+        if self.shared.stalled_paths.lock().contains(&path) {
             return Look::UNKNOWN;
         }
         let own = path.clone();
@@ -79,11 +74,11 @@ impl DockerRuntime {
         if let Ok(look) = tokio::time::timeout(PATH_WITHIN, &mut look).await {
             return look.unwrap_or(Look::UNKNOWN);
         }
-        self.stalled_paths().insert(path.clone());
+        self.shared.stalled_paths.lock().insert(path.clone());
         let runtime = self.clone();
         tokio::spawn(async move {
             let _ = look.await;
-            runtime.stalled_paths().remove(&path);
+            runtime.shared.stalled_paths.lock().remove(&path);
         });
         Look::UNKNOWN
     }

@@ -13,7 +13,6 @@ use futures_util::stream::{self, BoxStream};
 use proto::log_lines::{Line, LogPosition, Resumption};
 use proto::revision::Wall;
 use std::path::PathBuf;
-use std::sync::PoisonError;
 use std::time::Duration;
 
 const LOGS: &str = "read a container's output";
@@ -42,7 +41,7 @@ impl DockerRuntime {
 
     /// Docker runs several programs to say where its directory is, so it is asked only if the last answer does not fit.
     async fn container_dir(&self, id: &str) -> Option<PathBuf> {
-        let remembered = || self.shared.containers_dir.lock().unwrap_or_else(PoisonError::into_inner);
+        let remembered = || self.shared.containers_dir.lock();
         let known = remembered().as_ref().map(|all| all.join(id));
         if let Some(known) = known.filter(|dir| dir.is_dir()) {
             return Some(known);

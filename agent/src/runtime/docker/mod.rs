@@ -38,8 +38,9 @@ use proto::login::RegistryAccess;
 use proto::needs::{Grants, Permission};
 use proto::revision::Wall;
 use proto::spec::{ContainerSpec, Hook};
+use proto::sync::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
@@ -191,14 +192,14 @@ impl DockerRuntime {
 
     /// The cached client, connecting if needed. Holds no lock meanwhile, so callers do not queue behind a hung Docker.
     async fn client(&self) -> Result<Docker, Error> {
-        let known = self.shared.client.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let known = self.shared.client.lock().clone();
         if let Some(client) = known {
             return Ok(client);
         }
         let client = Docker::connect_with_unix(self.socket_path(), CLIENT_TIMEOUT_SECONDS, API_DEFAULT_VERSION)?
             .negotiate_version()
             .await?;
-        *self.shared.client.lock().unwrap_or_else(PoisonError::into_inner) = Some(client.clone());
+        *self.shared.client.lock() = Some(client.clone());
         Ok(client)
     }
 
@@ -222,18 +223,18 @@ impl DockerRuntime {
     }
 
     fn logs_without_end(&self) -> Option<bool> {
-        *self.shared.logs_without_end.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.shared.logs_without_end.lock()
     }
 
     fn learn_logs(&self, without_end: Option<bool>) {
-        *self.shared.logs_without_end.lock().unwrap_or_else(PoisonError::into_inner) = without_end;
+        *self.shared.logs_without_end.lock() = without_end;
     }
 
     /// Converts a bollard error, and drops the cached client if Docker is unreachable.
     fn failed(&self, call: &'static str, thing: Object<'_>, error: Error) -> RuntimeError {
         let meant = failure::classify(self.endpoint(), call, thing, error);
         if matches!(meant, RuntimeError::Unreachable { .. }) {
-            *self.shared.client.lock().unwrap_or_else(PoisonError::into_inner) = None;
+            *self.shared.client.lock() = None;
             self.learn_logs(None);
         }
         meant

@@ -15,7 +15,6 @@ use proto::command;
 use proto::compat::causes::DATA_BLOCKED;
 use proto::label;
 use std::collections::HashMap;
-use std::sync::PoisonError;
 
 const NETWORK: &str = "create the node's network";
 const REMOVE_NETWORK: &str = "remove the node's network";
@@ -54,7 +53,7 @@ impl DockerRuntime {
     /// if it was visible before or, when that is unknown, if no container uses the network.
     fn is_bridge_gone(&self, bridge: &str, is_unused: bool) -> bool {
         let is_here = is_interface(bridge);
-        let mut seen = self.shared.sees_bridge.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.shared.sees_bridge.lock();
         let is_gone = !is_here && seen.unwrap_or(is_unused);
         if is_here {
             *seen = Some(true);
@@ -83,7 +82,7 @@ impl DockerRuntime {
         }
         self.network_gone(&name).await?;
         let bridge = self.make_network(identity, network).await?;
-        *self.shared.sees_bridge.lock().unwrap_or_else(PoisonError::into_inner) = Some(is_interface(&bridge));
+        *self.shared.sees_bridge.lock() = Some(is_interface(&bridge));
         for (id, endpoint) in &attached {
             let ipv4_address = endpoint.ipv4_address.as_deref().and_then(|a| a.split('/').next()).map(str::to_owned);
             let ipam_config = Some(EndpointIpamConfig { ipv4_address, ..EndpointIpamConfig::default() });

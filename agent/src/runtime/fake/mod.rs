@@ -20,8 +20,9 @@ use proto::login::RegistryAccess;
 use proto::needs::Grants;
 use proto::revision::Wall;
 use proto::spec::ContainerSpec;
+use proto::sync::Mutex;
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -97,7 +98,7 @@ impl FakeRuntime {
     }
 
     fn world(&self) -> MutexGuard<'_, World> {
-        self.world.lock().unwrap_or_else(PoisonError::into_inner)
+        self.world.lock()
     }
 
     pub fn set_now(&self, now: Wall) {

@@ -5,10 +5,11 @@
 //! Assumptions: the address is on an interface. Before the bridge is up, `bind` fails and the caller retries.
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::ranges::Cidr;
+use proto::sync::Mutex;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;

@@ -6,10 +6,10 @@ use std::collections::HashMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use hickory_proto::op::ResponseCode;
+use proto::sync::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
@@ -55,7 +55,7 @@ struct Counted<'a>(&'a Upstreams, IpAddr);
 
 impl Drop for Counted<'_> {
     fn drop(&mut self) {
-        let mut by_client = self.0.by_client();
+        let mut by_client = self.0.by_client.lock();
         if let Some(count @ 2..) = by_client.remove(&self.1) {
             by_client.insert(self.1, count - 1);
         }
@@ -73,12 +73,8 @@ impl Upstreams {
         Upstreams { outstanding: Semaphore::new(max), ..Upstreams::new(resolvers) }
     }
 
-    fn by_client(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
-        self.by_client.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn count(&self, client: IpAddr) -> Option<Counted<'_>> {
-        let mut by_client = self.by_client();
+        let mut by_client = self.by_client.lock();
         let count = by_client.entry(client).or_default();
         (*count < FEW || self.outstanding.available_permits() > RESERVED).then(|| {
             *count += 1;

@@ -161,7 +161,7 @@ async fn a_client_whose_resolver_is_silent_leaves_room_for_the_others() {
     assert_eq!(waiting.len(), FEW);
     assert!(!is_refusal(&ask(2, &[]).await));
     drop(waiting);
-    assert!(upstreams.by_client().is_empty());
+    assert!(upstreams.by_client.lock().is_empty());
 }
 
 /// A resolver that says "truncated" over UDP and everything over TCP.

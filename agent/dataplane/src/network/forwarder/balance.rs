@@ -5,9 +5,9 @@
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use proto::sync::Mutex;
 use tokio::time::Instant;
 
 /// How long a failed endpoint is tried last. By then the endpoint table has probably caught up.
@@ -24,7 +24,7 @@ impl Balance {
     /// The ready endpoints, local (`near`) and remote (`far`), in the order to try them.
     pub(super) fn order(&self, [near, far]: [&[IpAddr]; 2]) -> Vec<IpAddr> {
         let turn = self.turn.fetch_add(1, Ordering::Relaxed);
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = self.failed.lock();
         let mut order = Vec::with_capacity(near.len() + far.len());
         for ready in [near, far].into_iter().filter(|ready| !ready.is_empty()) {
             let (begin, first) = (order.len(), turn % ready.len());
@@ -41,13 +41,13 @@ impl Balance {
     /// Picks a single endpoint, for UDP: the first without a recent failure, or else the first.
     pub(super) fn one(&self, ready: [&[IpAddr]; 2]) -> Option<IpAddr> {
         let order = self.order(ready);
-        let failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed = self.failed.lock();
         order.iter().find(|address| !is_avoided(&failed, address)).or(order.first()).copied()
     }
 
     /// Records that connecting to `address` failed.
     pub(super) fn failed(&self, address: IpAddr) {
-        let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut failed = self.failed.lock();
         failed.retain(|_, at| at.elapsed() < AVOID_FOR);
         failed.insert(address, Instant::now());
     }

@@ -1,9 +1,10 @@
 //! Counts the UDP flows of each project, so that one with many ports cannot use up the node's descriptors and memory.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use proto::id::ProjectName;
+use proto::sync::Mutex;
 
 pub(super) const PROJECT_FLOWS_MAX: usize = 16_384;
 
@@ -16,7 +17,7 @@ pub(super) struct Counted(Arc<()>);
 
 impl FlowCounts {
     pub(super) fn add(&self, project: &ProjectName) -> Counted {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         if !all.contains_key(project) {
             all.retain(|_, flows| Arc::strong_count(flows) > 1);
         }

@@ -6,10 +6,11 @@
 use std::collections::HashMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::endpoint::EndpointState;
+use proto::sync::Mutex;
 use tokio::net::UdpSocket;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -116,7 +117,7 @@ impl Port {
 
     /// The client's flow, a new one if its endpoint no longer takes packets.
     async fn flow(self: &Arc<Port>, client: Caller) -> Option<Arc<Flow>> {
-        let known = self.flows.lock().unwrap_or_else(PoisonError::into_inner).get(&client).cloned();
+        let known = self.flows.lock().get(&client).cloned();
         match known {
             Some(flow) if self.still_takes(flow.endpoint) => Some(flow),
             _ => self.open(client).await,
@@ -156,7 +157,7 @@ impl Port {
         let begun = Instant::now();
         let heard = Mutex::new(FlowActivity { last: begun, answered: false, replaced: false, ended: false });
         let flow = Arc::new(Flow { client, endpoint, socket, begun, heard, shortened: Notify::new() });
-        let before = self.flows.lock().unwrap_or_else(PoisonError::into_inner).insert(client, Arc::clone(&flow));
+        let before = self.flows.lock().insert(client, Arc::clone(&flow));
         if let Some(before) = before {
             before.shorten(|heard| heard.replaced = true);
         }
@@ -166,7 +167,7 @@ impl Port {
 
     /// Evicts the flows that are closest to expiry.
     fn make_room(&self) {
-        let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flows = self.flows.lock();
         let mut ends: Vec<(Instant, Caller)> = flows.values().map(|flow| (flow.end(), flow.client)).collect();
         if ends.len() > FLOWS_ENDED {
             ends.select_nth_unstable(FLOWS_ENDED);
@@ -203,7 +204,7 @@ impl Port {
     }
 
     fn forget(&self, flow: &Arc<Flow>) {
-        let mut flows = self.flows.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut flows = self.flows.lock();
         if flows.get(&flow.client).is_some_and(|known| Arc::ptr_eq(known, flow)) {
             flows.remove(&flow.client);
         }
@@ -212,22 +213,22 @@ impl Port {
 
 impl Flow {
     fn touch(&self) {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner).last = Instant::now();
+        self.heard.lock().last = Instant::now();
     }
 
     fn answered(&self) {
-        let mut heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut heard = self.heard.lock();
         (heard.last, heard.answered) = (Instant::now(), true);
     }
 
     fn shorten(&self, change: impl FnOnce(&mut FlowActivity)) {
-        change(&mut self.heard.lock().unwrap_or_else(PoisonError::into_inner));
+        change(&mut self.heard.lock());
         self.shortened.notify_one();
     }
 
     /// When the flow expires if no more packets arrive.
     fn end(&self) -> Instant {
-        let heard = *self.heard.lock().unwrap_or_else(PoisonError::into_inner);
+        let heard = *self.heard.lock();
         let is_exchange = heard.answered && heard.last - self.begun <= EXCHANGE_MAX;
         match heard {
             FlowActivity { ended: true, .. } => self.begun,
