@@ -1,12 +1,13 @@
 //! Scales services and judges canaries while this server leads: gives `engine/load` the nodes' reports and the time,
 //! and proposes its steps.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::load::LoadReport;
 use proto::revision::Time;
+use proto::sync::Mutex;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
@@ -31,18 +32,18 @@ impl LoadControl {
     }
 
     pub fn report(&self, state: &State, node: NodeId, report: LoadReport) {
-        if self.observer().report(state, node, report, self.now(state)) {
+        if self.observer.lock().report(state, node, report, self.now(state)) {
             self.urgent.notify_one();
         }
     }
 
     /// The present figures of a service, as lines for `ctl why`.
     pub fn describe(&self, state: &State, key: &ServiceKey) -> Vec<String> {
-        self.observer().describe(state, key, self.now(state))
+        self.observer.lock().describe(state, key, self.now(state))
     }
 
     pub fn errors_during(&self, state: &State, project: &ProjectName, release: u64) -> UpdateErrors {
-        self.observer().errors_during(state, project, release, self.now(state))
+        self.observer.lock().errors_during(state, project, release, self.now(state))
     }
 
     pub async fn run(self, stop: CancellationToken) {
@@ -50,11 +51,11 @@ impl LoadControl {
     }
 
     async fn lead(&self) {
-        *self.observer() = Observer::default();
+        *self.observer.lock() = Observer::default();
         let mut states = self.raft.state();
         loop {
             let state = states.borrow_and_update().clone();
-            let steps = self.observer().steps(&state, self.now(&state));
+            let steps = self.observer.lock().steps(&state, self.now(&state));
             drop(state);
             if !steps.is_empty()
                 && let Err(status) = leading::commit(&self.raft, Command::StepLoad { steps }).await
@@ -64,7 +65,7 @@ impl LoadControl {
                     "cannot save the autoscaling and canary decisions in the cluster state"
                 );
             }
-            let is_idle = self.observer().is_idle();
+            let is_idle = self.observer.lock().is_idle();
             let next = async {
                 tokio::time::sleep(LOOK_EVERY).await;
                 !is_idle || states.changed().await.is_ok()
@@ -78,9 +79,5 @@ impl LoadControl {
 
     fn now(&self, state: &State) -> Time {
         self.raft.now().unwrap_or(state.clock())
-    }
-
-    fn observer(&self) -> MutexGuard<'_, Observer> {
-        self.observer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

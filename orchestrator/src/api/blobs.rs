@@ -4,9 +4,10 @@ use proto::convert::enumerated;
 use proto::id::{BlobDigest, ProjectName};
 use proto::limits::BLOB_MAX_BYTES;
 use proto::spec::BlobKind;
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tonic::{Code, Status};
 use zeroize::Zeroizing;
 
@@ -30,14 +31,14 @@ pub(super) struct AnnouncedBlobs(Arc<Mutex<VecDeque<(BlobDigest, usize)>>>);
 
 impl AnnouncedBlobs {
     pub(super) fn add(&self, digest: &BlobDigest, size: usize) {
-        let mut digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut digests = self.0.lock();
         digests.push_front((digest.clone(), size));
         digests.truncate(ANNOUNCED_KEPT);
     }
 
     /// Those that are `wanted`.
     pub(super) fn among(&self, wanted: impl Fn(&BlobDigest) -> bool) -> BTreeMap<BlobDigest, usize> {
-        let digests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let digests = self.0.lock();
         digests.iter().filter(|(digest, _)| wanted(digest)).cloned().collect()
     }
 }

@@ -4,9 +4,10 @@
 
 use proto::id::ServiceKey;
 use proto::revision::{Epoch, Revision};
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::engine::State;
 use crate::engine::model::Service;
@@ -35,7 +36,7 @@ impl Views {
     ) -> Arc<v1::Service> {
         let of = Some((state.epoch(), state.revision()));
         // Poisoning is harmless: a panic cannot leave the cache inconsistent.
-        let mut said = self.last.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut said = self.last.lock();
         if said.of > of {
             return Arc::new(view(state, service));
         }

@@ -19,10 +19,11 @@ use proto::endpoint::EndpointTable;
 use proto::id::{BlobDigest, NodeId, SessionId, TaskId};
 use proto::revision::Revision;
 use proto::spec::BlobKind;
+use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::agents_server::Agents;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::StreamExt;
 use tokio_util::sync::CancellationToken;
@@ -127,25 +128,17 @@ fn addresses(state: &State) -> Vec<String> {
     state.servers().map(|server| server.info.peers.clone()).filter(|address| !address.is_empty()).collect()
 }
 
-fn locked(sessions: &SharedSessions) -> std::sync::MutexGuard<'_, Sessions<Line>> {
-    sessions.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 // === impl Inner ===
 
 impl Inner {
-    fn sessions(&self) -> std::sync::MutexGuard<'_, Sessions<Line>> {
-        locked(&self.sessions)
-    }
-
     fn loaded(&self) -> std::sync::MutexGuard<'_, BTreeMap<NodeId, Revision>> {
-        self.loaded.lock().unwrap_or_else(PoisonError::into_inner)
+        self.loaded.lock()
     }
 
     /// Starts a session with a higher id than any before, and cancels the node's previous session.
     fn begin_session(&self, node: NodeId) -> (SessionId, Line) {
         let line = Line::default();
-        let (session, earlier) = self.sessions().begin(node, self.clock.wall(), line.clone());
+        let (session, earlier) = self.sessions.lock().begin(node, self.clock.wall(), line.clone());
         if let Some(earlier) = earlier {
             tracing::info!(
                 %node,
@@ -189,12 +182,12 @@ impl Inner {
     }
 
     fn is_current(&self, node: NodeId, session: SessionId) -> bool {
-        self.sessions().is_current(node, session)
+        self.sessions.lock().is_current(node, session)
     }
 
     /// Ends a session; false when a later one has taken its place.
     fn end_session(&self, node: NodeId, session: SessionId) -> bool {
-        self.sessions().end(node, session)
+        self.sessions.lock().end(node, session)
     }
 }
 

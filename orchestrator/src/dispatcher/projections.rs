@@ -2,13 +2,14 @@
 
 use proto::endpoint::EndpointTable;
 use proto::revision::{Epoch, Revision};
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-use super::{SharedSessions, addresses, locked};
+use super::{SharedSessions, addresses};
 use crate::engine::{AssignmentProjection, EndpointProjection, State};
 
 /// Pause after a new endpoint table, for each session. Changes in between travel together, so a server sends at most
@@ -44,7 +45,7 @@ impl Projections {
                 let affected = assignments.advance(&state);
                 set_sender.send_replace(Arc::new(assignments.clone()));
                 let mut pause = Duration::ZERO;
-                for (node, line) in locked(&sessions).all() {
+                for (node, line) in sessions.lock().all() {
                     pause += PAUSE_PER_SESSION;
                     if affected.has(node) {
                         line.news.notify_one();
@@ -67,7 +68,7 @@ impl SharedTable {
     }
 
     pub(super) fn changes_since(&self, old: &EndpointTable) -> v1::EndpointChanges {
-        let mut known = self.changes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.changes.lock();
         known.entry((old.epoch, old.revision)).or_insert_with(|| (&self.table.changes_since(old)).into()).clone()
     }
 }

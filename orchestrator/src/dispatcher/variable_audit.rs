@@ -4,8 +4,9 @@
 //! project's share of the audit.
 
 use proto::id::TaskId;
+use proto::sync::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ pub(super) type Record = Arc<OnceCell<()>>;
 
 impl VariableAudit {
     pub(super) fn record_of(&self, task: TaskId, now: Instant) -> Record {
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         recent.retain(|_, (at, _)| now < *at + COVERED_FOR);
         Arc::clone(&recent.entry(task).or_insert_with(|| (now, Record::default())).1)
     }

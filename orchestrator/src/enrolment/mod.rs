@@ -10,10 +10,11 @@ use proto::compat::causes::KEY_NOT_PROVED;
 use proto::id::{NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
 use proto::peer::proves_enrolment;
+use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::enrolment_server::Enrolment;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
 
@@ -60,7 +61,7 @@ impl EnrolmentService {
 
     fn count_attempt(&self, address: Option<IpAddr>) -> Result<(), Status> {
         let Some(address) = address else { return Ok(()) };
-        let mut attempts = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut attempts = self.attempts.lock();
         if attempts.take(address, self.clock.monotonic_ms()) {
             return Ok(());
         }

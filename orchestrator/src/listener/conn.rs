@@ -5,9 +5,10 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
+use proto::sync::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -58,7 +59,7 @@ impl TlsPeer {
 
     /// The peer has shown a valid token: its connection now counts like one with a certificate, and may be idle.
     pub fn promote(&self) {
-        let anonymous = self.anonymous.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let anonymous = self.anonymous.lock().take();
         if let Some((table, ticket)) = anonymous {
             table.finish_handshake(ticket, true);
         }

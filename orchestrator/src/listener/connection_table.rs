@@ -3,9 +3,10 @@
 //! Carries out the guard's evictions by dropping the connection's `End` outside the lock.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
+use proto::sync::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
@@ -164,7 +165,7 @@ impl ConnectionTable {
     }
 
     fn lock(&self) -> MutexGuard<'_, TableState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Releases the lock, then logs the rate-limited summary of rejected connections if one is due.

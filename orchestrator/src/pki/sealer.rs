@@ -4,8 +4,9 @@
 
 use proto::id::BlobDigest;
 use proto::spec::BlobKind;
+use proto::sync::Mutex;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 use zeroize::Zeroizing;
 
@@ -192,7 +193,7 @@ impl Sealer {
 
     /// Applies `change` to the keys: on disk first, then in memory.
     fn replace(&self, change: impl FnOnce(&mut Vec<Arc<SealingKey>>)) -> Result<(), SealError> {
-        let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
+        let _writing = self.writing.lock();
         let mut keys = self.ring().keys.clone();
         change(&mut keys);
         // Never delete the last key.

@@ -5,11 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use proto::id::ServerId;
+use proto::sync::Mutex;
 use proto::v1::StateHashes;
 use proto::v1::servers_client::ServersClient;
 use tokio_util::sync::CancellationToken;
@@ -70,7 +71,7 @@ fn scheme() -> String {
 
 impl Agreement {
     fn hashes(&self) -> MutexGuard<'_, Hashes> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn own(&self) -> StateHashes {

@@ -7,10 +7,11 @@ mod log_limits;
 pub mod streams;
 
 use proto::id::{NodeId, ProjectName, SessionId};
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 
@@ -84,7 +85,7 @@ struct Tables {
 
 impl Switchboard {
     fn tables(&self) -> std::sync::MutexGuard<'_, Tables> {
-        self.inner.tables.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.tables.lock()
     }
 
     /// Registers a node's session, replacing any previous one.

@@ -7,9 +7,10 @@
 use bytes::{Buf, Bytes};
 use orchestrator_console::screen::{COLUMNS, ROWS, Screen};
 use proto::streams::{Action, Input, Output};
+use proto::sync::Mutex;
 use proto::v1;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -81,7 +82,7 @@ impl Api {
 
 impl Terminals {
     fn open(&self) -> MutexGuard<'_, BTreeMap<String, Keyboard>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn add(&self, keyboard: Keyboard) -> Result<String, Status> {
