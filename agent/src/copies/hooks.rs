@@ -2,6 +2,7 @@
 
 use futures_util::StreamExt;
 use proto::id::TaskId;
+use proto::spec::BACKUP_HOOK_DEFAULT_MS;
 use proto::v1;
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
@@ -12,7 +13,6 @@ use crate::runtime::access::{AttachedProcess, ContainerAccess, ProcessOutput};
 use crate::runtime::pauses::is_refusal;
 use crate::runtime::sealed::SealedValues;
 
-const TIMEOUT_DEFAULT_MS: u64 = 3_600_000;
 const OUTPUT_MAX_BYTES: usize = 1024;
 const SHOWN_MAX_BYTES: usize = 300;
 const LOOK_EVERY: Duration = Duration::from_millis(100);
@@ -81,7 +81,7 @@ pub async fn until_success(
     sealed: &SealedValues,
     cancel: &CancellationToken,
 ) -> Result<Option<&'static str>> {
-    let (limit_ms, mut tail) = (hook.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS), Vec::new());
+    let (limit_ms, mut tail) = (hook.timeout_ms.unwrap_or(BACKUP_HOOK_DEFAULT_MS), Vec::new());
     let exited = timeout(Duration::from_millis(limit_ms), follow(&mut process, &mut tail));
     let exited = unless_cancelled(cancel, exited).await;
     let mut said = String::from_utf8_lossy(&tail).into_owned();

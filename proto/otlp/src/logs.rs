@@ -5,8 +5,6 @@ use prost::Message;
 use crate::attribute::{AnyValue, KeyValue, Resource, Scope};
 
 pub const SEVERITY_INFO: i32 = 9;
-pub const SEVERITY_WARN: i32 = 13;
-pub const SEVERITY_ERROR: i32 = 17;
 
 /// The body of a request. Encoded requests can be concatenated.
 #[derive(Clone, PartialEq, Message)]

@@ -119,11 +119,6 @@ impl FakeRuntime {
         self.world().images.remove(reference);
     }
 
-    /// Adds a volume as if it had been created outside the agent.
-    pub fn add_volume(&self, name: &str) {
-        self.world().volumes.insert(name.to_owned());
-    }
-
     pub fn volumes(&self) -> Vec<String> {
         self.world().volumes.iter().cloned().collect()
     }
@@ -189,11 +184,6 @@ impl FakeRuntime {
         }
     }
 
-    /// Turns silent loss of events on or off. Event streams stay open.
-    pub fn drop_hints(&self, lost: bool) {
-        self.world().hints_lost = lost;
-    }
-
     /// Every call so far, in order.
     pub fn calls(&self) -> Vec<Call> {
         self.world().calls.clone()
@@ -201,10 +191,6 @@ impl FakeRuntime {
 
     pub fn count(&self, kind: CallKind) -> usize {
         self.world().calls.iter().filter(|call| call.kind == kind).count()
-    }
-
-    pub fn forget_calls(&self) {
-        self.world().calls.clear();
     }
 
     /// All containers of every cluster and node, for assertions. Not recorded as a call.
