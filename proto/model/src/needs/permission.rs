@@ -5,50 +5,66 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
-/// A privilege. None is given by default.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Permission {
+macro_rules! permissions {
+    ($($(#[$doc:meta])* $variant:ident = $word:literal,)+) => {
+        /// A privilege. None is given by default.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[serde(rename_all = "kebab-case")]
+        pub enum Permission { $($(#[$doc])* $variant),+ }
+
+        impl Permission {
+            /// All permissions, in the order used in help and documentation.
+            pub const ALL: [Permission; [$($word),+].len()] = [$(Permission::$variant),+];
+
+            /// The feature that a node announces when it allows this.
+            pub fn feature(self) -> &'static str {
+                match self { $(Permission::$variant => concat!("allow.", $word)),+ }
+            }
+        }
+    };
+}
+
+permissions! {
     /// `privileged: true`, of a container or of a hook.
-    Privileged,
+    Privileged = "privileged",
     /// `devices`, `device_cgroup_rules`, `gpus`.
-    Devices,
+    Devices = "devices",
     /// `cap_add` beyond Docker's default set.
-    Capabilities,
+    Capabilities = "capabilities",
     /// `cap_add: [NET_RAW]`; `Capabilities` allows it, too.
-    NetRaw,
+    NetRaw = "net-raw",
     /// `security_opt` that may take protection away.
-    SecurityOpt,
+    SecurityOpt = "security-opt",
     /// Mounting any host path, directly or through a volume's options or driver.
-    HostPaths,
+    HostPaths = "host-paths",
     /// A mount that exposes the Docker or containerd socket.
-    EngineSocket,
+    EngineSocket = "engine-socket",
     /// `pid: host`.
-    HostPid,
+    HostPid = "host-pid",
     /// `ipc: host`.
-    HostIpc,
+    HostIpc = "host-ipc",
     /// `uts: host`.
-    HostUts,
+    HostUts = "host-uts",
     /// `userns_mode: host`.
-    HostUserns,
+    HostUserns = "host-userns",
     /// `cgroup: host`.
-    HostCgroup,
+    HostCgroup = "host-cgroup",
     /// `network_mode: host`.
-    HostNetwork,
+    HostNetwork = "host-network",
     /// Building images with the node's engine. A build can replace any image there.
-    Build,
+    Build = "build",
     /// Pulling with the logins of the node's own host. It always needs a grant as well.
-    HostLogins,
+    HostLogins = "host-logins",
     /// Only a grant, for deployers: a logging driver that sends to an address.
-    RemoteLogging,
+    RemoteLogging = "remote-logging",
     /// Only a grant, for deployers: `runtime`.
-    Runtime,
+    Runtime = "runtime",
     /// Only a grant, for deployers: `cgroup_parent`.
-    CgroupParent,
+    CgroupParent = "cgroup-parent",
     /// Only a grant, for deployers of one project: changes that reach into other projects.
-    CrossProject,
+    CrossProject = "cross-project",
     /// Only for nodes: whatever the cluster's admin has granted to the container's project.
-    Cluster,
+    Cluster = "cluster",
 }
 
 /// What an admin has granted to one project.
@@ -77,60 +93,10 @@ impl NodePolicy<'_> {
 }
 
 impl Permission {
-    /// All permissions, in the order used in help and documentation.
-    pub const ALL: [Permission; 20] = [
-        Permission::Privileged,
-        Permission::Devices,
-        Permission::Capabilities,
-        Permission::NetRaw,
-        Permission::SecurityOpt,
-        Permission::HostPaths,
-        Permission::EngineSocket,
-        Permission::HostPid,
-        Permission::HostIpc,
-        Permission::HostUts,
-        Permission::HostUserns,
-        Permission::HostCgroup,
-        Permission::HostNetwork,
-        Permission::Build,
-        Permission::HostLogins,
-        Permission::RemoteLogging,
-        Permission::Runtime,
-        Permission::CgroupParent,
-        Permission::CrossProject,
-        Permission::Cluster,
-    ];
-
     /// The permission's name in `--allow`.
     pub fn word(self) -> &'static str {
         // The feature name is `allow.` followed by the permission's name.
         self.feature().trim_start_matches("allow.")
-    }
-
-    /// The feature that a node announces when it allows this.
-    pub fn feature(self) -> &'static str {
-        match self {
-            Permission::Privileged => "allow.privileged",
-            Permission::Devices => "allow.devices",
-            Permission::Capabilities => "allow.capabilities",
-            Permission::NetRaw => "allow.net-raw",
-            Permission::SecurityOpt => "allow.security-opt",
-            Permission::HostPaths => "allow.host-paths",
-            Permission::EngineSocket => "allow.engine-socket",
-            Permission::HostPid => "allow.host-pid",
-            Permission::HostIpc => "allow.host-ipc",
-            Permission::HostUts => "allow.host-uts",
-            Permission::HostUserns => "allow.host-userns",
-            Permission::HostCgroup => "allow.host-cgroup",
-            Permission::HostNetwork => "allow.host-network",
-            Permission::Build => "allow.build",
-            Permission::HostLogins => "allow.host-logins",
-            Permission::RemoteLogging => "allow.remote-logging",
-            Permission::Runtime => "allow.runtime",
-            Permission::CgroupParent => "allow.cgroup-parent",
-            Permission::CrossProject => "allow.cross-project",
-            Permission::Cluster => "allow.cluster",
-        }
     }
 
     /// The feature that a node announces when it forbids this with `--deny`.
