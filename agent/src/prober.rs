@@ -41,7 +41,7 @@ pub async fn run(runtime: Arc<dyn ContainerRuntime>, target: Target, deliver: im
     let check = &target.check;
     let since = Instant::now();
     let age_ms = || target.age_ms + u64::try_from(since.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
-    let mut pace = CheckSchedule::resume(check, target.age_ms, target.passed);
+    let mut pace = CheckSchedule::begin(check, target.age_ms, target.passed);
     let mut ever_passed = target.passed;
     tokio::time::sleep(Duration::from_millis(CheckSchedule::first_ms(check, target.age_ms))).await;
     loop {

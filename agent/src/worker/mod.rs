@@ -345,20 +345,10 @@ impl Worker {
                 return;
             }
         };
-        let newer: BTreeSet<TaskId> = self
-            .memory
-            .tasks
-            .iter()
-            .filter(|(id, task)| task.busy.is_some() || self.settled.get(*id).is_some_and(|at| *at > begun))
-            .map(|(id, _)| *id)
-            .chain(self.settled.iter().filter(|(_, at)| **at > begun).map(|(id, _)| *id))
-            .collect();
-        self.observed.replace_all(list, &newer);
+        let ended_since = self.settled.iter().filter(|(_, at)| **at > begun).map(|(id, _)| *id).collect();
+        let list_again = self.memory.apply_list(&mut self.observed, list, ended_since);
         self.engine_problem.clear();
-        let fresh: Vec<TaskId> = self.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
-        fresh.into_iter().for_each(|id| self.memory.mark_observed(id));
-        let left = !self.observed.is_complete() || self.memory.tasks.values().any(|task| task.outcome_unknown);
-        self.list_at = Instant::now() + if left { Duration::ZERO } else { LIST_EVERY };
+        self.list_at = Instant::now() + if list_again { Duration::ZERO } else { LIST_EVERY };
     }
 
     fn put(&mut self, seen: ContainerLook) {

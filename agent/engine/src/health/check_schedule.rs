@@ -36,15 +36,11 @@ pub struct CheckSchedule {
 
 impl CheckSchedule {
     /// Starts a schedule at the given container age. After an agent restart it starts over: the last check is unknown.
-    pub fn begin(check: &HealthCheck, age_ms: u64) -> CheckSchedule {
-        let counts_from_ms = (age_ms + check.interval_ms).max(check.start_period_ms);
+    /// A container that has passed a check under an earlier agent has left its start period.
+    pub fn begin(check: &HealthCheck, age_ms: u64, ever_passed: bool) -> CheckSchedule {
+        let start_period_ms = if ever_passed { 0 } else { check.start_period_ms };
+        let counts_from_ms = (age_ms + check.interval_ms).max(start_period_ms);
         CheckSchedule { counts_from_ms, has_failed: false, passing_since_ms: None }
-    }
-
-    /// Like `begin`. A container that has passed a check under an earlier agent has left its start period.
-    pub fn resume(check: &HealthCheck, age_ms: u64, ever_passed: bool) -> CheckSchedule {
-        let fresh = CheckSchedule::begin(check, age_ms);
-        if ever_passed { CheckSchedule { counts_from_ms: age_ms + check.interval_ms, ..fresh } } else { fresh }
     }
 
     /// Time until the first check, in milliseconds.
@@ -116,7 +112,7 @@ mod tests {
 
     /// The first half second at which a service is judged that listens then, and how. Each check takes 5 ms.
     fn verdict(check: &HealthCheck, listens: impl Fn(u64) -> bool) -> (Health, u64) {
-        let mut pace = CheckSchedule::begin(check, 0);
+        let mut pace = CheckSchedule::begin(check, 0, false);
         let mut history = History { health: Health::Starting, ..History::default() };
         let mut age = 0;
         loop {
@@ -177,7 +173,7 @@ mod tests {
     #[test]
     fn after_the_first_success_it_asks_at_its_interval_and_each_failure_counts() {
         let check = check(5, 3, 60);
-        let mut pace = CheckSchedule::begin(&check, 0);
+        let mut pace = CheckSchedule::begin(&check, 0, false);
         assert_eq!(pace.ended(&check, 0, 5, true), Some(false));
         assert_eq!(pace.pause_ms(&check, true, 5), 5_000);
         assert_eq!(pace.ended(&check, 5_005, 5_010, false), Some(true));
@@ -195,18 +191,18 @@ mod tests {
     #[test]
     fn a_long_start_is_asked_for_less_and_less() {
         let check = check(300, 3, 0);
-        let pace = CheckSchedule::begin(&check, 0);
+        let pace = CheckSchedule::begin(&check, 0, false);
         let pauses = [0, 10_000, 60_000, 200_000, 299_000].map(|age| pace.pause_ms(&check, false, age));
         assert_eq!(pauses, [1_000, 1_000, 6_000, 20_000, 1_000], "the last is due");
         let hasty = HealthCheck { interval_ms: 0, start_interval_ms: 0, ..check };
-        assert_eq!(CheckSchedule::begin(&hasty, 5).pause_ms(&hasty, true, 5), 10);
+        assert_eq!(CheckSchedule::begin(&hasty, 5, false).pause_ms(&hasty, true, 5), 10);
     }
 
     /// What the engine could not check says nothing, and is tried again.
     #[test]
     fn an_overdue_check_is_made_soon() {
         let check = check(30, 3, 0);
-        let pace = CheckSchedule::begin(&check, 0);
+        let pace = CheckSchedule::begin(&check, 0, false);
         assert_eq!(pace.pause_ms(&check, true, 40_000), 30_000);
         assert_eq!(pace.pause_ms(&check, false, 40_000), 4_000);
     }

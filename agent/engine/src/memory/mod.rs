@@ -18,12 +18,12 @@ use proto_model::revision::{Epoch, Revision, Time, Wall};
 use proto_model::spec::{HealthCheck, RestartPolicy};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::action::{Action, Step};
 use super::backoff;
 use super::health::{self, Effective, History, ImageCheck, Sample};
-use super::observed::Observed;
+use super::observed::{Container, Observed};
 
 /// Added to status sequence numbers on an agent restart, to overtake any that were reported but not persisted.
 const SEQUENCE_GAP: u64 = 1_000;
@@ -328,6 +328,17 @@ impl Memory {
             }
         }
     }
+
+    /// Applies a full list of containers, except to tasks that are busy, or whose step has ended since the list was
+    /// requested. Returns whether another list is needed at once.
+    pub fn apply_list(&mut self, observed: &mut Observed, list: Vec<Container>, ended_since: BTreeSet<TaskId>) -> bool {
+        let mut newer = ended_since;
+        newer.extend(self.tasks.iter().filter(|(_, task)| task.busy.is_some()).map(|(id, _)| *id));
+        observed.replace_all(list, &newer);
+        let fresh: Vec<TaskId> = self.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
+        fresh.into_iter().for_each(|id| self.mark_observed(id));
+        !observed.is_complete() || self.tasks.values().any(|task| task.outcome_unknown)
+    }
 }
 
 // === impl TaskMemory ===
@@ -459,9 +470,6 @@ fn to_monotonic(at: Wall, now: Time, wall: Wall) -> Time {
 
 /// Truncates a message to `MESSAGE_MAX` bytes at a char boundary.
 pub(super) fn shortened(mut text: String) -> String {
-    if text.len() > MESSAGE_MAX {
-        let end = (0..=MESSAGE_MAX).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0);
-        text.truncate(end);
-    }
+    text.truncate(text.floor_char_boundary(MESSAGE_MAX));
     text
 }

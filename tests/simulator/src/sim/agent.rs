@@ -382,20 +382,10 @@ impl World {
             return;
         };
         let body = &mut self.agents[agent];
-        let newer: BTreeSet<TaskId> = body
-            .memory
-            .tasks
-            .iter()
-            .filter(|(_, task)| task.busy.is_some())
-            .map(|(id, _)| *id)
-            .chain(body.settled.iter().filter(|(_, at)| **at > begun).map(|(id, _)| *id))
-            .collect();
-        body.observed.replace_all(list, &newer);
+        let ended_since = body.settled.iter().filter(|(_, at)| **at > begun).map(|(id, _)| *id).collect();
+        let list_again = body.memory.apply_list(&mut body.observed, list, ended_since);
         body.engine_problem.clear();
-        let fresh: Vec<TaskId> = body.memory.tasks.keys().filter(|id| !newer.contains(id)).copied().collect();
-        fresh.into_iter().for_each(|id| body.memory.mark_observed(id));
-        let left = !body.observed.is_complete() || body.memory.tasks.values().any(|task| task.outcome_unknown);
-        body.list_at = if left { now + 1 } else { now + LIST_EVERY_MS };
+        body.list_at = if list_again { now + 1 } else { now + LIST_EVERY_MS };
     }
 
     pub(super) fn hinted(&mut self, agent: usize, process: u64, task: TaskId, container: &str) {
@@ -621,7 +611,7 @@ impl World {
             let asked = known.unwrap_or_else(|| {
                 fresh.push((*id, incarnation));
                 let begun_ms = task.started.map_or(0, |at| now.since_ms(at));
-                Asked { incarnation, pace: CheckSchedule::resume(check, begun_ms, task.history.ever_passed), begun_ms }
+                Asked { incarnation, pace: CheckSchedule::begin(check, begun_ms, task.history.ever_passed), begun_ms }
             });
             wanted.insert(*id, asked);
         }
