@@ -17,19 +17,8 @@ const TYPE_A: [u8; 2] = [0, 1];
 const TYPE_AAAA: [u8; 2] = [0, 28];
 const CLASS_IN: [u8; 2] = [0, 1];
 
-/// Writes the reply and returns true, or returns false if the query needs the general path.
+/// Writes the reply, or returns `None` if the query needs the general path.
 pub(super) fn respond(
-    zone: &Zone,
-    client: Option<IpAddr>,
-    packet: &[u8],
-    transport: Transport,
-    seed: u32,
-    out: &mut Vec<u8>,
-) -> bool {
-    try_respond(zone, client, packet, transport, seed, out).is_some()
-}
-
-fn try_respond(
     zone: &Zone,
     client: Option<IpAddr>,
     packet: &[u8],

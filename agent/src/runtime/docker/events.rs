@@ -28,26 +28,28 @@ impl DockerRuntime {
         &self,
         identity: &Identity,
     ) -> Result<BoxStream<'static, Result<Hint, RuntimeError>>, RuntimeError> {
-        // With `since`, Docker replays events that occur while the subscription is being set up.
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let filters = HashMap::from([
             ("type".to_owned(), vec!["container".to_owned()]),
             ("label".to_owned(), our_labels(identity)),
             ("event".to_owned(), ACTIONS.map(str::to_owned).to_vec()),
         ]);
-        let options = EventsOptions {
-            since: Some(format!("{}.{:09}", since.as_secs(), since.subsec_nanos())),
-            filters: Some(filters),
-            ..EventsOptions::default()
-        };
-        // Ping first, so that an unreachable Docker is an error instead of an empty stream.
-        let limit = self.deadlines().look;
-        let docker = self
-            .call(EVENTS, Object::Engine, limit, |docker| async move { docker.ping().await.map(|_| docker) })
-            .await?;
+        let (docker, options) = self.prepare_events(filters).await?;
         let (sender, receiver) = mpsc::channel(BACKLOG);
         tokio::spawn(read(self.clone(), docker, options, sender));
         Ok(ReceiverStream::new(receiver).boxed())
+    }
+
+    pub(super) async fn prepare_events(
+        &self,
+        filters: HashMap<String, Vec<String>>,
+    ) -> Result<(bollard::Docker, EventsOptions), RuntimeError> {
+        // With `since`, Docker replays events that occur while the subscription is being set up.
+        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = Some(format!("{}.{:09}", since.as_secs(), since.subsec_nanos()));
+        // Ping first, so that an unreachable Docker is an error instead of an empty stream.
+        let ping = |docker: bollard::Docker| async move { docker.ping().await.map(|_| docker) };
+        let docker = self.call(EVENTS, Object::Engine, self.deadlines().look, ping).await?;
+        Ok((docker, EventsOptions { since, filters: Some(filters), ..EventsOptions::default() }))
     }
 }
 

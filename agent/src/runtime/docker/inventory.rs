@@ -1,20 +1,18 @@
 //! Takes the node's inventory: asks Docker for volumes and containers, and looks at their directories on the host.
 
 use bollard::models::EventMessage;
-use bollard::query_parameters::EventsOptions;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use proto::inventory::{Content, Inventory, is_path};
 use proto::label;
 use std::collections::{BTreeSet, HashMap};
 use std::path::Path;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tokio::task::spawn_blocking;
 
 use super::super::translate::inventory::{Draft, draft};
 use super::super::{DataHint, Identity, RuntimeError, Scope};
 use super::DockerRuntime;
-use super::failure::Object;
 use crate::host_path::{Look, look_at};
 
 /// Volumes inspected, or host paths looked at, at once.
@@ -84,16 +82,11 @@ impl DockerRuntime {
     }
 
     pub(super) async fn data_events(&self) -> Result<BoxStream<'static, DataHint>, RuntimeError> {
-        // With `since`, Docker replays events that occur while the subscription is being set up.
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let filters = HashMap::from([
             ("type".to_owned(), ["volume", "container"].map(str::to_owned).to_vec()),
             ("event".to_owned(), ACTIONS.map(str::to_owned).to_vec()),
         ]);
-        let since = Some(format!("{}.{:09}", since.as_secs(), since.subsec_nanos()));
-        let options = EventsOptions { since, filters: Some(filters), ..EventsOptions::default() };
-        let ping = |docker: bollard::Docker| async move { docker.ping().await.map(|_| docker) };
-        let docker = self.call("stream events", Object::Engine, self.deadlines().look, ping).await?;
+        let (docker, options) = self.prepare_events(filters).await?;
         let events = docker.events(Some(options)).take_while(|event| std::future::ready(event.is_ok()));
         let runtime = self.clone();
         Ok(events.then(move |event| runtime.clone().hint_of(event.unwrap_or_default())).boxed())

@@ -38,7 +38,7 @@ pub fn respond(
     out: &mut Vec<u8>,
 ) -> Step {
     out.clear();
-    if fast::respond(zone, client, packet, transport, seed, out) {
+    if fast::respond(zone, client, packet, transport, seed, out).is_some() {
         return Step::Reply;
     }
     respond_generally(zone, client, packet, transport, seed, out)

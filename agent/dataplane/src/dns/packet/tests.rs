@@ -149,13 +149,13 @@ fn the_fast_path_is_taken_for_what_is_asked_most() {
             for message in [query(name, rtype), with_edns(query(name, rtype), 1_232, 0)] {
                 let packet = message.to_vec().expect("encodes");
                 out.clear();
-                assert!(fast::respond(&zone, client, &packet, Transport::Udp, 0, &mut out), "{name} {rtype}");
+                assert!(fast::respond(&zone, client, &packet, Transport::Udp, 0, &mut out).is_some(), "{name} {rtype}");
             }
         }
     }
     let packet = query("web.", RecordType::MX).to_vec().expect("encodes");
     out.clear();
-    assert!(!fast::respond(&zone, client, &packet, Transport::Udp, 0, &mut out));
+    assert!(fast::respond(&zone, client, &packet, Transport::Udp, 0, &mut out).is_none());
     assert!(out.is_empty(), "what is left alone is left untouched");
 }
 
@@ -164,7 +164,7 @@ fn compare(packet: &[u8], client: Option<IpAddr>, transport: Transport, seed: u3
     let zone = zone();
     let (mut quick, mut general) = (Vec::new(), Vec::new());
     let step = respond_generally(&zone, client, packet, transport, seed, &mut general);
-    if fast::respond(&zone, client, packet, transport, seed, &mut quick) {
+    if fast::respond(&zone, client, packet, transport, seed, &mut quick).is_some() {
         prop_assert_eq!(step, Step::Reply);
         let quick = Message::from_vec(&quick).expect("a message");
         let general = Message::from_vec(&general).expect("a message");
