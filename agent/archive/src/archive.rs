@@ -66,7 +66,7 @@ impl Archive {
 
     /// Continues the logs that were open when the agent stopped.
     pub fn resume(&self, is_new_node: bool, now_ns: u64) -> io::Result<()> {
-        if self.limits.keep_nothing() {
+        if self.limits.is_disabled() {
             return if self.dir.exists() { fs::remove_dir_all(&self.dir) } else { Ok(()) };
         }
         for project in subdirectories(&self.dir)? {
@@ -131,7 +131,7 @@ impl Archive {
         let writers = self.writers.lock().clone();
         for (dir, writer) in writers {
             let mut writer = writer.lock();
-            match turn_if_due(&mut writer, now_ns) {
+            match archive_if_due(&mut writer, now_ns) {
                 Ok(own) => progress = progress.max(own),
                 Err(error) => {
                     writer.is_closed |= Manifest::load(&dir).is_err_and(|error| is_lost(&error));
@@ -238,16 +238,16 @@ impl Archive {
         for (dir, writer) in writers {
             if query.targets.iter().any(|target| dir.starts_with(self.dir.join(target.project.as_str()))) {
                 // `work` reports the error.
-                let _ = turn_if_due(&mut writer.lock(), query.now_ns);
+                let _ = archive_if_due(&mut writer.lock(), query.now_ns);
             }
         }
-        let note = self.horizon(&query);
+        let note = self.retention_note(&query);
         Search::new(&self.dir, query).map(|(search, coverage)| (search, Coverage { note, ..coverage }))
     }
 
     /// Says so if the period begins before the archive does.
-    fn horizon(&self, query: &Query) -> Option<String> {
-        if self.limits.keep_nothing() {
+    fn retention_note(&self, query: &Query) -> Option<String> {
+        if self.limits.is_disabled() {
             return Some(
                 "rotated logs and those of removed containers are not kept, by the agent's settings".to_owned(),
             );
@@ -263,11 +263,11 @@ impl Archive {
     }
 }
 
-fn turn_if_due(writer: &mut Writer, now_ns: u64) -> io::Result<Progress> {
+fn archive_if_due(writer: &mut Writer, now_ns: u64) -> io::Result<Progress> {
     if !writer.is_due()? {
         return Ok(Progress::Idle);
     }
-    writer.take_turn(now_ns)?;
+    writer.archive_new_lines(now_ns)?;
     Ok(if writer.is_behind { Progress::Behind } else { Progress::CaughtUp })
 }
 

@@ -102,7 +102,7 @@ impl Manifest {
     }
 
     /// Records that lines after the archived ones are missing.
-    pub fn lose_until(&mut self, to: u64, cause: Cause) {
+    pub fn record_gap_until(&mut self, to: u64, cause: Cause) {
         self.gap(Period::at(self.latest_ns).with(Period::at(to)), cause).add_to(&mut self.gaps);
     }
 }

@@ -41,11 +41,11 @@ enum Place {
         offset: u64,
         line: u64,
     },
-    Docker(Box<DockerPlace>),
+    Docker(Box<DockerLogPosition>),
     End,
 }
 
-struct DockerPlace {
+struct DockerLogPosition {
     files: LogFiles,
     cursor: Cursor,
     since_ns: u64,
@@ -101,7 +101,7 @@ impl Reader {
             Place::Unknown => Manifest::load(&self.dir).map(|manifest| self.locate(&manifest)),
             Place::Chunk { chunk, offset, line } => {
                 Ok(self.read_chunk(chunk, offset, line, query, decoder, room).unwrap_or_else(|error| {
-                    self.lose_until(chunk.period.to, cause_of(&error));
+                    self.record_gap_until(chunk.period.to, cause_of(&error));
                     self.next_line = chunk.end_line();
                     Place::Unknown
                 }))
@@ -111,7 +111,7 @@ impl Reader {
         };
         match next {
             Ok(place) => self.place = place,
-            Err(error) => self.lose_until(query.now_ns, cause_of(&error)),
+            Err(error) => self.record_gap_until(query.now_ns, cause_of(&error)),
         }
     }
 
@@ -119,7 +119,7 @@ impl Reader {
         if !self.skips_chunks {
             if self.next_line < first_line(manifest) {
                 let until_ns = manifest.chunks.first().map_or(manifest.latest_ns, |chunk| chunk.period.from);
-                self.lose_until(until_ns, Cause::Overtaken);
+                self.record_gap_until(until_ns, Cause::Overtaken);
             }
             let is_next = |chunk: &&Chunk| {
                 chunk.end_line() > self.next_line && chunk.period.within(self.matches.period).is_some()
@@ -133,12 +133,12 @@ impl Reader {
         self.in_docker(manifest).map_or(Place::End, Place::Docker)
     }
 
-    fn in_docker(&self, manifest: &Manifest) -> Option<Box<DockerPlace>> {
+    fn in_docker(&self, manifest: &Manifest) -> Option<Box<DockerLogPosition>> {
         let (position, since_ns, line) = match self.skips_chunks {
             true => (None, self.matches.period.from, 0),
             false => (manifest.position, 0, manifest.lines),
         };
-        Some(Box::new(DockerPlace {
+        Some(Box::new(DockerLogPosition {
             files: manifest.rest(&self.dir)?,
             cursor: Cursor::at(position),
             since_ns,
@@ -177,7 +177,7 @@ impl Reader {
 
     fn read_docker(
         &mut self,
-        mut place: Box<DockerPlace>,
+        mut place: Box<DockerLogPosition>,
         query: &Query,
         block: &mut Block,
         room: usize,
@@ -193,13 +193,13 @@ impl Reader {
                 return Ok(self.locate(&manifest));
             }
         } else if is_disturbed && place.files.is_removed() {
-            self.lose_until(query.now_ns, Cause::Overtaken);
+            self.record_gap_until(query.now_ns, Cause::Overtaken);
         }
         let (more, has_lines) = (more?, block.summary.lines > 0);
         // Why the lines before Docker's are missing is in the manifest.
         let is_known = self.skips_chunks && self.next_line == skip;
         for gap in place.cursor.gaps.drain(..).filter(|gap| !is_known || Cause::from(*gap) != Cause::Rotated) {
-            self.lose_until(if has_lines { block.summary.period.to } else { query.now_ns }, gap.into());
+            self.record_gap_until(if has_lines { block.summary.period.to } else { query.now_ns }, gap.into());
         }
         self.matches.take(block, skip, query.pattern.as_ref(), usize::MAX);
         self.next_line = self.next_line.max(place.line);
@@ -207,12 +207,12 @@ impl Reader {
         Ok(if more { Place::Docker(place) } else { Place::End })
     }
 
-    fn lose_until(&mut self, to: u64, cause: Cause) {
+    fn record_gap_until(&mut self, to: u64, cause: Cause) {
         self.gaps.push(Gap { period: Period::at(self.reached_ns).with(Period::at(to)), cause, ..self.gap.clone() });
     }
 }
 
-impl DockerPlace {
+impl DockerLogPosition {
     /// Returns whether more lines until `end_ns` may follow. They follow later ones if the clock was set back, so it
     /// reads on for as much as a writer leaves in Docker's files.
     fn read(&mut self, block: &mut Block, bytes: usize, end_ns: u64) -> io::Result<bool> {

@@ -29,7 +29,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    pub fn keep_nothing(self) -> bool {
+    pub fn is_disabled(self) -> bool {
         self.days == 0 || self.budget_mib == 0
     }
 

@@ -60,14 +60,14 @@ impl Writer {
             || self.cursor.unread_bytes().is_none_or(|bytes| bytes >= TURN_BYTES))
     }
 
-    pub fn take_turn(&mut self, now_ns: u64) -> io::Result<()> {
+    pub fn archive_new_lines(&mut self, now_ns: u64) -> io::Result<()> {
         self.commit(|writer, manifest| {
             let is_removed = writer.files.is_removed();
             writer.compress(manifest, !(is_removed || manifest.is_saved), now_ns)?;
             if is_removed && !writer.is_behind {
                 let is_whole = manifest.is_saved || manifest.position.is_some() && writer.cursor.is_at_end_of_file();
                 if !is_whole {
-                    manifest.lose_until(now_ns, Cause::Unsaved);
+                    manifest.record_gap_until(now_ns, Cause::Unsaved);
                 }
                 manifest.files = None;
                 writer.written_bytes += OVERHEAD_BYTES;
@@ -89,7 +89,7 @@ impl Writer {
                 // With nothing in the spool, the cursor still has its open file.
                 manifest.is_spooled = saved.from.is_some();
                 if saved.shortfall.is_some() {
-                    manifest.lose_until(saved.from.map_or(now_ns, |from| from.head.at_unix_ns), Cause::Unsaved);
+                    manifest.record_gap_until(saved.from.map_or(now_ns, |from| from.head.at_unix_ns), Cause::Unsaved);
                     manifest.position = saved.from.or(manifest.position);
                 }
             }
@@ -127,7 +127,7 @@ impl Writer {
             self.is_behind = self.cursor.read(&files, 0, may_grow, &mut block)?;
             let has_lines = block.summary.lines > 0;
             for gap in self.cursor.gaps.drain(..) {
-                manifest.lose_until(if has_lines { block.summary.period.to } else { now_ns }, gap.into());
+                manifest.record_gap_until(if has_lines { block.summary.period.to } else { now_ns }, gap.into());
             }
             if has_lines {
                 self.append(manifest, &block)?;

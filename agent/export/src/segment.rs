@@ -21,7 +21,7 @@ const LIST_ATTEMPTS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
-    pub head: Head,
+    pub head: FirstEntry,
     /// Only breaks ties: the pieces of a long line have one time, and can be equal.
     pub inode: u64,
     /// In uncompressed bytes.
@@ -30,7 +30,7 @@ pub struct Position {
 
 /// A file's first entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Head {
+pub struct FirstEntry {
     pub at_unix_ns: u64,
     pub bytes: u64,
     checksum: u32,
@@ -165,9 +165,9 @@ impl Entries {
         error.filter(|error| error.raw_os_error().is_some()).map_or(Ok(()), Err)
     }
 
-    fn head(mut self) -> io::Result<Option<Head>> {
+    fn head(mut self) -> io::Result<Option<FirstEntry>> {
         let first = self.peek()?.or(self.is_broken.then_some(Parsed { bytes: 0, entry: None }));
-        Ok(first.map(|Parsed { bytes, entry }| Head {
+        Ok(first.map(|Parsed { bytes, entry }| FirstEntry {
             at_unix_ns: entry.map_or(0, |entry| entry.at_unix_ns),
             bytes: bytes as u64,
             checksum: crc32fast::hash(&self.buffer[..bytes]),

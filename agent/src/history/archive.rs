@@ -45,7 +45,7 @@ impl LogArchive {
     }
 
     fn is_on(&self) -> bool {
-        self.archive.as_ref().is_some_and(|archive| !archive.limits().keep_nothing())
+        self.archive.as_ref().is_some_and(|archive| !archive.limits().is_disabled())
     }
 
     pub(super) async fn call<T: Send + 'static>(
@@ -68,7 +68,7 @@ impl LogArchive {
         }
         if self.is_on() {
             let (began, beginnings) = watch::channel(());
-            tokio::join!(self.follow_containers(&*runtime, views, began), self.give_turns(beginnings, tables));
+            tokio::join!(self.follow_containers(&*runtime, views, began), self.run_archiver(beginnings, tables));
         }
         std::future::pending().await
     }
@@ -99,7 +99,7 @@ impl LogArchive {
         }
     }
 
-    async fn give_turns(&self, mut beginnings: watch::Receiver<()>, mut tables: watch::Receiver<Arc<EndpointTable>>) {
+    async fn run_archiver(&self, mut beginnings: watch::Receiver<()>, mut tables: watch::Receiver<Arc<EndpointTable>>) {
         let (mut busy_at, mut has_failed) = (Instant::now(), false);
         tables.mark_changed();
         loop {

@@ -208,7 +208,7 @@ impl Backlog {
         if let Err(why) = self.add(source) {
             return lose(format!("the log could not be read: {why}"));
         }
-        let room = self.spool_room(&origin.service.project);
+        let room = self.spool_bytes_left(&origin.service.project);
         let Some(log) = self.stored.logs.get_mut(&origin.container).filter(|log| log.spooled_bytes.is_none()) else {
             return;
         };
@@ -228,7 +228,7 @@ impl Backlog {
     }
 
     /// The bytes that one more log of the project may take.
-    fn spool_room(&self, project: &ProjectName) -> u64 {
+    fn spool_bytes_left(&self, project: &ProjectName) -> u64 {
         let room = |of: Option<&ProjectName>, scale: fn(u64) -> u64| {
             let logs = self.stored.logs.values().filter(|log| of.is_none_or(|of| log.origin.service.project == *of));
             let sizes = Vec::from_iter(logs.filter_map(|log| log.spooled_bytes).filter(|bytes| *bytes > 0));

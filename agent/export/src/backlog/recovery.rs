@@ -20,7 +20,7 @@ impl Backlog {
         for entry in fs::read_dir(&self.dir).into_iter().flatten().flatten().filter(|entry| entry.path().is_dir()) {
             let (id, dir) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
             let is_known = self.spools.contains(&id) || self.stored.logs.contains_key(&id);
-            if !is_known && let Err(error) = self.take_up(&id) {
+            if !is_known && let Err(error) = self.recover_spool(&id) {
                 let dir = dir.display();
                 problem = format!("cannot tell whose unsent logs are in {dir}: {error}; move or delete that directory");
                 continue;
@@ -43,7 +43,7 @@ impl Backlog {
         fs::write(path, serde_json::to_vec(&(self.export.since, log))?)
     }
 
-    fn take_up(&mut self, id: &str) -> io::Result<()> {
+    fn recover_spool(&mut self, id: &str) -> io::Result<()> {
         let (since, log): (Wall, Log) = serde_json::from_slice(&fs::read(self.dir.join(id).join(LABEL))?)?;
         self.spools.insert(id.to_owned());
         if since == self.export.since && log.origin.is_covered(&self.export, Signal::Logs) {

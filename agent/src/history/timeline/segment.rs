@@ -39,7 +39,7 @@ pub struct Segment {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Head {
+struct Header {
     #[prost(string, tag = "1")]
     service: String,
     #[prost(uint64, tag = "2")]
@@ -105,7 +105,7 @@ impl Segment {
         let (mut record, mut sound) = (Vec::new(), 0);
         while next_record(&mut file, &mut record)? {
             sound += 8 + record.len() as u64;
-            let Head { service, first_ms, span_ms } = Head::decode(&record[..])?;
+            let Header { service, first_ms, span_ms } = Header::decode(&record[..])?;
             let interval = Interval { project: self.project.clone(), service, at_ms: first_ms, span_ms }.widened(1);
             if is_wanted(&interval) {
                 visit(interval, &measured(first_ms, Body::decode(&record[..])?));
@@ -147,7 +147,7 @@ pub fn encode(kind: Kind, interval: &Interval, measured: &Measured) -> Vec<u8> {
             Body { cpu_us, sampled_ms, memory_bytes, requests, paths: Vec::new() }
         }
     };
-    let head = Head { service: interval.service.clone(), first_ms, span_ms: interval.span_ms };
+    let head = Header { service: interval.service.clone(), first_ms, span_ms: interval.span_ms };
     let record = [head.encode_to_vec(), body.encode_to_vec()].concat();
     [&(record.len() as u32).to_le_bytes()[..], &crc32fast::hash(&record).to_le_bytes(), &record].concat()
 }
