@@ -39,9 +39,9 @@ enum Listing {
 }
 
 impl Shutdown {
-    pub(crate) fn note_visitors(&self, has_visitors: bool) {
+    pub(crate) fn set_in_dns(&self, is_in_dns: bool) {
         self.listing.send_modify(|listing| match listing {
-            _ if has_visitors => *listing = Listing::Now,
+            _ if is_in_dns => *listing = Listing::Now,
             Listing::Now => *listing = Listing::Until(Instant::now()),
             Listing::Never | Listing::Until(_) => {}
         });
@@ -130,7 +130,7 @@ mod tests {
     async fn an_entry_node_waits_for_resolvers_even_without_a_leader() {
         for drained_for in [Duration::ZERO, WITHDRAWAL / 2] {
             let (shutdown, begun) = (Shutdown::default(), Instant::now());
-            [true, drained_for.is_zero()].into_iter().for_each(|has_visitors| shutdown.note_visitors(has_visitors));
+            [true, drained_for.is_zero()].into_iter().for_each(|is_in_dns| shutdown.set_in_dns(is_in_dns));
             sleep(drained_for).await;
             shutdown.hand_over().await;
             assert_eq!(begun.elapsed(), WITHDRAWAL);

@@ -7,7 +7,7 @@ use shipping::load::write_archive;
 use shipping::saved::SavedImage;
 use std::time::Duration;
 
-use super::room::Room;
+use super::quota::Quota;
 use super::store::Store;
 
 /// Leaves out the layers that the engine has from the project's earlier images. If that fails, it loads all of them.
@@ -56,7 +56,7 @@ pub async fn import(
     store: &Store,
     reference: &str,
     name: &str,
-    room: &Room,
+    quota: &Quota,
 ) -> Result<Option<Manifest>, String> {
     let text = |error: &dyn std::fmt::Display| format!("cannot keep a copy of image `{name}`: {error}");
     if let Some(manifest) = store.whole(reference) {
@@ -75,7 +75,7 @@ pub async fn import(
         false => Manifest { id: reference.to_owned(), name: name.to_owned(), origin: ArtifactOrigin::Imported, images },
     };
     manifest.check().map_err(|e| text(&e))?;
-    if let Err(error) = copy_layers(saved, store, &manifest, room).await {
+    if let Err(error) = copy_layers(saved, store, &manifest, quota).await {
         if is_build && error.kind() == std::io::ErrorKind::QuotaExceeded {
             let _ = engine.untag(reference).await;
         }
@@ -88,12 +88,12 @@ pub async fn import(
     Ok(Some(manifest))
 }
 
-async fn copy_layers(saved: SavedImage, store: &Store, manifest: &Manifest, room: &Room) -> std::io::Result<()> {
-    for digest in store.wanted(manifest, room) {
-        let (saved, store, layer, room) = (saved.clone(), store.clone(), digest.clone(), room.clone());
+async fn copy_layers(saved: SavedImage, store: &Store, manifest: &Manifest, quota: &Quota) -> std::io::Result<()> {
+    for digest in store.wanted(manifest, quota) {
+        let (saved, store, layer, quota) = (saved.clone(), store.clone(), digest.clone(), quota.clone());
         let (mut reader, mut writer) = std::io::pipe()?;
         let compress = blocking(move || saved.write_layer(&layer, &mut writer));
-        match tokio::join!(compress, blocking(move || store.put_layer(&digest, &mut reader, &room))) {
+        match tokio::join!(compress, blocking(move || store.put_layer(&digest, &mut reader, &quota))) {
             (Err(error), _) if error.kind() != std::io::ErrorKind::BrokenPipe => return Err(error),
             (_, stored) => stored?,
         }

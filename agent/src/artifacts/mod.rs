@@ -1,12 +1,12 @@
 //! The images and directories that this node keeps for projects, and how tasks get them.
 //!
-//! `store` has the files, and `room` limits them. `images` moves them into and out of the engine, `uploads` unpacks
+//! `store` has the files, and `quota` limits them. `images` moves them into and out of the engine, `uploads` unpacks
 //! directories for tasks and volumes, and `collection` removes what no release uses. Layers arrive and leave through
 //! `streams/artifacts`.
 
 pub mod collection;
 pub mod images;
-pub mod room;
+pub mod quota;
 pub mod store;
 mod uploads;
 

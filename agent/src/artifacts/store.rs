@@ -17,7 +17,7 @@ use std::os::unix::fs::{DirBuilderExt, FileExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use super::room::Room;
+use super::quota::Quota;
 
 /// zstd's magic number of a skippable frame, and the length of its content.
 const FRAME: [u8; 8] = [0x50, 0x2a, 0x4d, 0x18, 8, 0, 0, 0];
@@ -67,15 +67,15 @@ impl Store {
         manifest.layers().into_iter().filter(|digest| is_here(digest).is_err()).map(str::to_owned).collect()
     }
 
-    /// Like `lacking`, and counts the other layers in `room`.
-    pub fn wanted(&self, manifest: &Manifest, room: &Room) -> Vec<String> {
-        room.count_present(manifest.layers().into_iter().filter_map(|digest| self.size(digest).ok()).sum());
+    /// Like `lacking`, and counts the other layers in `quota`.
+    pub fn wanted(&self, manifest: &Manifest, quota: &Quota) -> Vec<String> {
+        quota.count_present(manifest.layers().into_iter().filter_map(|digest| self.size(digest).ok()).sum());
         self.lacking(manifest)
     }
 
     /// Stores a compressed layer, unless it is another one than `digest` says, or there is no room for it.
-    pub fn put_layer(&self, digest: &str, compressed: &mut dyn Read, room: &Room) -> io::Result<()> {
-        let (mut meter, plain, stored) = (room.meter(), Cell::new(0), Cell::new(0));
+    pub fn put_layer(&self, digest: &str, compressed: &mut dyn Read, quota: &Quota) -> io::Result<()> {
+        let (mut meter, plain, stored) = (quota.meter(), Cell::new(0), Cell::new(0));
         // Only the uncompressed bytes count, so the others must not be many more.
         let check_padding = |slack: u64| match stored.get() <= plain.get() + plain.get() / OVERHEAD_PARTS + slack {
             true => Ok(()),
@@ -233,13 +233,13 @@ impl Layers for Store {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::artifacts::room::Rooms;
+    use crate::artifacts::quota::Quotas;
     use proto::v1::ArtifactRoom;
 
     fn put(store: &Store, text: &str) -> Manifest {
         let (digest, mut compressed) = (format!("sha256:{}", proto::digest::sha256_hex(text.as_bytes())), Vec::new());
         layer::compress(&mut text.as_bytes(), &mut compressed).unwrap();
-        store.put_layer(&digest, &mut &compressed[..], &Room::unlimited()).unwrap();
+        store.put_layer(&digest, &mut &compressed[..], &Quota::unlimited()).unwrap();
         Manifest::of_directory("./html", &digest)
     }
 
@@ -264,7 +264,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = Store::of(dir.path(), &"shop".parse().unwrap());
         let (manifest, other) = (put(&store, "layer"), format!("sha256:{}", "0".repeat(64)));
-        assert!(store.put_layer(&other, &mut store.compressed(&manifest.id).unwrap(), &Room::unlimited()).is_err());
+        assert!(store.put_layer(&other, &mut store.compressed(&manifest.id).unwrap(), &Quota::unlimited()).is_err());
         assert_eq!(fs::read_dir(store.dir().unwrap()).unwrap().count(), 1);
         store.verify(&manifest.id).unwrap();
         let file = File::options().write(true).open(store.path(&manifest.id, LAYER).unwrap()).unwrap();
@@ -292,21 +292,21 @@ mod tests {
         store.verify(&manifest.id).unwrap();
     }
 
-    fn send(store: &Store, room: &Room, byte: u8, len: usize, padding: u32) -> io::Result<()> {
+    fn send(store: &Store, quota: &Quota, byte: u8, len: usize, padding: u32) -> io::Result<()> {
         let (plain, mut compressed) = (vec![byte; len], Vec::new());
         shipping::layer::compress(&mut &plain[..], &mut compressed).unwrap();
         // A frame that zstd skips.
         compressed.extend([0x50, 0x2a, 0x4d, 0x18].into_iter().chain(padding.to_le_bytes()));
         compressed.resize(compressed.len() + padding as usize, 0);
-        store.put_layer(&format!("sha256:{}", proto::digest::sha256_hex(&plain)), &mut &compressed[..], room)
+        store.put_layer(&format!("sha256:{}", proto::digest::sha256_hex(&plain)), &mut &compressed[..], quota)
     }
 
     #[test]
     fn layers_are_counted_uncompressed_and_with_those_of_unfinished_uploads() {
-        let (dir, rooms) = (tempfile::tempdir().unwrap(), Rooms::default());
+        let (dir, quotas) = (tempfile::tempdir().unwrap(), Quotas::default());
         let [shop, blog] = ["shop", "blog"].map(|name| Store::of(dir.path(), &name.parse().unwrap()));
         let limits = ArtifactRoom { artifact_bytes: 100_000, refusal: "no room".into(), project_bytes: 200_000 };
-        let open = |store: &Store| rooms.open(&store.project, Some(limits.clone()), || store.bytes());
+        let open = |store: &Store| quotas.open(&store.project, Some(limits.clone()), || store.bytes());
         let (first, second) = (open(&shop), open(&shop));
         assert_eq!(send(&shop, &first, 1, 100_001, 0).unwrap_err().to_string(), "no room");
         send(&shop, &first, 1, 100_000, 0).unwrap();

@@ -48,7 +48,7 @@ pub async fn run(
                 // A removed node gets no further table.
                 Arc::make_mut(&mut Arc::make_mut(&mut table).gateway).zone = None;
             }
-            shutdown.note_visitors(has_visitors(&table, set.node));
+            shutdown.set_in_dns(is_in_dns(&table, set.node));
             let (changing, paused) = updates.changing_and_paused(&set, &table, &view, now);
             let plan = NetworkPlan {
                 cluster: set.cluster,
@@ -88,7 +88,7 @@ fn counts_as_lost(table: &EndpointTable, node: NodeId) -> bool {
 }
 
 /// Whether the delegated zone lists the node, and would list another in its place.
-fn has_visitors(table: &EndpointTable, node: NodeId) -> bool {
+fn is_in_dns(table: &EndpointTable, node: NodeId) -> bool {
     let Some(zone) = &table.gateway.zone else { return false };
     let listed = || table.nodes.iter().filter(|one| one.up && !one.draining && zone.is_entry(one.id));
     listed().any(|one| one.id == node) && listed().any(|one| one.id != node)

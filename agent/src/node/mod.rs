@@ -266,7 +266,7 @@ impl Node {
             tasks.spawn("usage sampler", sampler.clone().run());
             let traffic = sampler.history.clone().collect_traffic(config.data_dir.clone(), self.endpoints.clone());
             tasks.spawn("traffic", traffic);
-            tasks.spawn_graceful("timeline", |stop| Arc::clone(&sampler.history.timeline).keep_saving(stop));
+            tasks.spawn_graceful("timeline", |stop| Arc::clone(&sampler.history.timeline).save_each_minute(stop));
             tokio::spawn(copies.clone().remove_leftovers(Arc::clone(&self.runtime), self.id));
             crate::sources::remove_leftovers(self.id);
             let marks = crate::copies::UnfinishedInstalls::of(&config.data_dir);
@@ -278,7 +278,7 @@ impl Node {
         let streams = Streams {
             sampler: sampler.clone(),
             copies,
-            rooms: Default::default(),
+            quotas: Default::default(),
             build_slot: Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits)),
             sources: SourceSteps::new(self.id, &config.data_dir),
             rescan,

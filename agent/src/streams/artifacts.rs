@@ -11,7 +11,7 @@ use tokio_util::io::ReaderStream;
 
 use super::{Inputs, Outputs, StreamError, Streams, problem};
 use crate::artifacts::images;
-use crate::artifacts::room::Room;
+use crate::artifacts::quota::Quota;
 use crate::artifacts::store::Store;
 use crate::images::garbage_collection::OwnImages;
 
@@ -24,9 +24,9 @@ impl Streams {
         self.runtime.engine().ok_or_else(|| problem("this node's images are simulated"))
     }
 
-    async fn room(&self, store: &Store, limits: Option<v1::ArtifactRoom>) -> Result<Room, StreamError> {
-        let (rooms, store) = (self.rooms.clone(), store.clone());
-        Ok(blocking(move || Ok(rooms.open(&store.project, limits, || store.bytes()))).await?)
+    async fn quota(&self, store: &Store, limits: Option<v1::ArtifactRoom>) -> Result<Quota, StreamError> {
+        let (quotas, store) = (self.quotas.clone(), store.clone());
+        Ok(blocking(move || Ok(quotas.open(&store.project, limits, || store.bytes()))).await?)
     }
 
     /// Says which layers it lacks, and confirms each with `eof` once it is on disk.
@@ -38,16 +38,16 @@ impl Streams {
     ) -> Result<(), StreamError> {
         let store = self.store(&put.project)?;
         let manifest = checked_manifest(put.manifest).map_err(|error| problem(error.to_string()))?;
-        let (reports_sizes, room) = (put.room.is_some(), self.room(&store, put.room).await?);
-        let layers = store.wanted(&manifest, &room);
+        let (reports_sizes, quota) = (put.room.is_some(), self.quota(&store, put.room).await?);
+        let layers = store.wanted(&manifest, &quota);
         if !layers.is_empty() {
             let bytes = layers.iter().filter_map(|layer| put.sizes.get(layer)).fold(0, |sum, n| n.saturating_add(sum));
             shipping::layer::require_room(&std::fs::File::open(store.dir()?)?, bytes)?;
         }
         outputs.send(Output::Ready(v1::StreamReady { layers: layers.clone(), ..Default::default() })).await?;
         for digest in layers {
-            let ((sender, mut reader), store, room) = (chunks::reader(), store.clone(), room.clone());
-            let stored = async { Ok(blocking(move || store.put_layer(&digest, &mut reader, &room)).await?) };
+            let ((sender, mut reader), store, quota) = (chunks::reader(), store.clone(), quota.clone());
+            let stored = async { Ok(blocking(move || store.put_layer(&digest, &mut reader, &quota)).await?) };
             let received = async {
                 let sender = sender;
                 while let Input::Data(data) = inputs.next().await? {
@@ -78,8 +78,8 @@ impl Streams {
 
     pub(super) async fn import(&self, import: v1::ImportAction, outputs: &Outputs) -> Result<(), StreamError> {
         let (engine, store) = (self.engine()?, self.store(&import.project)?);
-        let (reports_sizes, room) = (import.room.is_some(), self.room(&store, import.room).await?);
-        let imported = images::import(&engine, &store, &import.reference, &import.name, &room).await;
+        let (reports_sizes, quota) = (import.room.is_some(), self.quota(&store, import.room).await?);
+        let imported = images::import(&engine, &store, &import.reference, &import.name, &quota).await;
         let Some(manifest) = imported.map_err(problem)? else { return Ok(()) };
         outputs.send(Output::Manifest((&manifest).into())).await?;
         if reports_sizes { send_sizes(store, manifest, outputs).await } else { Ok(()) }

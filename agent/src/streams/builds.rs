@@ -32,7 +32,7 @@ impl Streams {
     ) -> Result<(), StreamError> {
         self.require_builds().await?;
         if build.slot {
-            return self.lend_slot(inputs, outputs).await;
+            return self.hold_build_slot(inputs, outputs).await;
         }
         let session = build.session.map(|s| BuildSession { id: s.id, shared_key: s.shared_key, methods: s.methods });
         let stream = self.engine()?.buildkit(session.as_ref()).await.map_err(|error| problem(error.to_string()))?;
@@ -58,7 +58,7 @@ impl Streams {
     }
 
     /// The client has the slot until it closes the stream.
-    async fn lend_slot(&self, inputs: &mut Inputs, outputs: &Outputs) -> Result<(), StreamError> {
+    async fn hold_build_slot(&self, inputs: &mut Inputs, outputs: &Outputs) -> Result<(), StreamError> {
         let queued = Some(self.build_slot.is_taken());
         outputs.send(Output::Ready(v1::StreamReady { queued, ..Default::default() })).await?;
         let (slot, _turn) = self.build_slot.take(self.engine()?).await;

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tonic::Streaming;
 
-use crate::artifacts::room::Rooms;
+use crate::artifacts::quota::Quotas;
 use crate::builds::BuildSlot;
 use crate::copies::{AGENT_TOO_OLD, Copies, CopyError};
 use crate::doctor;
@@ -57,7 +57,7 @@ pub struct Streams {
     pub link: Link,
     pub sampler: Sampler,
     pub(crate) copies: Copies,
-    pub(crate) rooms: Rooms,
+    pub(crate) quotas: Quotas,
     pub(crate) build_slot: Arc<BuildSlot>,
     pub(crate) sources: SourceSteps,
     /// Asks for a new inventory of the node's data.

@@ -93,7 +93,7 @@ impl Worker {
         let under_way = makes.then(|| self.making.token());
         // Removing a container deletes its log, so wait for any pending read of it.
         let log = if matches!(step, Step::Remove { .. }) { self.logs_read.remove(&task) } else { None };
-        let held = self.hold_before(set, &step);
+        let held = self.protect_volumes_before(set, &step);
         tokio::spawn(async move {
             held.await;
             if let Some(read_to_the_end) = log {
@@ -109,7 +109,7 @@ impl Worker {
     fn clean_up_orphan(&mut self, set: &AssignmentSet, container: String, step: Step) {
         let Some(task) = self.observed.get(&container).map(|c| c.task) else { return };
         let (runner, events) = (self.runner.clone(), self.events.clone());
-        let held = self.hold_before(set, &step);
+        let held = self.protect_volumes_before(set, &step);
         tokio::spawn(async move {
             held.await;
             let (done, seen) = runner.clean_up_orphan(&step).await;
@@ -118,7 +118,7 @@ impl Worker {
     }
 
     /// A container protects its volumes from a prune, so it is removed only after their holders have been created.
-    fn hold_before(&self, set: &AssignmentSet, step: &Step) -> impl Future<Output = ()> + use<> {
+    fn protect_volumes_before(&self, set: &AssignmentSet, step: &Step) -> impl Future<Output = ()> + use<> {
         let is_needed = matches!(step, Step::Remove { .. }) && !set.hold_volumes.is_empty();
         let wanted = is_needed.then(|| (Arc::clone(&self.parts.runtime), Identity::of(set), set.hold_volumes.clone()));
         async move {

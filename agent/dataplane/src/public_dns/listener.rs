@@ -110,11 +110,11 @@ async fn serve_tcp(listener: TcpListener, shared: Shared) {
         } else if open.len() >= CONNECTIONS_MAX {
             open.pop_front();
         }
-        open.push_back((network, AbortOnDropHandle::new(tokio::spawn(converse(stream, shared.authority.clone())))));
+        open.push_back((network, AbortOnDropHandle::new(tokio::spawn(serve_client(stream, shared.authority.clone())))));
     }
 }
 
-async fn converse(mut stream: TcpStream, authority: watch::Receiver<Arc<Authority>>) -> io::Result<()> {
+async fn serve_client(mut stream: TcpStream, authority: watch::Receiver<Arc<Authority>>) -> io::Result<()> {
     for _ in 0..QUERIES_PER_CONNECTION_MAX {
         timeout(EXCHANGE_WITHIN, exchange(&mut stream, &authority)).await??;
     }

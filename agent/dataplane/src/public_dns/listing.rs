@@ -26,7 +26,7 @@ pub(super) struct Candidate {
 
 /// The best comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum Rank {
     Serves,
     Returning,
     Outdated,
@@ -47,8 +47,8 @@ impl Listing {
     /// what has failed.
     pub(super) fn addresses(&mut self, candidates: &[Candidate], now: Instant) -> Vec<Ipv4Addr> {
         self.observe(candidates, now);
-        let best = candidates.iter().map(|one| self.standing(one, now)).min();
-        let listed = candidates.iter().filter(|one| Some(self.standing(one, now)) == best).map(|one| one.address);
+        let best = candidates.iter().map(|one| self.rank(one, now)).min();
+        let listed = candidates.iter().filter(|one| Some(self.rank(one, now)) == best).map(|one| one.address);
         BTreeSet::from_iter(listed).into_iter().collect()
     }
 
@@ -65,15 +65,15 @@ impl Listing {
         self.lacking = lacking.collect();
     }
 
-    fn standing(&self, one: &Candidate, now: Instant) -> Standing {
+    fn rank(&self, one: &Candidate, now: Instant) -> Rank {
         if one.is_draining || one.beacon.map_or(!one.is_up, |beacon| beacon.is_withdrawn) {
-            Standing::Withdrawn
+            Rank::Withdrawn
         } else if self.lacking.get(&one.node).is_some_and(|(_, since)| now.duration_since(*since) >= OUTDATED_AFTER) {
-            Standing::Outdated
+            Rank::Outdated
         } else if self.failed_at.contains_key(&one.node) {
-            Standing::Returning
+            Rank::Returning
         } else {
-            Standing::Serves
+            Rank::Serves
         }
     }
 }

@@ -99,21 +99,21 @@ fn is_separator(byte: &u8) -> bool {
 }
 
 fn reads_as_words(segment: &[u8]) -> bool {
-    segment.len() <= SEGMENT_MAX_BYTES && segment.split(is_separator).map(oddness).sum::<usize>() < RANDOM_FROM
+    segment.len() <= SEGMENT_MAX_BYTES && segment.split(is_separator).map(randomness).sum::<usize>() < RANDOM_FROM
 }
 
 /// In how many places a name, which may be in camel case, is unlike words.
-fn oddness(name: &[u8]) -> usize {
+fn randomness(name: &[u8]) -> usize {
     match name {
         [b'v', b'0'..=b'9'] | b"2fa" | b"graphql" | b"i18n" | b"k8s" | b"oauth2" | b"s3" | b"xmlrpc" => 0,
         b"ajax" | b"db" | b"json" | b"pdf" | b"wp" => 0,
         _ if !name.iter().all(u8::is_ascii_alphabetic) => RANDOM_FROM,
         _ if name.len() <= ABBREVIATION_MAX_BYTES && name.iter().all(u8::is_ascii_lowercase) => odd_pairs(name).min(1),
-        _ => name.chunk_by(|_, next| next.is_ascii_lowercase()).map(oddness_of_word).sum(),
+        _ => name.chunk_by(|_, next| next.is_ascii_lowercase()).map(randomness_of_word).sum(),
     }
 }
 
-fn oddness_of_word(word: &[u8]) -> usize {
+fn randomness_of_word(word: &[u8]) -> usize {
     match word.len() {
         2 => usize::from(!matches!(word, b"By" | b"Id")) + odd_pairs(word),
         3..=WORD_MAX_BYTES => odd_pairs(word),

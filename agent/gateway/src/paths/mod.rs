@@ -119,7 +119,7 @@ impl PathTable {
             self.rows.push(Row { hash, outcome, hits: 0, used_at: 0, counted });
             return Some(self.rows.len() - 1);
         }
-        let place = self.place_to_give_up(outcome)?;
+        let place = self.row_to_evict(outcome)?;
         let row = &mut self.rows[place];
         self.other.add(&row.counted.1);
         row.counted.1.reset();
@@ -127,7 +127,7 @@ impl PathTable {
         Some(place)
     }
 
-    fn place_to_give_up(&self, new: Outcome) -> Option<usize> {
+    fn row_to_evict(&self, new: Outcome) -> Option<usize> {
         let count = |outcome| self.rows.iter().filter(|row| row.outcome == outcome).count();
         let giver = if new == Outcome::Refused || count(Outcome::Refused) > 0 {
             Outcome::Refused

@@ -83,7 +83,7 @@ impl Timeline {
     }
 
     /// Saves each minute when it has ended, and the unfinished one at `stop`.
-    pub async fn keep_saving(self: Arc<Self>, stop: CancellationToken) {
+    pub async fn save_each_minute(self: Arc<Self>, stop: CancellationToken) {
         for round in 0_u64.. {
             let pause = Duration::from_millis(MINUTE_MS + SAVE_AFTER_MS - now_ms() % MINUTE_MS);
             let is_last = stop.run_until_cancelled(tokio::time::sleep(pause)).await.is_none();

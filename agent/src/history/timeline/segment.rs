@@ -1,6 +1,6 @@
 //! One file of the timeline: three hours of one project, at `PROJECT/START.KIND.DETAIL`.
 //!
-//! It is a row of `[length][CRC32][Head and Body in protobuf]`. Reading ends at the first damaged record.
+//! It is a row of `[length][CRC32][Header and Body in protobuf]`. Reading ends at the first damaged record.
 
 use prost::Message;
 use proto::route::traffic::RouteTraffic;

@@ -136,7 +136,7 @@ async fn usage_is_added_over_tasks_and_saved_when_the_agent_stops() {
     timeline.count_usage(&[sample(1, 0, 100), sample(2, 0, 900)], &[sample(1, 10_000, 400), sample(2, 10_000, 200)]);
     let stop = CancellationToken::new();
     stop.cancel();
-    Arc::new(timeline).keep_saving(stop).await;
+    Arc::new(timeline).save_each_minute(stop).await;
     let points = ask(&Timeline::new(dir.path().to_owned()), "shop", 0..DAY).chart.unwrap().points;
     assert_eq!((points[0].cpu_us_per_second, points[0].memory_bytes), (Some(50), Some(14)));
 }

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The bytes of each project that has an upload in progress.
 #[derive(Debug, Clone, Default)]
-pub struct Rooms(Arc<WeakMap<ProjectName, AtomicU64>>);
+pub struct Quotas(Arc<WeakMap<ProjectName, AtomicU64>>);
 
 /// What is left for one artifact. Clones count together.
 #[derive(Debug, Clone)]
-pub struct Room {
+pub struct Quota {
     limits: Arc<ArtifactRoom>,
     of_artifact: Arc<AtomicU64>,
     of_project: Arc<AtomicU64>,
@@ -23,23 +23,23 @@ pub struct Room {
 /// Counts the bytes of one layer, and takes them back unless the layer is kept.
 #[derive(Debug)]
 pub struct Meter<'a> {
-    room: &'a Room,
+    quota: &'a Quota,
     bytes: u64,
 }
 
-impl Rooms {
+impl Quotas {
     /// There is no limit if the server has sent none. `stored` measures what the node has of the project.
-    pub fn open(&self, project: &ProjectName, limits: Option<ArtifactRoom>, stored: impl FnOnce() -> u64) -> Room {
-        let Some(limits) = limits.filter(|limits| limits.artifact_bytes < u64::MAX) else { return Room::unlimited() };
+    pub fn open(&self, project: &ProjectName, limits: Option<ArtifactRoom>, stored: impl FnOnce() -> u64) -> Quota {
+        let Some(limits) = limits.filter(|limits| limits.artifact_bytes < u64::MAX) else { return Quota::unlimited() };
         let of_project = self.0.get_or_create(project.clone(), || AtomicU64::new(stored()));
-        Room { limits: Arc::new(limits), of_artifact: Arc::default(), of_project }
+        Quota { limits: Arc::new(limits), of_artifact: Arc::default(), of_project }
     }
 }
 
-impl Room {
-    pub fn unlimited() -> Room {
+impl Quota {
+    pub fn unlimited() -> Quota {
         let limits = ArtifactRoom { artifact_bytes: u64::MAX, refusal: String::new(), project_bytes: u64::MAX };
-        Room { limits: Arc::new(limits), of_artifact: Arc::default(), of_project: Arc::default() }
+        Quota { limits: Arc::new(limits), of_artifact: Arc::default(), of_project: Arc::default() }
     }
 
     /// Counts layers of the artifact that the node has already.
@@ -48,13 +48,13 @@ impl Room {
     }
 
     pub fn meter(&self) -> Meter<'_> {
-        Meter { room: self, bytes: 0 }
+        Meter { quota: self, bytes: 0 }
     }
 }
 
 impl Meter<'_> {
     pub fn spend(&mut self, bytes: u64) -> io::Result<()> {
-        let Room { limits, of_artifact, of_project } = self.room;
+        let Quota { limits, of_artifact, of_project } = self.quota;
         self.bytes += bytes;
         let [of_artifact, of_project] =
             [of_artifact, of_project].map(|sum| sum.fetch_add(bytes, Ordering::Relaxed) + bytes);
@@ -76,7 +76,7 @@ impl Meter<'_> {
 
 impl Drop for Meter<'_> {
     fn drop(&mut self) {
-        self.room.of_artifact.fetch_sub(self.bytes, Ordering::Relaxed);
-        self.room.of_project.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.quota.of_artifact.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.quota.of_project.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
