@@ -137,7 +137,7 @@ impl Tree {
 impl Walk<'_> {
     fn directory(&mut self, inside: &str) -> Result<(), BuildFilesError> {
         let names = match self.tree.names(inside) {
-            Err(BuildFilesError::Read { cause, .. }) if self.can_do_without(inside, &cause) => return Ok(()),
+            Err(BuildFilesError::Read { cause, .. }) if self.is_ignorable_error(inside, &cause) => return Ok(()),
             names => names?,
         };
         for name in names {
@@ -148,7 +148,7 @@ impl Walk<'_> {
     }
 
     /// What was only searched for wanted entries may be unreadable, and a running program may delete its files.
-    fn can_do_without(&self, path: &str, cause: &io::Error) -> bool {
+    fn is_ignorable_error(&self, path: &str, cause: &io::Error) -> bool {
         match cause.kind() {
             _ if path.is_empty() => false,
             io::ErrorKind::PermissionDenied => self.ignore.ignores(path) || !self.sources.contain(path),
@@ -167,7 +167,7 @@ impl Walk<'_> {
         let is_wanted = self.sources.contain(&path) || self.sources.are_reached_through(&path);
         let is_ignored = self.ignore.ignores(&path);
         // Do not even stat ignored entries: they may be unreadable on purpose.
-        let is_of_no_use = !is_wanted || is_ignored && !self.ignore.takes_back_inside(&path);
+        let is_of_no_use = !is_wanted || is_ignored && !self.ignore.may_reinclude_inside(&path);
         if is_of_no_use && !has_texts {
             return Ok(());
         }
@@ -177,7 +177,7 @@ impl Walk<'_> {
             Err(_) if !is_ignored && path.contains(char::REPLACEMENT_CHARACTER) => {
                 return Err(self.tree.unreadable(&path, io::Error::other("its name is not UTF-8")));
             }
-            Err(cause) if self.can_do_without(&path, &cause) => return Ok(()),
+            Err(cause) if self.is_ignorable_error(&path, &cause) => return Ok(()),
             Err(cause) => return Err(self.tree.unreadable(&path, cause)),
         };
         let is_told = is_wanted && !is_ignored;

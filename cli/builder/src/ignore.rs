@@ -85,7 +85,8 @@ impl Ignore {
         for level in levels(path) {
             is_ignored = false;
             for (pattern, covers) in self.patterns.iter().zip(&mut covers) {
-                *covers = *covers || pattern.takes_back == is_ignored && matches(&pattern.parts, level, Fit::Whole);
+                *covers =
+                    *covers || pattern.takes_back == is_ignored && matches(&pattern.parts, level, MatchExtent::Whole);
                 if *covers {
                     is_ignored = !pattern.takes_back;
                 }
@@ -96,14 +97,14 @@ impl Ignore {
 
     /// Whether the documented rules exclude a file. If `ignores` does not, Docker's client sends it as an empty file.
     pub(crate) fn hides_content(&self, path: &str) -> bool {
-        let fits = |pattern: &&Pattern| levels(path).any(|level| matches(&pattern.parts, level, Fit::Whole));
+        let fits = |pattern: &&Pattern| levels(path).any(|level| matches(&pattern.parts, level, MatchExtent::Whole));
         self.patterns.iter().rev().find(fits).is_some_and(|pattern| !pattern.takes_back)
     }
 
     /// Whether a `!` pattern could re-include something in an ignored directory.
-    pub(crate) fn takes_back_inside(&self, directory: &str) -> bool {
+    pub(crate) fn may_reinclude_inside(&self, directory: &str) -> bool {
         let start = format!("{directory}/");
-        self.patterns.iter().any(|pattern| pattern.takes_back && matches(&pattern.parts, &start, Fit::Start))
+        self.patterns.iter().any(|pattern| pattern.takes_back && matches(&pattern.parts, &start, MatchExtent::Start))
     }
 }
 
@@ -114,7 +115,7 @@ pub(crate) fn levels(path: &str) -> impl Iterator<Item = &str> {
 
 /// Whether one part of a `COPY` source, such as `*.json`, may mean this name.
 pub(crate) fn matches_name(pattern: &str, name: &str) -> bool {
-    pattern == name || parts(pattern).is_ok_and(|parts| matches(&parts, name, Fit::Whole))
+    pattern == name || parts(pattern).is_ok_and(|parts| matches(&parts, name, MatchExtent::Whole))
 }
 
 /// Normalizes a pattern: drops leading, trailing and repeated slashes, and resolves `.` and `..`.
@@ -174,17 +175,17 @@ fn class(chars: &mut std::iter::Peekable<std::str::Chars<'_>>) -> Result<Part, &
 
 /// How much of a matching path a text must be.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Fit {
+enum MatchExtent {
     Whole,
     Start,
 }
 
-fn matches(parts: &[Part], text: &str, fit: Fit) -> bool {
+fn matches(parts: &[Part], text: &str, fit: MatchExtent) -> bool {
     let Some((first, rest)) = parts.split_first() else { return text.is_empty() };
     let from = |at: usize| matches(rest, &text[at..], fit);
     let one = |fits: &dyn Fn(char) -> bool| text.chars().next().is_some_and(|c| fits(c) && from(c.len_utf8()));
     match first {
-        _ if text.is_empty() && fit == Fit::Start => true,
+        _ if text.is_empty() && fit == MatchExtent::Start => true,
         Part::Char(wanted) => one(&|c| c == *wanted),
         Part::One => one(&|c| c != '/'),
         Part::Class { not, ranges } => one(&|c| ranges.iter().any(|(a, b)| (*a..=*b).contains(&c)) != *not),
@@ -261,7 +262,7 @@ mod tests {
 
     #[test]
     fn only_some_exceptions_reach_into_a_directory() {
-        let reaches = |line: &str| Ignore::parse(&format!("var/db\n{line}")).unwrap().takes_back_inside("var/db");
+        let reaches = |line: &str| Ignore::parse(&format!("var/db\n{line}")).unwrap().may_reinclude_inside("var/db");
         for line in ["!var/db/a", "!*/d?/a/b", "!**/a", "!**.md", "!var/**"] {
             assert!(reaches(line), "{line}");
         }

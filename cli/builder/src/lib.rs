@@ -135,7 +135,7 @@ pub async fn build_image(
     let mut heredocs = Vec::new();
     let is_early = is_before_23(&version)
         && recipe.as_ref().is_some_and(|recipe| spec.is_confined || frontend(&recipe.text).is_none());
-    let spec = &with_engines_names(spec, recipe.as_mut(), engine.renamed(), is_early);
+    let spec = &with_renamed_images(spec, recipe.as_mut(), engine.renamed(), is_early);
     if let Some(recipe) = recipe.as_mut().filter(|_| is_early) {
         let too_old = |what, remedy| BuildError::TooOld { what, version: version.clone(), remedy };
         if !spec.contexts.is_empty() {
@@ -196,7 +196,7 @@ fn image_of(context: &BuildContext) -> Option<&str> {
 /// Makes a build use the `renamed` images. The Dockerfile is edited where there is one, because a named context would
 /// also replace a stage of that name. `is_early`: the frontend knows no named contexts, so those that are images are
 /// written into the Dockerfile too.
-fn with_engines_names(
+fn with_renamed_images(
     spec: &BuildSpec,
     recipe: Option<&mut Recipe>,
     mut renamed: BTreeMap<String, String>,

@@ -97,7 +97,7 @@ async fn follow(
 ) -> Result<Result<(), Status>, BuildError> {
     let about = StatusRequest { r#ref: request.r#ref.clone() };
     let (mut solver, mut watcher) = (control.clone(), control.clone());
-    let mut hung = pin!(until_unanswered(move || {
+    let mut hung = pin!(until_probe_times_out(move || {
         let mut control = control.clone();
         async move { control.list_workers(ListWorkersRequest::default()).await }
     }));
@@ -122,7 +122,7 @@ async fn follow(
 }
 
 /// Ends when a probe gets no answer. An error is an answer too: a lost connection ends the build by itself.
-async fn until_unanswered<F: Future>(probe: impl Fn() -> F) -> BuildError {
+async fn until_probe_times_out<F: Future>(probe: impl Fn() -> F) -> BuildError {
     loop {
         tokio::time::sleep(PROBE_EVERY).await;
         if tokio::time::timeout(PROBE_WITHIN, probe()).await.is_err() {
@@ -423,7 +423,7 @@ ulimit=nofile=1:2"#;
     #[tokio::test(start_paused = true)]
     async fn a_build_goes_on_while_the_engine_answers() {
         let for_a_day = |delay| {
-            tokio::time::timeout(Duration::from_secs(86_400), until_unanswered(move || tokio::time::sleep(delay)))
+            tokio::time::timeout(Duration::from_secs(86_400), until_probe_times_out(move || tokio::time::sleep(delay)))
         };
         assert!(for_a_day(PROBE_WITHIN / 2).await.is_err());
         assert!(for_a_day(PROBE_WITHIN * 2).await.unwrap().to_string().ends_with("has not answered for 600 s"));
