@@ -65,7 +65,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
         let Ok(standing) = look(&raft, own).await else { return };
         // A sole voter needs no timer: `opening` elects it at startup.
         if !standing.follows || standing.others.is_empty() {
-            rest_while_alone(&raft).await;
+            pause_timers_while_alone(&raft).await;
             not_before = Instant::now() + patience;
             continue;
         }
@@ -89,7 +89,7 @@ pub(super) async fn follow(raft: Raft, transport: Arc<dyn Transport>, log: Reach
 }
 
 /// A leader without other members has nobody to send heartbeats to, so its timers rest until one is added.
-async fn rest_while_alone(raft: &Raft) {
+async fn pause_timers_while_alone(raft: &Raft) {
     let is_alone = |server: &RaftServerMetrics<u64, BasicNode>| {
         server.state == ServerState::Leader && server.membership_config.nodes().map(|(id, _)| *id).eq([server.id])
     };

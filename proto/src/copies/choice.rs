@@ -61,13 +61,13 @@ pub fn choose(
         return Ok(newest_of_each(found, None));
     }
     if asked.from.is_none() {
-        doubt_inherited(&mut found);
+        mark_inherited_as_ambiguous(&mut found);
         prefer_own(&mut found);
     }
     prefer_same_name(&mut found, cluster);
     if asked.volume.is_empty() {
         let has_own = asked.from.is_none() && found.iter().any(|backup| !is_foreign(backup));
-        let notes = leave_alone(operator, &mut found, cluster, has_own);
+        let notes = skip_existing_volumes(operator, &mut found, cluster, has_own);
         operator.tell(notes);
     }
     if let Some(chosen) = ask_for_origin(operator, &found, cluster.at_unix_ms)? {
@@ -129,7 +129,7 @@ fn with_predecessors(all: &[BackupSnapshot], chosen: &str) -> BTreeSet<String> {
 
 /// A cluster with the same id and newer snapshots may be a rehearsal, or the original after a recovery that this State
 /// does not know. Then the inherited snapshots are only one of the choices.
-fn doubt_inherited(found: &mut [BackupSnapshot]) {
+fn mark_inherited_as_ambiguous(found: &mut [BackupSnapshot]) {
     let mut best = BTreeMap::new();
     for backup in found.iter().filter(|backup| !is_foreign(backup)) {
         let rank = (backup.provenance() == BackupProvenance::Own, backup.at_unix_ms, &backup.cluster);
@@ -184,7 +184,7 @@ pub(super) fn live_volume<'a>(cluster: &'a v1::Snapshot, backup: &BackupSnapshot
 }
 
 /// In the restore of a whole project, a volume that exists gets no snapshot that is unlikely to be meant. Returns notes.
-fn leave_alone(
+fn skip_existing_volumes(
     operator: &dyn Operator,
     found: &mut Vec<BackupSnapshot>,
     cluster: &v1::Snapshot,

@@ -44,7 +44,7 @@ pub fn adapt(spec: &mut ProjectSpec, terms: &PreviewTerms) -> Adaptation {
         changes.extend(all.map(|change| format!("{name}: {change}")));
     }
     changes.extend(networks.iter().map(|key| format!("network {key} is private to the preview")));
-    changes.extend(let_sleep(spec, terms));
+    changes.extend(enable_scale_to_zero(spec, terms));
     changes.extend(spec.volumes.iter_mut().filter_map(|(key, volume)| of_volume(key, volume, terms)));
     changes.extend(take(&mut spec.copies).keys().map(|key| format!("volume {key} gets no backups or standby copies")));
     Adaptation { changes, hosts }
@@ -147,7 +147,7 @@ fn of_route(route: &mut Route, terms: &PreviewTerms, hosts: &RenamedHosts) -> Ve
 }
 
 /// Scales each service with a route to zero while it is idle, unless something would keep it from waking.
-fn let_sleep(spec: &mut ProjectSpec, terms: &PreviewTerms) -> Vec<String> {
+fn enable_scale_to_zero(spec: &mut ProjectSpec, terms: &PreviewTerms) -> Vec<String> {
     let (scale, mut changed) =
         (Some(ScaleSpec { max: 1, idle_ms: Some(terms.idle_ms), ..ScaleSpec::default() }), Vec::new());
     for (name, service) in spec.services.iter_mut().filter(|(_, s)| s.replicas > 0 && !s.routes.is_empty()) {
