@@ -1,7 +1,8 @@
-//! Tells a request that always gets the status 500 from an outage, and delivers as much of it as the receiver takes.
+//! Handles a request that keeps getting the status 500: drops the records that cause it, and delivers the rest.
 //!
 //! The OpenTelemetry Collector answers 500 to permanent errors, and other receivers do while their storage is down.
-//! So records are given up only if the receiver accepts probes before and after it refuses them.
+//! A probe, which is a small valid request, tells the two apart. If probes succeed, the request is bisected to find the
+//! bad records. Those are dropped only if one more probe succeeds afterwards.
 
 use std::time::SystemTime;
 
@@ -11,18 +12,22 @@ use super::Client;
 use crate::outcome::Outcome;
 use crate::{probe, split};
 
-/// From this many answers of 500 in a row, a probe follows each. One that fails starts the count again.
+/// After this many 500s in a row, each further one is followed by a probe. A failed probe resets the count.
 const PROBE_FROM: u32 = 4;
-/// With the callers' backoff, this takes 20 to 45 s.
+/// After this many 500s in a row, the request is bisected. With the callers' backoff, this takes 20 to 45 s.
 pub(super) const SPLIT_FROM: u32 = 8;
-/// For each resource of a request. That isolates two bad records among 4 096.
+/// How often the records of one resource are split. That isolates two bad records among 4 096.
 pub(super) const SPLITS_MAX: u32 = 24;
 
 impl Client {
     /// Called when `body` got a 500. `None` if it is to be sent again.
     pub(super) async fn salvage(&mut self, signal: Signal, body: &[u8]) -> Option<Outcome> {
         self.internal_errors = self.internal_errors.saturating_add(1);
-        if self.internal_errors < PROBE_FROM || !self.probe(signal).await || self.internal_errors < SPLIT_FROM {
+        if self.internal_errors < PROBE_FROM {
+            return None;
+        }
+        let receiver_is_up = self.probe(signal).await;
+        if !receiver_is_up || self.internal_errors < SPLIT_FROM {
             return None;
         }
         let (mut records, mut rejected) = (0, 0);
@@ -38,7 +43,11 @@ impl Client {
             let reason = "it answered 500 Internal Server Error to them, while it accepted other records".to_owned();
             Outcome::Accepted { rejected, reason }
         };
-        (rejected == 0 || self.probe(signal).await).then_some(outcome)
+        // The receiver may have gone down meanwhile, and then the records are not at fault.
+        if rejected > 0 && !self.probe(signal).await {
+            return None;
+        }
+        Some(outcome)
     }
 
     async fn probe(&mut self, signal: Signal) -> bool {
@@ -54,10 +63,11 @@ impl Client {
     async fn send_in_halves(&mut self, signal: Signal, whole: split::Part) -> Option<u64> {
         let (mut stack, mut splits, mut refused) = (vec![whole], 0, 0);
         while let Some(part) = stack.pop() {
-            match self.send_once(signal, &part.request()).await {
-                (Outcome::Accepted { rejected, .. }, _) => refused += rejected.min(part.records()),
-                (Outcome::Retry { .. }, false) => return None,
-                (_, true) if part.records() > 1 && splits < SPLITS_MAX => {
+            let (outcome, is_500) = self.send_once(signal, &part.request()).await;
+            match outcome {
+                Outcome::Accepted { rejected, .. } => refused += rejected.min(part.records()),
+                Outcome::Retry { .. } if !is_500 => return None,
+                _ if is_500 && part.records() > 1 && splits < SPLITS_MAX => {
                     splits += 1;
                     stack.extend(part.halves().into_iter().rev());
                 }
