@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use gateway::{Endpoints, Entrypoint, Gateway, GatewayConfig, Listening, RouteConfig, Split, TraceExport, WakeSignal};
 use proto::command;
+use proto::compat::causes::UNNAMED_HOLDER;
 use proto::endpoint::EndpointTable;
 use proto::export::Signal;
 use proto::gateway::{CONSOLE_SERVICE, ServiceRoute};
@@ -20,7 +21,7 @@ use crate::demand::{Demand, WAKE_WITHIN};
 use crate::dns::zone::Zone;
 use crate::network::forwarder::{GIVE_UP_AFTER, READY_WITHIN, bind};
 use crate::network::plan::NetworkPlan;
-use crate::network::port_holder::{self, UNNAMED};
+use crate::network::port_holder;
 use crate::sockets::{Registration, Sockets};
 
 /// Another program's port is taken only when it was free at two looks this far apart: it may just be restarting.
@@ -162,7 +163,7 @@ impl Ingress {
             Some(port) if !matches!(port, Port::Failed { look_at, .. } if now >= look_at) => port,
             _ if gives_way && self.holder_mark(number).exists() => failed(
                 format!(
-                    "port {number} was last used by {UNNAMED}. In case that is your own proxy, Wherry's gateway \
+                    "port {number} was last used by {UNNAMED_HOLDER}. In case that is your own proxy, Wherry's gateway \
                     leaves the port free and serves no routes on this node. To let the gateway serve the routes in \
                     your Compose labels, stop that program and run `ctl gateway settings labels=on`"
                 ),
@@ -268,7 +269,7 @@ fn port_problem(entrypoint: Entrypoint, number: u16, error: &io::Error) -> Strin
     }
     let setting = if entrypoint == Entrypoint::Http { "http-port" } else { "https-port" };
     format!(
-        "port {number} is used by {UNNAMED}; stop that program, or move the gateway to another port with `{}`",
+        "port {number} is used by {UNNAMED_HOLDER}; stop that program, or move the gateway to another port with `{}`",
         command!("ctl gateway settings {}=PORT", setting)
     )
 }

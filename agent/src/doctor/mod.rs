@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use agent_dataplane::network::kernel;
 use proto::command;
-use proto::finding::{Finding, Level};
+use proto::finding::{Finding, Level, SYSTEM_CHECK};
 use proto::node::FEATURE_NO_MEMORY_CGROUP;
 use proto::overlay::VXLAN_PORT;
 use tokio::time::timeout;
@@ -75,9 +75,9 @@ fn system() -> Finding {
     let kernel = rustix::system::uname();
     let what = format!("{name}, Linux {}, {}", kernel.release().to_string_lossy(), std::env::consts::ARCH);
     if Path::new("/run/systemd/system").is_dir() {
-        return Finding::new("system", Level::Ok, what);
+        return Finding::new(SYSTEM_CHECK, Level::Ok, what);
     }
-    Finding::new("system", Level::Warning, format!("{what}, without systemd: Wherry does not start at boot"))
+    Finding::new(SYSTEM_CHECK, Level::Warning, format!("{what}, without systemd: Wherry does not start at boot"))
         .remedy("have your init system run the same `wherry cluster init` or `join` command at each boot")
 }
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 const CLOCK_WARNING_MS: u64 = 5_000;
 /// Certificates are backdated by an hour. From half of that on, a refusal is near.
 const CLOCK_ERROR_MS: u64 = 1_800_000;
+pub const SYSTEM_CHECK: &str = "system";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -50,6 +51,11 @@ impl Finding {
     #[must_use]
     pub fn command(self, command: impl Into<String>) -> Finding {
         Finding { command: command.into(), ..self }
+    }
+
+    /// Whether it says that nothing starts Wherry when the host boots.
+    pub fn is_about_boot(&self) -> bool {
+        self.check == SYSTEM_CHECK && self.level != Level::Ok
     }
 
     /// Judges a clock that is `offset_ms` ahead of that of `reference`.

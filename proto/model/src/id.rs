@@ -46,6 +46,11 @@ fn check_name(kind: &'static str, name: &str) -> Result<(), IdError> {
     Ok(())
 }
 
+/// Checks the name of something else by the rules for projects. The error begins with "name".
+pub fn check_like_project(name: &str) -> Result<(), String> {
+    check_name("", name).map_err(|error| error.to_string().trim_start().to_owned())
+}
+
 fn check_project_name(name: &str) -> Result<(), IdError> {
     check_name("project", name)
 }

@@ -10,6 +10,8 @@ use crate::values::{address_ranges, regex};
 
 /// A higher cost would let anybody occupy a core for seconds with one wrong password.
 const BCRYPT_COST_MAX: u32 = 14;
+/// Ends the advice about a password hash, which a Compose file would interpolate.
+pub const DOUBLE_DOLLARS: &str = ", with each `$` written as `$$`";
 const NAME_MAX_BYTES: usize = 100;
 /// Headers that delimit messages. Only the gateway sets them.
 const FRAMING: [&str; 4] = ["content-length", "transfer-encoding", "connection", "upgrade"];
@@ -233,7 +235,7 @@ fn check_user(line: &str) -> Result<(), String> {
         ["", "2a" | "2b" | "2y", cost, sum] if is_cost(cost) && sum.len() == 53 && sum.is_ascii() => Ok(()),
         _ => Err(format!(
             "a basic auth user must be NAME:HASH (apr1, or bcrypt with cost up to {BCRYPT_COST_MAX}). Create the \
-             entry with `htpasswd -n NAME`, with each `$` written as `$$`"
+             entry with `htpasswd -n NAME`{DOUBLE_DOLLARS}"
         )),
     }
 }

@@ -3,16 +3,13 @@
 use std::fs;
 use std::path::Path;
 
-use super::connections::{LISTEN, socket_table};
+use proto::compat::causes::with_port_holder;
 
-/// What the data plane calls a port's holder: it may not look into other processes.
-pub const UNNAMED: &str = "another program";
+use super::connections::{LISTEN, socket_table};
 
 /// In the agent: puts the holder's name into each line `port N ...`.
 pub fn named(problems: &str) -> String {
-    let holder = |line: &str| process(line.strip_prefix("port ")?.split(' ').next()?.parse().ok()?);
-    Vec::from_iter(problems.lines().map(|line| line.replace(UNNAMED, holder(line).as_deref().unwrap_or(UNNAMED))))
-        .join("\n")
+    Vec::from_iter(problems.lines().map(|line| with_port_holder(line, process))).join("\n")
 }
 
 /// The listening socket, as the links in `/proc/PID/fd` name it.

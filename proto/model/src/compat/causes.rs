@@ -4,7 +4,7 @@
 //! are part of the protocol, and may never change. Writers take them from here, and readers get a typed answer. See
 //! `docs/decisions/0055-causes-from-text.md`.
 
-use crate::route::{CERTIFICATE_PROBLEM, SERVICE_PROBLEM};
+use crate::route::{CERTIFICATE_PROBLEM, DOUBLE_DOLLARS, SERVICE_PROBLEM};
 
 pub const POST_START: &str = "post_start";
 /// An agent could neither finish nor undo the exchange of several volumes, so their tasks must not start yet.
@@ -27,6 +27,12 @@ pub const PROCESS_GONE: &str = "its process has exited, and Docker has not said 
 pub const NO_SUCH_ADDRESS: &str = "this host has no address";
 /// Begins a warning. From the second kill on, the count follows.
 pub const CHILD_KILLED: &str = "the kernel has killed a child process for lack of memory";
+/// What the data plane calls a port's holder, in a line that begins with `port N`. It may not look into other processes.
+pub const UNNAMED_HOLDER: &str = "another program";
+/// Begins the reason of a service during a canary step.
+pub const CANARY: &str = "canary ";
+/// Ends a server's answer when the leader has changed.
+pub const ASK_AGAIN: &str = "; ask again";
 
 /// Begins the cause of a failed promotion in the record of a standby copy.
 pub const PROMOTION_FAILED: &str = "the promotion has failed";
@@ -80,6 +86,27 @@ pub fn is_key_refused(refusal: &str) -> bool {
 /// For the description of a release.
 pub fn is_rollback(description: &str) -> bool {
     description.contains(ROLLED_BACK_TO)
+}
+
+/// For the reason of a service: the part that describes its canary step.
+pub fn canary_step(reason: &str) -> Option<&str> {
+    reason.split("; ").next().filter(|first| first.starts_with(CANARY))
+}
+
+/// A server's answer, for a call that is not safe to repeat.
+pub fn without_retry_advice(answer: &str) -> &str {
+    answer.trim_end_matches(ASK_AGAIN)
+}
+
+/// The problem of a middleware, for a file in which no variable is replaced.
+pub fn without_interpolation(problem: &str) -> String {
+    problem.replace(DOUBLE_DOLLARS, ". In this file, do not write `$` as `$$`")
+}
+
+/// One line of a node's gateway problems, with the name of the program that holds its port.
+pub fn with_port_holder(line: &str, holder_of: fn(u16) -> Option<String>) -> String {
+    let port = line.strip_prefix("port ").and_then(|rest| rest.split(' ').next()?.parse().ok());
+    line.replace(UNNAMED_HOLDER, port.and_then(holder_of).as_deref().unwrap_or(UNNAMED_HOLDER))
 }
 
 /// What one line of a node's gateway problems is about.
@@ -162,6 +189,10 @@ mod tests {
         let killed = "the kernel has killed a child process for lack of memory";
         let warnings = [killed, &format!("{killed}, 12 times so far"), "swap limit of 3 is ignored"];
         assert_eq!(warnings.map(child_kills), [Some(1), Some(12), None]);
+        assert_eq!(["canary step 1; 2 ready", "2 ready"].map(canary_step), [Some("canary step 1"), None]);
+        assert_eq!(without_retry_advice("no leader; ask again"), "no leader");
+        let named = with_port_holder("port 80 is used by another program", |port| Some(format!("web{port}")));
+        assert_eq!(named, "port 80 is used by web80");
         assert!(lacks_address("port 80: this host has no address 10.0.0.1"));
         assert!(lacks_host_path("the bind mount source `/a.conf` (for /a.conf) does not exist on n1"));
         assert!(is_partly_installed("no space; only some volumes may have been replaced"));
