@@ -74,8 +74,15 @@ pub enum BuildLine {
     },
     /// A line that a step wrote.
     Output(String),
-    /// A warning, such as about an ignored option.
-    Notice(String),
+    Notice(NoticeKind, String),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum NoticeKind {
+    /// The Docker Engine is too old for it.
+    OptionIgnored,
+    Retried,
+    CopiesGit,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -147,7 +154,7 @@ pub async fn build_image(
         if spec.shm_bytes.is_some() || !spec.ulimits.is_empty() {
             let text =
                 format!("`build.shm_size` and `build.ulimits` need Docker Engine 23; version {version} ignores them");
-            progress(BuildLine::Notice(text));
+            progress(BuildLine::Notice(NoticeKind::OptionIgnored, text));
         }
         let written = heredocs::without(&recipe.text).map_err(|e| {
             too_old(
@@ -163,7 +170,7 @@ pub async fn build_image(
         match solve::solve(engine, spec, (recipe.clone(), heredocs.clone()), logins.clone(), progress).await {
             Err(BuildError::Failed { cause, .. }) if attempts < ATTEMPTS_MAX && has_lost_layer(&cause) => {
                 let text = "Docker deleted a layer that it still needed to unpack the image; building again";
-                progress(BuildLine::Notice(text.to_owned()));
+                progress(BuildLine::Notice(NoticeKind::Retried, text.to_owned()));
                 attempts += 1;
             }
             outcome => return outcome,

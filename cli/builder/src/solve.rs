@@ -76,7 +76,7 @@ pub(super) async fn solve(
     if has_sent_git.load(Ordering::Relaxed) {
         let text = "the build copies .git, so every commit or clone can change the image and replace its containers; \
                     add .git to .dockerignore unless the build needs it";
-        say(BuildLine::Notice(text.to_owned()));
+        say(BuildLine::Notice(crate::NoticeKind::CopiesGit, text.to_owned()));
     }
     let Err(status) = solved else { return Ok(()) };
     if std::error::Error::source(&status).is_some() {

@@ -9,6 +9,7 @@ use super::interpolate::{Unset, Variables, expand};
 use super::tree::{Fault, Mark, shorten};
 use super::typography::{plain_quote, without_fences};
 use crate::context::Context;
+use crate::notice_kind::NoticeKind;
 
 /// A parsed env file.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -17,7 +18,7 @@ pub struct Dotenv {
     pub variables: BTreeMap<String, String>,
     pub faults: Vec<Fault>,
     /// Warnings with their positions.
-    pub remarks: Vec<(Mark, String)>,
+    pub remarks: Vec<(NoticeKind, Mark, String)>,
     /// The variables for which an empty string was used.
     pub unset: Vec<String>,
 }
@@ -37,11 +38,12 @@ pub fn variables(
         Err(fault) => Dotenv { faults: vec![fault], ..Dotenv::default() },
     };
     for fault in found.faults {
-        cx.problem_in(file, fault.at, fault.message, fault.hint.as_deref().unwrap_or_default());
+        let hint = cx.hint_for(&fault);
+        cx.problem_in(file, fault.at, fault.message, &hint);
     }
     cx.variables.unset.extend(found.unset);
-    for (at, text) in found.remarks {
-        cx.remark_in(file, at, text);
+    for (kind, at, text) in found.remarks {
+        cx.notice_in(kind, file, at, text);
     }
     found.variables
 }
@@ -57,6 +59,7 @@ pub fn parse(text: &str, outer: Variables<'_>, earlier: &BTreeMap<String, String
     };
     // Treat CR as the line ending if the file has no LF (classic Mac OS).
     let text = if unfenced.contains('\n') { unfenced } else { unfenced.replace('\r', "\n").into() };
+    let remarks = remarks.into_iter().map(|(at, text)| (NoticeKind::Typography, at, text)).collect();
     let found = Dotenv { remarks, ..Dotenv::default() };
     let mut reader = Reader { text: &text, at: 0, line: 1, outer, earlier, found };
     while reader.at < text.len() {
@@ -159,7 +162,7 @@ impl<'t> Reader<'t> {
         if let Some((quote, inside)) = quotes_of_an_editor(value) {
             let message = "the typographic (curly) quotes around this value are removed; if they are part of \
              the value, put plain quotes around them";
-            self.found.remarks.push((self.mark(start), message.to_owned()));
+            self.found.remarks.push((NoticeKind::Typography, self.mark(start), message.to_owned()));
             let opening = value.chars().next().map_or(0, char::len_utf8);
             self.take(key, quote, start + opening, inside);
             return next;
@@ -172,7 +175,7 @@ impl<'t> Reader<'t> {
                      in quotes",
                 shorten(remark)
             );
-            self.found.remarks.push((self.mark(start), message));
+            self.found.remarks.push((NoticeKind::ValueReadAsComment, self.mark(start), message));
         }
         self.substitute(key, value.to_owned(), start, value);
         next
@@ -219,12 +222,12 @@ impl<'t> Reader<'t> {
             Ok(expanded) => {
                 for unset in expanded.unset {
                     let place = self.mark(at + place_in(written, &unset));
-                    self.found.remarks.push((place, unset.message()));
+                    self.found.remarks.push((NoticeKind::UnsetVariable, place, unset.message()));
                     self.found.unset.push(unset.name);
                 }
                 self.found.variables.insert(key.to_owned(), expanded.text);
             }
-            Err(refused) => self.fault(at, refused.message, &refused.hint),
+            Err(refused) => self.found.faults.push(refused.at(self.mark(at))),
         }
     }
 }
@@ -357,7 +360,7 @@ mod tests {
         );
         check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1\t#x")]);
         let found = read("A=1\nB = #fff\n");
-        let said: Vec<_> = found.remarks.iter().map(|(at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
+        let said: Vec<_> = found.remarks.iter().map(|(_, at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
         assert_eq!(
             said,
             ["2:5 `B` is empty, because `#fff` follows a space and is read as a comment; put the value in quotes"]
@@ -377,7 +380,7 @@ mod tests {
         check("A\u{a0}=\u{a0}1\u{a0}\n\u{a0}B=2", &[("A", "1"), ("B", "2")]);
         check("A=“x $OUTER” # c\nB=‘$X’\nC=“a” b\nD=it’s", &[("A", "x o"), ("B", "$X"), ("C", "“a” b"), ("D", "it’s")]);
         let found = read("A=“ä $NOPE”\n");
-        assert!(found.remarks.iter().any(|(at, _)| (at.line, at.col) == (1, 6)), "{:?}", found.remarks);
+        assert!(found.remarks.iter().any(|(_, at, _)| (at.line, at.col) == (1, 6)), "{:?}", found.remarks);
         check("```env\nA=1\n```\n", &[("A", "1")]);
         check("A=1\rB=2\r", &[("A", "1"), ("B", "2")]);
     }
@@ -400,9 +403,9 @@ mod tests {
     #[test]
     fn variables_that_are_not_set_are_named_where_they_stand() {
         let found = read("A=1\nB=a $NOPE\nC=\"\\$x\n ${NEVER}\"");
-        let places: Vec<_> = found.remarks.iter().map(|(at, _)| (at.line, at.col)).collect();
+        let places: Vec<_> = found.remarks.iter().map(|(_, at, _)| (at.line, at.col)).collect();
         assert_eq!(places, [(2, 5), (4, 2)]);
-        assert!(found.remarks[0].1.ends_with("for a literal dollar sign, write `$$`"), "{:?}", found.remarks);
+        assert!(found.remarks[0].2.ends_with("for a literal dollar sign, write `$$`"), "{:?}", found.remarks);
     }
 
     #[test]

@@ -16,7 +16,7 @@ const NESTING_MAX: usize = 16;
 const SUBSTITUTED_MAX_BYTES: usize = 4 * MANIFEST_MAX_BYTES;
 const FORMS: &str = "write `${NAME}`, `${NAME:-default}` or `${NAME:?message}`; for a literal dollar sign, write `$$`";
 
-/// Begins the hint for a missing variable, which `Context` replaces in a project with stored variables.
+/// The hint for a missing variable, in a project without stored variables.
 pub const SET_LOCALLY: &str = "set the variable in the environment or in `.env`";
 
 /// Looks up a variable by name.
@@ -49,6 +49,13 @@ pub struct Refusal {
     pub offset: usize,
     pub message: String,
     pub hint: String,
+    missing_variable: Option<String>,
+}
+
+impl Refusal {
+    pub fn at(self, at: Mark) -> Fault {
+        Fault { missing_variable: self.missing_variable, ..Fault::new(at, self.message, &self.hint) }
+    }
 }
 
 // === impl Unset ===
@@ -216,14 +223,15 @@ fn push(out: &mut Option<&mut String>, text: &str) {
 }
 
 fn refusal(offset: usize, message: impl Into<String>, hint: &str) -> Refusal {
-    Refusal { offset, message: message.into(), hint: hint.to_owned() }
+    Refusal { offset, message: message.into(), hint: hint.to_owned(), missing_variable: None }
 }
 
 fn required(start: usize, name: &str, empty_counts: bool, word: &str) -> Refusal {
     let state = if empty_counts { "is not set or is empty" } else { "is not set" };
     let colon = if word.is_empty() { "" } else { ": " };
     let hint = format!("{SET_LOCALLY}: {name}=...");
-    refusal(start, format!("the variable `{name}` {state}{colon}{word}"), &hint)
+    let message = format!("the variable `{name}` {state}{colon}{word}");
+    Refusal { offset: start, message, hint, missing_variable: Some(name.to_owned()) }
 }
 
 fn name_length(text: &str) -> usize {
@@ -298,7 +306,8 @@ impl Substitution<'_> {
                 *scalar = Scalar { text: expanded.text, plain: scalar.plain, substituted: true };
             }
             Err(refused) => {
-                findings.faults.push((at, Fault::new(place(refused.offset), refused.message, &refused.hint)));
+                let dollar = place(refused.offset);
+                findings.faults.push((at, refused.at(dollar)));
             }
         }
     }

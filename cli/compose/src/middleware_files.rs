@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use proto_model::compat::causes;
 use proto_model::limits::MANIFEST_MAX_BYTES;
 use proto_model::route::{Middleware, check_named, middleware_name};
 
@@ -83,9 +84,9 @@ struct Found {
 }
 
 impl Found {
-    fn problem(&self, Fault { at, mut message, hint }: Fault) -> Problem {
+    fn problem(&self, Fault { at, mut message, hint, .. }: Fault) -> Problem {
         if self.dynamic.contains(&at.file) {
-            message = message.replace(", with each `$` written as `$$`", ". In this file, do not write `$` as `$$`");
+            message = causes::without_interpolation(&message);
         }
         let path = self.files.get(usize::from(at.file)).cloned().unwrap_or_default();
         Problem { path, line: at.line, col: at.col, message, hint }

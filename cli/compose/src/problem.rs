@@ -6,6 +6,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::notice_kind::NoticeKind;
+
 /// Maximum errors reported per manifest; the rest are only counted.
 pub const PROBLEMS_KEPT: usize = 100;
 
@@ -65,8 +67,7 @@ pub struct Notice {
     /// Column in characters, from 1.
     pub col: u32,
     pub text: String,
-    /// True if a key works differently than in Compose, or not at all; false for an informational note.
-    pub translates: bool,
+    pub kind: NoticeKind,
 }
 
 impl fmt::Display for Notice {
@@ -181,7 +182,7 @@ mod tests {
         let mut notices = Notices::default();
         let mut add = |service: Option<&str>, line: u32, text: &str| {
             notices.about(service);
-            notices.add(0, Notice { file: "f".into(), line, col: 1, text: text.into(), translates: true });
+            notices.add(0, Notice { file: "f".into(), line, col: 1, text: text.into(), kind: NoticeKind::NoEffect });
         };
         add(Some("web"), 9, "`services.web.attach` has no effect");
         add(Some("db"), 4, "`services.db.attach` has no effect");

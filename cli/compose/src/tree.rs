@@ -20,12 +20,14 @@ pub struct Fault {
     pub at: Mark,
     pub message: String,
     pub hint: Option<String>,
+    /// The variable that `${NAME:?}` requires, if that is the fault.
+    pub missing_variable: Option<String>,
 }
 
 impl Fault {
     pub fn new(at: Mark, message: impl Into<String>, hint: &str) -> Self {
         let hint = (!hint.is_empty()).then(|| hint.to_owned());
-        Fault { at, message: message.into(), hint }
+        Fault { at, message: message.into(), hint, missing_variable: None }
     }
 }
 

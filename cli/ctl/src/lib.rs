@@ -26,6 +26,7 @@ pub mod host_report;
 mod leading_options;
 pub mod manifest_loader;
 pub mod name;
+pub mod notice;
 pub mod output;
 pub mod paths;
 mod platform;

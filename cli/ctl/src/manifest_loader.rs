@@ -15,6 +15,7 @@ use crate::args::{InProject, ManifestArgs};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::name::{Scope, plural};
+use crate::notice::NoticeKind;
 use crate::session::Session;
 
 /// How long a command that also works without a cluster waits for the stored variables.
@@ -52,9 +53,8 @@ impl Checkout {
             Err(_) => "the cluster does not answer".to_owned(),
         };
         if session.has_remote_cluster() {
-            session
-                .terminal
-                .notes([format!("only local variables are used, because stored ones cannot be read: {why}")]);
+            let text = format!("only local variables are used, because stored ones cannot be read: {why}");
+            session.terminal.notice(NoticeKind::StoredVariablesUnread, text);
         }
         Checkout(None)
     }

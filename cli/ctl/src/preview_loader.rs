@@ -12,6 +12,7 @@ use proto::variable::{StoredValue, StoredVariable};
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::manifest_loader::{self, Checkout};
+use crate::notice::NoticeKind;
 use crate::output::style::{BOLD, paint};
 use crate::session::Session;
 use crate::ship::obstacles::{problem_at, without_relative_paths};
@@ -61,7 +62,7 @@ pub async fn load(
     let changes = adapt_all(&mut loaded, &terms);
     loaded.builds.values_mut().for_each(|build| build.use_cache_of(&group));
     session.terminal.say(&format!("{} is a preview of {parent}", paint(BOLD, project.as_str())));
-    changes.iter().for_each(|change| session.terminal.say_wrapped("  ", change));
+    session.terminal.notices(NoticeKind::ChangedForPreview, &changes);
     let problem = |found: Violation| problem_at(&loaded, &found.field, found.message, hint);
     // Relative paths become uploads and volumes later, and the servers check that result.
     match Vec::from_iter(violations(&without_relative_paths(&loaded, &[]), &terms).into_iter().map(problem)) {

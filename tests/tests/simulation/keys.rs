@@ -224,7 +224,7 @@ fn read(manifest: &str) -> Result<Seen, String> {
         lines.join("\n")
     })?;
     let services = loaded.spec.services.keys().map(ToString::to_string).collect();
-    let translations = loaded.notices.iter().filter(|notice| notice.translates);
+    let translations = loaded.notices.iter().filter(|notice| notice.kind.translates());
     let notices = translations.map(|n| n.to_string().replace("compose.yaml:", "")).collect();
     let mut seen = Seen { fields: BTreeMap::new(), notices, services };
     flatten("spec", &serde_json::to_value(&loaded.spec).expect("serialisable"), &mut seen.fields);

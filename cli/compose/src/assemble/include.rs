@@ -11,6 +11,7 @@ use super::super::project;
 use super::super::tree::{Entry, Mark, Node, Value, shorten};
 use super::{Assembly, INCLUDE_MAX_DEPTH, merge, over, remote};
 use crate::context::{Context, Environment, Field, Origin};
+use crate::notice_kind::NoticeKind;
 use crate::variables::{EnvFileUse, VariableSource, env_file_key};
 
 /// The top-level sections that are imported.
@@ -158,21 +159,17 @@ impl Assembly<'_, '_> {
     fn take_over(&mut self, root: &mut Node, model: &Node, included: &Included) {
         let Some(mut top) = self.cx.map(&Field { path: String::new(), at: model.at, node: model }) else { return };
         if let Some(name) = top.take("name") {
-            self.cx.notice(
-                name.at,
-                "`name` has no effect in an included file: the main Compose file determines the project name",
-            );
+            let text = "`name` has no effect in an included file: the main Compose file determines the project name";
+            self.cx.notice(NoticeKind::NoEffect, name.at, text);
         }
         if let Some(version) = top.take("version") {
-            self.cx.notice(version.at, "`version` is obsolete and can be removed");
+            self.cx.notice(NoticeKind::NoEffect, version.at, "`version` is obsolete and can be removed");
         }
         if let Some(own) =
             top.take("x-wherry").filter(|own| !matches!(&own.node.value, Value::Map(keys) if keys.is_empty()))
         {
-            self.cx.notice(
-                own.at,
-                "the top-level `x-wherry` has no effect in an included file: move it to the main Compose file",
-            );
+            let text = "the top-level `x-wherry` has no effect in an included file: move it to the main Compose file";
+            self.cx.notice(NoticeKind::MisplacedSetting, own.at, text);
         }
         for section in SECTIONS {
             let Some(field) = top.take(section) else { continue };

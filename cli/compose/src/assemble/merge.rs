@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::super::tree::{Entry, Mark, Merging, Node, Scalar, Value};
 use crate::context::Context;
+use crate::notice_kind::NoticeKind;
 use crate::windows_paths::split_mount;
 
 /// A key path, as a linked list from leaf to root.
@@ -203,7 +204,8 @@ fn stands_alone(over: &Node, path: &Path<'_>) -> bool {
 fn reset(cx: &mut Context<'_>, entry: &Entry, path: &Path<'_>, is_there: bool) {
     let path = path.keys().join(".");
     if !is_there {
-        cx.remark(entry.at, format!("`!reset` has no effect: no earlier file has `{path}`"));
+        let text = format!("`!reset` has no effect: no earlier file has `{path}`");
+        cx.notice(NoticeKind::NothingToReset, entry.at, text);
     }
     cx.understood(path, entry.at);
 }

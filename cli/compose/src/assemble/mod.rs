@@ -23,6 +23,7 @@ use super::source::Source;
 use super::tree::{Fault, Mark, Node, Value};
 use super::{Input, LoadOptions, ReadError, dotenv, encoding, files, project, typography};
 use crate::context::{Context, Environment, Origin};
+use crate::notice_kind::NoticeKind;
 use crate::variables::VariableSource;
 
 /// Files that one manifest may be made of.
@@ -251,7 +252,7 @@ impl<'c, 's> Assembly<'c, 's> {
         let decoded = encoding::decode(bytes)?;
         let meant = typography::yaml(&decoded)?;
         for (at, remark) in meant.remarks {
-            self.cx.remark(Mark { file, ..at }, remark);
+            self.cx.notice(NoticeKind::Typography, Mark { file, ..at }, remark);
         }
         if meant.text.contains('$') {
             self.texts.insert(file, Source::new(&meant.text));
@@ -296,7 +297,7 @@ impl<'c, 's> Assembly<'c, 's> {
         for (name, (at, message)) in findings.unset {
             self.cx.variables.unset.insert(name.clone());
             if self.unset.insert(name) {
-                self.cx.remark(at, message);
+                self.cx.notice(NoticeKind::UnsetVariable, at, message);
             }
         }
     }

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use super::super::tree::{Entry, Mark, Node, Value, shorten};
 use crate::context::{Context, Field};
+use crate::notice_kind::NoticeKind;
 
 /// The variable with active profiles, separated by commas.
 const VARIABLE: &str = "COMPOSE_PROFILES";
@@ -61,7 +62,8 @@ pub fn apply(cx: &mut Context<'_>, asked: &[String], root: &mut Node) -> BTreeSe
     let Some(at) = first_section else { return known };
     say(cx, &left_out, at, before == left_out.len());
     for profile in asked.iter().flat_map(|p| p.split(',')).filter(|p| *p != "*" && !known.contains(*p)) {
-        cx.remark(Mark::default(), format!("no service has the profile `{}`", shorten(profile)));
+        let text = format!("no service has the profile `{}`", shorten(profile));
+        cx.notice(NoticeKind::UnknownProfile, Mark::default(), text);
     }
     known
 }
@@ -116,7 +118,7 @@ fn say(cx: &mut Context<'_>, left_out: &[Skipped], services_at: Mark, is_all: bo
                 [profile] => format!("its profile `{profile}` is not active"),
                 _ => format!("none of its profiles (`{}`) is active", profiles.join("`, `")),
             };
-            cx.remark(*at, format!("this {kind} is skipped: {why}"));
+            cx.notice(NoticeKind::InactiveProfile, *at, format!("this {kind} is skipped: {why}"));
         }
         return;
     }
@@ -132,9 +134,7 @@ fn say(cx: &mut Context<'_>, left_out: &[Skipped], services_at: Mark, is_all: bo
         let message = format!("no service has an active profile: {names}");
         cx.problem(services_at, message, "use `--profile NAME`, or COMPOSE_PROFILES");
     } else {
-        cx.remark(
-            *first,
-            format!("skipped services without an active profile (enable them with `--profile NAME`): {names}"),
-        );
+        let text = format!("skipped services without an active profile (enable them with `--profile NAME`): {names}");
+        cx.notice(NoticeKind::InactiveProfile, *first, text);
     }
 }

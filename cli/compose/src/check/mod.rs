@@ -327,7 +327,7 @@ impl Bench {
         let keys = self.about((number, notice.line, notice.col), &notice.text);
         for key in &keys {
             let row = &mut self.rows[*key];
-            if notice.translates {
+            if notice.kind.translates() {
                 row.verdict = row.verdict.max(Support::Translated);
             }
             row.said.push(KeyVerdict { text: notice.text.clone(), hint: None });

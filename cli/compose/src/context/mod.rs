@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub use fields::{Field, Fields, Record};
 
 use crate::Sources;
-use crate::interpolate::SET_LOCALLY;
+use crate::notice_kind::NoticeKind;
 use crate::problem::{Notice, Notices, PROBLEMS_KEPT, PROBLEMS_KEPT_BY_CHECK, Problem};
 use crate::suggest::nearest;
 use crate::tree::{Fault, Mark};
@@ -208,9 +208,7 @@ impl<'a> Context<'a> {
         if self.is_full() {
             return self.leave_out();
         }
-        let missing = hint.strip_prefix(SET_LOCALLY).map(|rest| rest.trim_matches([':', ' ', '=', '.']));
-        let to_store = self.sources.stored().zip(missing).map(|(stored, name)| stored.hint_to_set(name));
-        let hint = to_store.or_else(|| (!hint.is_empty()).then(|| hint.to_owned()));
+        let hint = (!hint.is_empty()).then(|| hint.to_owned());
         let problem = Problem { path: file.to_owned(), line: at.line, col: at.col, message: message.into(), hint };
         self.problems.insert((rank, problem));
     }
@@ -223,28 +221,30 @@ impl<'a> Context<'a> {
 
     /// Reports a `Fault` as an error.
     pub fn fault(&mut self, fault: Fault) {
-        self.problem(fault.at, fault.message, fault.hint.as_deref().unwrap_or_default());
+        let hint = self.hint_for(&fault);
+        self.problem(fault.at, fault.message, &hint);
     }
 
-    /// Warns that a key works differently than in Compose, or has no effect.
-    pub fn notice(&mut self, at: Mark, text: impl Into<String>) {
-        self.say(at, text.into(), true);
+    /// A project with stored variables does not get a missing one from `.env`.
+    pub fn hint_for(&self, fault: &Fault) -> String {
+        match self.sources.stored().zip(fault.missing_variable.as_deref()) {
+            Some((stored, name)) => stored.hint_to_set(name),
+            None => fault.hint.clone().unwrap_or_default(),
+        }
     }
 
-    /// Adds an informational note about a key that is supported.
-    pub fn remark(&mut self, at: Mark, text: impl Into<String>) {
-        self.say(at, text.into(), false);
-    }
-
-    /// Adds an informational note about a file other than a Compose file.
-    pub fn remark_in(&mut self, file: &str, at: Mark, text: String) {
-        let notice = Notice { file: file.into(), line: at.line, col: at.col, text, translates: false };
-        self.notices.add(ELSEWHERE, notice);
-    }
-
-    fn say(&mut self, at: Mark, text: String, translates: bool) {
+    pub fn notice(&mut self, kind: NoticeKind, at: Mark, text: impl Into<String>) {
         let file = self.name(at);
-        self.notices.add(at.file, Notice { file, line: at.line, col: at.col, text, translates });
+        self.notices.add(at.file, Notice { file, line: at.line, col: at.col, text: text.into(), kind });
+    }
+
+    pub fn no_effect(&mut self, kind: NoticeKind, field: &Field<'_>, why: &str) {
+        self.notice(kind, field.at, format!("`{}` has no effect: {why}", field.path));
+    }
+
+    /// Adds a notice about a file other than a Compose file.
+    pub fn notice_in(&mut self, kind: NoticeKind, file: &str, at: Mark, text: String) {
+        self.notices.add(ELSEWHERE, Notice { file: file.into(), line: at.line, col: at.col, text, kind });
     }
 
     /// All errors and notices, sorted by position.

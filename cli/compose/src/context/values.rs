@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Context;
 use super::fields::{Field, Fields};
+use crate::notice_kind::NoticeKind;
 use crate::tree::{Entry, Mark, Node, Scalar, ScalarKind, Value, shorten};
 use crate::{own_keys, words};
 
@@ -216,7 +217,7 @@ impl Context<'_> {
             };
             if !seen.insert(name) {
                 let message = format!("`{}` appears twice in `{}`: the last value is used", shorten(name), field.path);
-                self.remark(item.at, message);
+                self.notice(NoticeKind::DuplicateEntry, item.at, message);
             }
             pairs.push((name.to_owned(), value, item.at));
         }
@@ -234,7 +235,8 @@ impl Context<'_> {
             } else {
                 if name.starts_with(own_keys::EXTENSION) {
                     let advice = "Wherry reads its settings from the key `x-wherry`, outside `labels`";
-                    self.notice(at, format!("`{}` is only a label here: {advice}", shorten(&name)));
+                    let text = format!("`{}` is only a label here: {advice}", shorten(&name));
+                    self.notice(NoticeKind::MisplacedSetting, at, text);
                 }
                 labels.insert(name, value.unwrap_or_default());
             }
@@ -297,7 +299,7 @@ impl Context<'_> {
                          literally; to use a shell, write [\"sh\", \"-c\", \"...\"]",
                         field.path
                     );
-                    self.notice(field.at, message);
+                    self.notice(NoticeKind::LikelyMistake, field.at, message);
                 }
                 Some(split.words)
             }
@@ -332,7 +334,7 @@ impl Fields<'_> {
             self.record.note(|| path.clone(), entry.at);
             if is_extension {
                 if let Some(advice) = own_keys::advice(entry, &self.path, &self.asked) {
-                    cx.notice(entry.at, format!("`{path}` is ignored: {advice}"));
+                    cx.notice(NoticeKind::MisplacedSetting, entry.at, format!("`{path}` is ignored: {advice}"));
                 }
                 continue;
             }

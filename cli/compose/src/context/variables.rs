@@ -7,6 +7,7 @@ use proto_model::preview::parent_of_group;
 use proto_model::variable::{SELECTORS, StoredValue, reference, references};
 
 use super::Context;
+use crate::notice_kind::NoticeKind;
 use crate::tree::{Mark, Node, Value};
 use crate::variables::{VariableSource, VariableUse};
 use crate::words::split_command;
@@ -140,16 +141,15 @@ impl Context<'_> {
                 let message = format!("`{name}` {source} is empty, and would override the sealed value");
                 self.problem(Mark::default(), message, "unset the local variable to use the stored value");
             } else if *source != VariableSource::Stored {
-                self.remark(Mark::default(), format!("`{name}` {source} overrides the stored value"));
+                let text = format!("`{name}` {source} overrides the stored value");
+                self.notice(NoticeKind::StoredVariableOverridden, Mark::default(), text);
             }
         }
         found.only_in_dotenv.retain(|name, _| found.sources.get(name) == Some(&VariableSource::Unset));
         for name in found.only_in_dotenv.keys() {
             let hint = stored.hint_to_set(name);
-            self.remark(
-                Mark::default(),
-                format!("`{name}` is unset, as only an ignored env file has it; to keep it, {hint}"),
-            );
+            let text = format!("`{name}` is unset, as only an ignored env file has it; to keep it, {hint}");
+            self.notice(NoticeKind::OnlyInIgnoredEnvFile, Mark::default(), text);
         }
         found
     }
@@ -164,7 +164,7 @@ impl Context<'_> {
         if self.ignores(path) {
             let text = "containers still get your local copy of this env file, not the stored variables; use \
                         `env_file`, or a config whose `content` has the variables";
-            self.remark(at, text);
+            self.notice(NoticeKind::IgnoredEnvFileMounted, at, text);
         }
     }
 
@@ -178,7 +178,12 @@ impl Context<'_> {
                 true => "previews use only stored variables",
                 false => "the project has stored variables; see `ctl env list`",
             };
-            self.remark_in(name, Mark::default(), format!("this file is ignored, because {why}"));
+            self.notice_in(
+                NoticeKind::EnvFileIgnored,
+                name,
+                Mark::default(),
+                format!("this file is ignored, because {why}"),
+            );
         }
     }
 }

@@ -11,6 +11,7 @@ use proto_model::spec::{DependencyCondition, HealthSpec, PortSpec, Protocol, Res
 use super::super::tree::Mark;
 use super::model::Service;
 use crate::context::Context;
+use crate::notice_kind::NoticeKind;
 
 /// Maximum services shown of a dependency cycle; the middle of a longer one is elided.
 const CIRCLE_SHOWN: usize = 12;
@@ -174,13 +175,11 @@ fn waits(cx: &mut Context<'_>, services: &mut [Service]) {
     for other in services.iter_mut().filter(|s| s.restart_at.is_none() && completed.contains(&s.name)) {
         other.spec.restart = RestartPolicy::No;
         other.restart_at = Some(other.at);
-        cx.remark(
-            other.at,
-            format!(
-                "`{}` runs once, because other services wait for it to complete and it has no `restart` policy",
-                other.name
-            ),
+        let text = format!(
+            "`{}` runs once, because other services wait for it to complete and it has no `restart` policy",
+            other.name
         );
+        cx.notice(NoticeKind::DefaultRestartPolicy, other.at, text);
     }
 }
 
@@ -191,5 +190,5 @@ fn restarts(cx: &mut Context<'_>, services: &mut [Service]) {
     let Some(first) = silent.first() else { return };
     let names: Vec<&str> = silent.iter().map(|s| s.name.as_str()).collect();
     let told = "these services have no `restart` policy, so they are restarted unless they exit with code 0";
-    cx.remark(first.at, format!("{told}: {}", names.join(", ")));
+    cx.notice(NoticeKind::DefaultRestartPolicy, first.at, format!("{told}: {}", names.join(", ")));
 }

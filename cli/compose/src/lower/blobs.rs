@@ -16,6 +16,7 @@ use super::model::{ContentSource, Origins, Service};
 use super::volumes::{check_target, comparable};
 use super::{Declared, check_key, keys};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 pub fn declared(cx: &mut Context<'_>, section: Option<&Field<'_>>, kind: BlobKind) -> Origins {
     let mut origins = BTreeMap::new();
@@ -53,7 +54,7 @@ fn origin(cx: &mut Context<'_>, key: &str, field: &Field<'_>, kind: BlobKind) ->
         (keys.take("labels"), "Wherry does not store labels on configs or secrets"),
     ];
     for (f, why) in unused.into_iter().filter_map(|(f, why)| Some((f?, why))) {
-        cx.notice(f.at, format!("`{}` has no effect: {why}", f.path));
+        cx.no_effect(NoticeKind::NoEffect, &f, why);
     }
     is_said |= kind == BlobKind::Secret && keys.has("content");
     // A null value counts as an absent key.
@@ -292,7 +293,7 @@ pub fn content(
             match cx.sources.read(&path, BLOB_MAX_BYTES) {
                 Ok(bytes) => {
                     if let Some(what) = surprise(kind, &bytes) {
-                        cx.remark(at, format!("the {word} `{name}` {what}"));
+                        cx.notice(NoticeKind::SurprisingContent, at, format!("the {word} `{name}` {what}"));
                     }
                     Some(Zeroizing::new(bytes))
                 }

@@ -12,6 +12,7 @@ use super::super::project::host_path;
 use super::super::tree::{Mark, Value, shorten};
 use super::{Declared, blobs, images, kernel, keys, naming};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// Prefixes of remote build contexts, which Docker fetches itself.
 const REMOTE: [&str; 6] = ["http://", "https://", "git://", "ssh://", "git@", "github.com/"];
@@ -50,8 +51,7 @@ pub fn build(cx: &mut Context<'_>, field: &Field<'_>, tag: &str, declared: &Decl
     cache(cx, &mut keys, &mut build);
     for key in ["provenance", "sbom"] {
         if let Some(field) = keys.take(key) {
-            let text = format!("`{}` has no effect: images are built without attestations", field.path);
-            cx.notice(field.at, text);
+            cx.no_effect(NoticeKind::NoEffect, &field, "images are built without attestations");
         }
     }
     keys.finish(cx, keys::BUILD);
@@ -93,7 +93,8 @@ fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String>
                 cx.refuse_sealed(at, &value, &field.path);
                 args.insert(name, value);
             }
-            None => cx.remark(
+            None => cx.notice(
+                NoticeKind::VariableWithoutValue,
                 at,
                 format!("the build argument `{}` has no value, so it is not passed to the build", shorten(&name)),
             ),
@@ -112,7 +113,7 @@ fn platform(cx: &mut Context<'_>, field: &Field<'_>) -> Option<String> {
              if that is set, and otherwise for the platforms of the cluster's nodes",
             field.path
         );
-        cx.notice(field.at, text);
+        cx.notice(NoticeKind::IgnoredSetting, field.at, text);
         return None;
     }
     platforms.into_iter().next()
@@ -172,10 +173,8 @@ fn entitlements(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeSet<String>
         at = Some(field.at);
     }
     if let Some(at) = at.filter(|_| all.contains("security.insecure")) {
-        cx.remark(
-            at,
-            "privileged build steps run only if the Docker Engine allows `security-insecure` in its daemon.json",
-        );
+        let text = "privileged build steps run only if the Docker Engine allows `security-insecure` in its daemon.json";
+        cx.notice(NoticeKind::BuildPrerequisite, at, text);
     }
     all
 }
@@ -191,11 +190,8 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
             let (source, target) = (keys.take("source"), keys.take("target"));
             for key in ["uid", "gid", "mode"] {
                 if let Some(field) = keys.take(key) {
-                    let text = format!(
-                        "`{}` has no effect: set this option on `RUN --mount=type=secret` in the Dockerfile",
-                        field.path
-                    );
-                    cx.notice(field.at, text);
+                    let text = "set this option on `RUN --mount=type=secret` in the Dockerfile";
+                    cx.no_effect(NoticeKind::NoEffect, &field, text);
                 }
             }
             keys.finish(cx, &[]);
@@ -236,7 +232,7 @@ fn ssh(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, PathBuf> {
                      agent will fail",
                 field.path
             );
-            cx.remark(at, text);
+            cx.notice(NoticeKind::BuildPrerequisite, at, text);
             continue;
         };
         match host_path(cx, at, &written) {
@@ -271,7 +267,7 @@ fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
                 build.cache_from.push(entry);
             } else {
                 let text = format!("`{}`: a build cache of type `{}` is ignored", field.path, shorten(&entry.kind));
-                cx.notice(at, text);
+                cx.notice(NoticeKind::NoEffect, at, text);
             }
         }
     }
@@ -280,14 +276,12 @@ fn cache(cx: &mut Context<'_>, keys: &mut Fields<'_>, build: &mut BuildSpec) {
             if cache_entry(&text).kind == "inline" {
                 build.inline_cache = true;
             } else {
-                cx.notice(
-                    at,
-                    format!(
-                        "`{}`: only `type=inline` is exported; the build cache stays in the Docker Engine \
-                         that builds the image",
-                        field.path
-                    ),
+                let text = format!(
+                    "`{}`: only `type=inline` is exported; the build cache stays in the Docker Engine \
+                     that builds the image",
+                    field.path
                 );
+                cx.notice(NoticeKind::NoEffect, at, text);
             }
         }
     }

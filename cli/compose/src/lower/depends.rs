@@ -11,6 +11,7 @@ use proto_model::spec::{Dependency, DependencyCondition};
 use super::super::tree::{Mark, Value, shorten};
 use super::{Declared, keys};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// A service's dependencies, with their source positions.
 pub fn depends_on(
@@ -53,13 +54,11 @@ pub fn depends_on(
                 declared.services.iter().copied(),
             );
         } else {
-            cx.remark(
-                at,
-                format!(
-                    "there is no service `{}`: the dependency is ignored because it has `required: false`",
-                    shorten(&name)
-                ),
+            let text = format!(
+                "there is no service `{}`: the dependency is ignored because it has `required: false`",
+                shorten(&name)
             );
+            cx.notice(NoticeKind::DependencyIgnored, at, text);
         }
     }
     found
@@ -79,13 +78,11 @@ fn left_out(cx: &mut Context<'_>, at: Mark, name: &str, dependency: Dependency, 
             ),
         );
     } else {
-        cx.remark(
-            at,
-            format!(
-                "the dependency on `{name}` is ignored, because `{name}` belongs to the inactive profile \
-             `{profile}`"
-            ),
+        let text = format!(
+            "the dependency on `{name}` is ignored, because `{name}` belongs to the inactive profile \
+         `{profile}`"
         );
+        cx.notice(NoticeKind::DependencyIgnored, at, text);
     }
 }
 

@@ -13,6 +13,7 @@ use super::super::words;
 use super::update::{self, Updates};
 use super::{devices, keys, placement, restart};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// The parsed `deploy` and `scale` keys.
 #[derive(Debug, Default)]
@@ -86,7 +87,7 @@ fn mode(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) {
         Some(job @ ("global-job" | "replicated-job")) => {
             let meaning = "that the service runs to completion; it runs again when its definition changes or its node \
                  is removed";
-            cx.notice(field.at, format!("`{}: {job}` means {meaning}", field.path));
+            cx.notice(NoticeKind::Reinterpreted, field.at, format!("`{}: {job}` means {meaning}", field.path));
             deploy.mode = if job == "global-job" { ServiceMode::Global } else { ServiceMode::Replicated };
             deploy.job_mode_at = Some(field.at);
         }

@@ -11,6 +11,7 @@ use super::super::project::host_path;
 use super::super::tree::{Mark, Value, shorten};
 use super::super::{ReadError, dotenv};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 use crate::variables::{EnvFileUse, env_file_key};
 
 /// Variables by name; `None` if listed without a value and not set in ctl's environment.
@@ -49,13 +50,11 @@ fn written(cx: &mut Context<'_>, field: &Field<'_>) -> Written {
         let value = value.or_else(|| cx.variable(at, &name));
         if value.is_none() {
             let name = shorten(&name);
-            cx.remark(
-                at,
-                format!(
-                    "the variable `{name}` has no value here or in your environment, so it is unset in the \
-                 container, even if the image sets it"
-                ),
+            let text = format!(
+                "the variable `{name}` has no value here or in your environment, so it is unset in the \
+             container, even if the image sets it"
             );
+            cx.notice(NoticeKind::VariableWithoutValue, at, text);
         }
         variables.insert(name, value);
     }
@@ -76,13 +75,11 @@ fn say_kept_as_text(cx: &mut Context<'_>, field: &Field<'_>) {
                 .is_some_and(|(whole, part)| is_digits(whole) && is_digits(part) && part.ends_with('0'));
         if scalar.plain && !scalar.substituted && is_rewritten {
             let name = shorten(&entry.key);
-            cx.remark(
-                entry.at,
-                format!(
-                    "the value of `{name}` is passed exactly as written, whereas Docker Compose rewrites \
-                 such numbers and booleans (1.10 becomes 1.1); quote the value to get the same result in both"
-                ),
+            let text = format!(
+                "the value of `{name}` is passed exactly as written, whereas Docker Compose rewrites \
+             such numbers and booleans (1.10 becomes 1.1); quote the value to get the same result in both"
             );
+            cx.notice(NoticeKind::UnquotedValue, entry.at, text);
         }
     }
 }
@@ -111,7 +108,7 @@ pub fn labels(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, S
         if labels.contains_key("com.docker.compose.project") {
             let text = "with the label `com.docker.compose.project`, `docker compose down -v` can remove this \
                  service's containers and data; remove the label to prevent that";
-            cx.remark(field.at, text.to_owned());
+            cx.notice(NoticeKind::ComposeProjectLabel, field.at, text.to_owned());
         }
     }
     labels
@@ -193,10 +190,8 @@ fn stored_or_read(
         let found = read(cx, "env_file", file, own, earlier);
         for (name, value) in &found {
             if cx.variables.sealed.contains_key(name) && cx.env(file.at).get(name) != Some(value) {
-                cx.remark(
-                    file.at,
-                    format!("`{name}` comes unsealed from `{key}`, not from the stored variable; {hint}"),
-                );
+                let text = format!("`{name}` comes unsealed from `{key}`, not from the stored variable; {hint}");
+                cx.notice(NoticeKind::StoredVariableOverridden, file.at, text);
             }
         }
         return found;

@@ -8,6 +8,7 @@ use proto_model::spec::{HealthCheck, HealthSpec, Probe};
 use super::super::tree::{Value, shorten};
 use super::keys;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 const TIMES: [&str; 5] = ["interval", "timeout", "retries", "start_period", "start_interval"];
 const FORMS: &str = "write [\"CMD\", program, ...], [\"CMD-SHELL\", command] or [\"NONE\"]";
@@ -41,7 +42,7 @@ fn compose_check(cx: &mut Context<'_>, field: &Field<'_>) -> Option<HealthSpec> 
                      settings",
                 field.path
             );
-            cx.notice(field.at, message);
+            cx.notice(NoticeKind::IgnoredSetting, field.at, message);
         }
         return None;
     };
@@ -73,7 +74,7 @@ fn argv(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Option<Vec<String>>> 
                 field.path,
                 shorten(&items[1])
             );
-            cx.notice(field.at, message);
+            cx.notice(NoticeKind::LikelyMistake, field.at, message);
             Some(Some([shell(&items[1]), items[2..].to_vec()].concat()))
         }
         Some("NONE" | "CMD" | "CMD-SHELL") => {

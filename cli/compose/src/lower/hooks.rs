@@ -6,6 +6,7 @@ use proto_model::spec::{Hook, Hooks};
 
 use super::super::tree::shorten;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 pub fn hooks(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Hooks {
     let mut list = |key| {
@@ -45,7 +46,8 @@ fn environment(cx: &mut Context<'_>, field: &Field<'_>) -> BTreeMap<String, Stri
     for (name, value, at) in cx.pairs(field) {
         match value.or_else(|| cx.variable(at, &name)) {
             Some(value) => _ = variables.insert(name, value),
-            None => cx.remark(
+            None => cx.notice(
+                NoticeKind::VariableWithoutValue,
                 at,
                 format!(
                     "the variable `{}` has no value here or in your environment, so this entry of the hook's \

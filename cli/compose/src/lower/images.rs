@@ -10,6 +10,7 @@ use super::super::tree::shorten;
 use super::super::words;
 use super::Declared;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// The image name and the `build` field, if any. With `build` but no `image`, the name is `PROJECT-SERVICE`.
 pub fn image<'a>(
@@ -54,7 +55,7 @@ pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
     {
         let message =
             format!("`{}` has no effect: every `ctl apply` checks the registry for a newer image", after.path);
-        cx.notice(after.at, message);
+        cx.notice(NoticeKind::NoEffect, after.at, message);
     }
     match cx.text(&field) {
         Some("missing" | "if_not_present") | None => PullPolicy::Missing,
@@ -72,7 +73,7 @@ pub fn pull_policy(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> PullPolicy {
                  the image's age",
                 field.path
             );
-            cx.notice(field.at, message);
+            cx.notice(NoticeKind::Reinterpreted, field.at, message);
             PullPolicy::Always
         }
         Some(other) => {

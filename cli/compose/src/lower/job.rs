@@ -12,6 +12,7 @@ use proto_model::spec::{
 use super::model::{Declared, Service};
 use super::{extension, placement, service, triggers};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 use crate::tree::{Node, Value};
 
 const IN_COMMAND: &str = "run this step as part of the job's `command`";
@@ -54,7 +55,8 @@ pub fn job(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &Decla
         settings(cx, own, &mut job, &mut service.spec);
     }
     if let Some(networks) = keys.take("networks").filter(|_| has_alias_or_address(&service.spec)) {
-        cx.notice(networks.at, format!("`{}`: `aliases` and `ipv4_address` have no effect on a job", networks.path));
+        let text = format!("`{}`: `aliases` and `ipv4_address` have no effect on a job", networks.path);
+        cx.notice(NoticeKind::IgnoredSetting, networks.at, text);
     }
     convert(&mut service, job);
     Some(service)
@@ -68,10 +70,7 @@ fn report_service_keys(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
         }
     }
     if let Some(field) = keys.take("healthcheck") {
-        cx.notice(
-            field.at,
-            format!("`{}` has no effect: the exit code determines whether a job succeeded", field.path),
-        );
+        cx.no_effect(NoticeKind::NoEffect, &field, "the exit code determines whether a job succeeded");
     }
 }
 

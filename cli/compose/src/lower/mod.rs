@@ -51,6 +51,7 @@ use proto_model::syntax::is_docker_name;
 use super::Blob;
 use super::tree::{Mark, Node, Value, shorten};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 pub use job::SERVICE_ONLY;
 use model::{Declared, Service};
 
@@ -63,7 +64,7 @@ pub fn lower(root: &Node, cx: &mut Context<'_>, project: Option<&ProjectName>) -
     let mut top = cx.map(&whole)?;
     top.take("name");
     if let Some(version) = top.take("version") {
-        cx.notice(version.at, "`version` is obsolete and can be removed");
+        cx.notice(NoticeKind::NoEffect, version.at, "`version` is obsolete and can be removed");
     }
     let integrations = integrations::Integrations::read(cx, &mut top);
     let sections = Sections {

@@ -12,6 +12,7 @@ use super::super::tree::{Mark, Value, shorten};
 use super::super::words::is_host_name;
 use super::Declared;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// In `extra_hosts`, stands for the node's address.
 const HOST_GATEWAY: &str = "host-gateway";
@@ -138,7 +139,7 @@ pub fn logging(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Logging {
                 "`{}: none` discards the container's output, so `ctl logs` and `ctl why` cannot show it",
                 driver.path
             );
-            cx.notice(driver.at, message);
+            cx.notice(NoticeKind::LogsDiscarded, driver.at, message);
         }
         logging.driver = Some(text.to_owned());
     }
@@ -172,7 +173,8 @@ pub fn links(
             cx.problem(at, format!("`{}`: `{}` is not a host name", field.path, shorten(name)), "");
         } else if !declared.services.contains(service) {
             let service = shorten(service);
-            cx.notice(at, format!("`{}` has no effect: there is no service `{service}`", field.path));
+            let text = format!("`{}` has no effect: there is no service `{service}`", field.path);
+            cx.notice(NoticeKind::NoEffect, at, text);
         } else if let Ok(service) = service.parse::<ServiceName>() {
             linked.push((service.clone(), at));
             if *service.in_dns() != *name {
@@ -195,7 +197,7 @@ pub fn external_links(cx: &mut Context<'_>, keys: &mut Fields<'_>) {
                 field.path,
                 shorten(name)
             );
-            cx.notice(field.at, message);
+            cx.notice(NoticeKind::NoEffect, field.at, message);
         } else {
             let (name, alias) = (shorten(name), shorten(alias));
             let message = format!(

@@ -8,6 +8,7 @@ use proto_model::spec::{Dependency, DependencyCondition, UpdateOrder};
 use super::super::tree::{Mark, shorten};
 use super::model::{Declared, Service};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_>, service: &mut Service) {
     let Some(field) = keys.take("network_mode") else { return of_builtin_network(cx, service) };
@@ -32,15 +33,14 @@ pub fn lower(cx: &mut Context<'_>, keys: &mut Fields<'_>, declared: &Declared<'_
             Arc::make_mut(&mut service.spec.container).isolation.no_network = true;
         }
         ("bridge" | "default", _) => {
-            cx.notice(
-                field.at,
-                format!("`{}: {text}` has no effect: the service is on the project's default network", field.path),
-            );
+            let text =
+                format!("`{}: {text}` has no effect: the service is on the project's default network", field.path);
+            cx.notice(NoticeKind::NoEffect, field.at, text);
         }
         ("host", _) => of_host(cx, field.at, service),
         (_, Some(("service", owner))) => of_service(cx, keys, &field, owner, declared, service),
         (_, Some(("container", name))) if let Some(owner) = declared.containers.get(name) => {
-            cx.notice(field.at, format!("`{}` is treated as `service:{owner}`", field.path));
+            cx.notice(NoticeKind::Reinterpreted, field.at, format!("`{}` is treated as `service:{owner}`", field.path));
             of_service(cx, keys, &field, owner, declared, service);
         }
         (_, Some(("container", _))) => {
@@ -76,16 +76,15 @@ fn of_builtin_network(cx: &mut Context<'_>, service: &mut Service) {
 
 fn of_host(cx: &mut Context<'_>, at: Mark, service: &mut Service) {
     if !service.ports.is_empty() {
-        cx.notice(at, "`ports` has no effect with host networking: the program binds the host's ports itself");
+        let text = "`ports` has no effect with host networking: the program binds the host's ports itself";
+        cx.notice(NoticeKind::NoEffect, at, text);
         service.ports.clear();
         service.spec.ports.clear();
     }
     if service.spec.replicas > 1 && service.spec.placement.max_per_node != 1 {
-        cx.notice(
-            at,
-            "with host networking, replicas on the same node share the host's ports; if the replicas listen \
-             on a port, set `max_replicas_per_node: 1` under `deploy.placement`",
-        );
+        let text = "with host networking, replicas on the same node share the host's ports; if the replicas listen \
+         on a port, set `max_replicas_per_node: 1` under `deploy.placement`";
+        cx.notice(NoticeKind::LikelyMistake, at, text);
     }
     Arc::make_mut(&mut service.spec.container).isolation.host_network = true;
     stop_first(service);

@@ -14,6 +14,7 @@ use super::deploy::Deploy;
 use super::model::{FixedAddress, Service};
 use super::{Declared, check_key, is_docker_name, keys};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// The networks of a service, and what it says of its place on them.
 #[derive(Default)]
@@ -76,19 +77,16 @@ fn declared_one(cx: &mut Context<'_>, key: &str, field: &Field<'_>) -> Option<Ne
     });
     let name = name.or_else(|| external.then(|| key.to_owned()));
     if let Some(builtin @ ("host" | "none")) = name.as_deref() {
-        cx.notice(
-            field.at,
-            format!("`{}` is treated as `network_mode: {builtin}` for the services on this network", field.path),
-        );
+        let text = format!("`{}` is treated as `network_mode: {builtin}` for the services on this network", field.path);
+        cx.notice(NoticeKind::Reinterpreted, field.at, text);
     }
     if let Some(driver) = keys.take("driver")
         && let Some(text) = cx.text(&driver)
     {
         match text {
-            "bridge" | "default" | "overlay" => cx.notice(
-                driver.at,
-                format!("`{}` has no effect: Wherry manages the cluster's network itself", driver.path),
-            ),
+            "bridge" | "default" | "overlay" => {
+                cx.no_effect(NoticeKind::NoEffect, &driver, "Wherry manages the cluster's network itself")
+            }
             "macvlan" | "ipvlan" => cx.problem(
                 driver.node.at,
                 format!("`{}: {text}` is not supported: containers cannot get their own LAN address", driver.path),
@@ -126,17 +124,17 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
         {
             let path = &subnet.path;
             match text.parse::<Cidr>() {
-                _ if first.is_some() || text.contains(':') => {
-                    cx.notice(subnet.at, format!("`{path}` has no effect: only the first IPv4 subnet is used"))
-                }
+                _ if first.is_some() || text.contains(':') => cx.notice(
+                    NoticeKind::IgnoredSetting,
+                    subnet.at,
+                    format!("`{path}` has no effect: only the first IPv4 subnet is used"),
+                ),
                 Ok(net) => {
                     first = Some(net);
                     let limits = "Outgoing connections from containers have a source address in the cluster's own \
                          IP range, not in this subnet";
-                    cx.notice(
-                        subnet.at,
-                        format!("`{path}` is used only for the `ipv4_address` settings of services. {limits}"),
-                    );
+                    let text = format!("`{path}` is used only for the `ipv4_address` settings of services. {limits}");
+                    cx.notice(NoticeKind::Reinterpreted, subnet.at, text);
                 }
                 Err(_) => cx.mismatch(&subnet, "a subnet such as 10.211.5.0/24"),
             }
@@ -159,7 +157,7 @@ fn ipam(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Cidr> {
 fn say_without_effect(cx: &mut Context<'_>, keys: &mut Fields<'_>, table: &[(&'static str, &str)]) {
     for &(key, why) in table {
         if let Some(field) = keys.take(key) {
-            cx.notice(field.at, format!("`{}` has no effect: {why}", field.path));
+            cx.no_effect(NoticeKind::IgnoredSetting, &field, why);
         }
     }
 }
@@ -271,7 +269,8 @@ pub fn mac_address(
     }
     if let Some(at) = deploy.updates.start_first_at.take() {
         let why = "both containers would have the same MAC address";
-        cx.notice(at, format!("`order: start-first` is ignored, and the old container stops first: {why}"));
+        let text = format!("`order: start-first` is ignored, and the old container stops first: {why}");
+        cx.notice(NoticeKind::StartFirstIgnored, at, text);
     }
     for order in [&mut deploy.updates.update.order, &mut deploy.updates.rollback.order] {
         *order = Some(UpdateOrder::StopFirst);
@@ -287,7 +286,8 @@ pub fn check_links(cx: &mut Context<'_>, services: &[Service]) {
         for target in
             spec.links.values().filter(|target| networks.get(target).is_some_and(|on| on.is_disjoint(&spec.networks)))
         {
-            cx.notice(*at, format!("`{name}` links to `{target}`, but cannot reach it: they share no network"));
+            let text = format!("`{name}` links to `{target}`, but cannot reach it: they share no network");
+            cx.notice(NoticeKind::LikelyMistake, *at, text);
         }
     }
 }
@@ -297,7 +297,11 @@ pub fn check_ipv6_addresses(cx: &mut Context<'_>, services: &[Service]) {
     for fixed in services.iter().flat_map(|s| &s.addresses) {
         let FixedAddress { ip, path, at } = fixed;
         match services.iter().find(|s| names(s, *ip)) {
-            None => cx.notice(*at, format!("`{path}` has no effect: services have IPv4 addresses only")),
+            None => cx.notice(
+                NoticeKind::IgnoredSetting,
+                *at,
+                format!("`{path}` has no effect: services have IPv4 addresses only"),
+            ),
             Some(other) => {
                 let message = format!(
                     "`{path}`: the configuration of `{}` refers to {ip}, but services have IPv4 addresses only",

@@ -7,6 +7,7 @@ use proto_model::spec::{Constraint, PlacementSpec, ServiceMode};
 
 use super::super::tree::{Mark, shorten};
 use crate::context::{Context, Field};
+use crate::notice_kind::NoticeKind;
 
 /// Attributes that nodes have, besides labels.
 const ATTRIBUTES: [&str; 4] = ["node.id", "node.hostname", "node.platform.os", "node.platform.arch"];
@@ -28,10 +29,8 @@ pub fn placement(cx: &mut Context<'_>, field: &Field<'_>, mode: ServiceMode) -> 
             placement.spread.extend(preference(cx, &item));
         }
         if mode == ServiceMode::Global && !placement.spread.is_empty() {
-            cx.notice(
-                field.at,
-                format!("`{}` has no effect with `mode: global`: the service runs on every node", field.path),
-            );
+            let text = format!("`{}` has no effect with `mode: global`: the service runs on every node", field.path);
+            cx.notice(NoticeKind::NoEffect, field.at, text);
             placement.spread.clear();
         }
     }
@@ -76,25 +75,21 @@ fn constraint(cx: &mut Context<'_>, item: &Field<'_>, text: &str) -> Option<Cons
 fn role(cx: &mut Context<'_>, item: &Field<'_>, equal: bool, value: &str) -> Option<Constraint> {
     match (value.to_ascii_lowercase().as_str(), equal) {
         ("worker", true) | ("manager", false) => {
-            cx.notice(
-                item.at,
-                format!(
-                    "`{}` has no effect: this `node.role` constraint selects workers, and in Wherry every node \
-                     is a worker",
-                    item.path
-                ),
+            let text = format!(
+                "`{}` has no effect: this `node.role` constraint selects workers, and in Wherry every node \
+                 is a worker",
+                item.path
             );
+            cx.notice(NoticeKind::NoEffect, item.at, text);
             None
         }
         ("worker", false) | ("manager", true) => {
-            cx.notice(
-                item.at,
-                format!(
-                    "`{}` selects Swarm managers. In Wherry, it selects the nodes that also run a Wherry server (the \
-                     control plane)",
-                    item.path
-                ),
+            let text = format!(
+                "`{}` selects Swarm managers. In Wherry, it selects the nodes that also run a Wherry server (the \
+                 control plane)",
+                item.path
             );
+            cx.notice(NoticeKind::Reinterpreted, item.at, text);
             Some(Constraint { attribute: "node.role".to_owned(), equal: true, value: "manager".to_owned() })
         }
         _ => {

@@ -10,6 +10,7 @@ use proto_model::spec::{ExposedPort, PortMode, PortRange, PortSpec, Protocol};
 use super::super::tree::{Mark, Scalar, Value, shorten};
 use super::super::words::whole;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// Counted after ranges are expanded. Limited because a project's spec must fit into one Raft log entry.
 const PORTS_PER_SERVICE_MAX: usize = 1000;
@@ -148,7 +149,7 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Vec<PortSpec>> {
     let protocol = keys.take("protocol").and_then(|f| cx.word(&f, "tcp or udp", |s| protocol_of(&s.text)));
     let mode = keys.take("mode").and_then(|f| mode(cx, &f)).unwrap_or_default();
     if let Some(field) = keys.take("app_protocol") {
-        cx.notice(field.at, format!("`{}` has no effect: connections are forwarded unchanged", field.path));
+        cx.no_effect(NoticeKind::NoEffect, &field, "connections are forwarded unchanged");
     }
     keys.finish(cx, &[]);
     let Some(target) = target else {

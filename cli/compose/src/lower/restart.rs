@@ -6,6 +6,7 @@ use proto_model::spec::RestartPolicy;
 
 use super::super::tree::{Mark, Value};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 const HINT: &str = "write \"no\", always, unless-stopped, on-failure or on-failure:N";
 
@@ -23,7 +24,8 @@ pub fn restart(
     if let (Some(field), Some((by_deploy, _)), Some((own, _))) = (&written, &by_deploy, &own)
         && by_deploy != own
     {
-        cx.notice(field.at, format!("`{}` has no effect, because `{winner}` takes precedence", field.path));
+        let text = format!("`{}` has no effect, because `{winner}` takes precedence", field.path);
+        cx.notice(NoticeKind::NoEffect, field.at, text);
     }
     by_deploy.or(own)
 }
@@ -62,7 +64,7 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>, is_job: bool) -> Option<(
         if let Some(field) = keys.take(key)
             && cx.duration_ms(&field).is_some()
         {
-            cx.notice(field.at, format!("`{}` has no effect: {text}", field.path));
+            cx.no_effect(NoticeKind::IgnoredSetting, &field, text);
         }
     }
     keys.finish(cx, &[]);
@@ -88,7 +90,7 @@ pub fn policy(cx: &mut Context<'_>, field: &Field<'_>, is_job: bool) -> Option<(
             "`{}` has no effect without `condition: on-failure`: restarts continue with backoff",
             attempts.path
         );
-        cx.notice(attempts.at, text);
+        cx.notice(NoticeKind::IgnoredSetting, attempts.at, text);
     }
     Some((policy, field.at))
 }

@@ -14,6 +14,7 @@ use super::super::tree::Value;
 use super::super::words;
 use super::{Declared, blobs};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// It has neither the method nor the headers of the request that it asks about.
 const PREFLIGHT: &str =
@@ -153,7 +154,7 @@ fn max_body(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
     // In nginx, 0 turns the limit off.
     if bytes == 0 {
         let effect = "every request with a body gets 413. For no limit, remove the key";
-        cx.notice(field.at, format!("`{}` is 0, so {effect}", field.path));
+        cx.notice(NoticeKind::LikelyMistake, field.at, format!("`{}` is 0, so {effect}", field.path));
     }
     Some(Middleware::BodyLimit(bytes))
 }
@@ -246,7 +247,8 @@ fn redirect(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Middleware> {
     let target = cx.text_of_form(field, "a URL such as https://example.com", is_url)?;
     if target.ends_with('/') && target.matches('/').count() == 3 {
         let advice = "To keep each request's path and query, remove the final `/`";
-        cx.notice(field.at, format!("`{}` sends every request to the front page, permanently. {advice}", field.path));
+        let text = format!("`{}` sends every request to the front page, permanently. {advice}", field.path);
+        cx.notice(NoticeKind::LikelyMistake, field.at, text);
     }
     let pattern = if target.matches('/').count() > 2 { "^.+$" } else { "^https?://[^/]+" };
     Some(Middleware::Redirect(Redirect {

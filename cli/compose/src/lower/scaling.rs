@@ -14,6 +14,7 @@ use proto_model::spec::{
 use super::model::Service;
 use super::{Declared, keys};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 use crate::tree::{Mark, Value};
 use crate::words;
 
@@ -42,10 +43,9 @@ pub fn scale(cx: &mut Context<'_>, field: &Field<'_>) -> Option<(ScaleSpec, Opti
         cx.problem(field.at, format!("`{}` has no `max`", field.path), "set `max` to the maximum number of replicas");
     }
     if scale.cpu_millis >= Some(CPU_LIKE_PERCENT_MILLIS) {
-        cx.notice(
-            field.at,
-            format!("`{}.cpu` is a number of cores, not a percentage; for 70% of one core, write 0.7", field.path),
-        );
+        let text =
+            format!("`{}.cpu` is a number of cores, not a percentage; for 70% of one core, write 0.7", field.path);
+        cx.notice(NoticeKind::LikelyMistake, field.at, text);
     }
     (cx.problem_count() == known_problems).then_some((scale, monitor))
 }

@@ -18,6 +18,7 @@ use super::{
     volumes_from,
 };
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// Converts one service. `None` if its name is invalid or it is not a map; errors go to `cx`.
 pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &Declared<'_>) -> Option<Service> {
@@ -32,7 +33,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         ("cpu_percent", "`cpu_percent` has no effect: it applies only to Windows containers; use `cpus` instead"),
     ] {
         if let Some(field) = keys.take(key) {
-            cx.notice(field.at, text);
+            cx.notice(NoticeKind::NoEffect, field.at, text);
         }
     }
     let (image, build_field) = images::image(cx, &mut keys, &name, declared);

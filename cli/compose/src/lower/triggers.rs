@@ -4,6 +4,7 @@ use proto_model::spec::{Concurrency, Cron, JOB_SCHEDULES_MAX, JobSchedule, JobSp
 
 use crate::context::{Context, Field};
 use crate::cron::{CronError, read_cron, six_fields_warning};
+use crate::notice_kind::NoticeKind;
 use crate::tree::Value;
 
 pub const HINT: &str = "write `triggers: {manual: true}`, or `triggers: {schedule: [\"0 3 * * *\"]}`";
@@ -25,10 +26,8 @@ pub fn triggers(cx: &mut Context<'_>, field: &Field<'_>) -> JobSpec {
             );
         }
         (Some(manual), Some(false), None) => {
-            cx.remark(
-                manual.at,
-                format!("the job can never start, because it has `{}: false` and no schedule", manual.path),
-            );
+            let text = format!("the job can never start, because it has `{}: false` and no schedule", manual.path);
+            cx.notice(NoticeKind::JobNeverStarts, manual.at, text);
         }
         _ => {}
     }
@@ -77,14 +76,12 @@ fn job_cron(cx: &mut Context<'_>, field: &Field<'_>, timezone: Option<&Field<'_>
         text if text.contains(|c: char| c.is_alphabetic() || c == '?') => "day names, month names or `?`",
         _ => return Some(cron),
     };
-    cx.notice(
-        field.node.at,
-        format!(
-            "`{}` works in Wherry. Change it only if you also use Docker Compose, which does not accept \
-             {extension}",
-            field.path
-        ),
+    let text = format!(
+        "`{}` works in Wherry. Change it only if you also use Docker Compose, which does not accept \
+         {extension}",
+        field.path
     );
+    cx.notice(NoticeKind::NotPortable, field.node.at, text);
     Some(cron)
 }
 
@@ -98,7 +95,7 @@ pub fn cron(cx: &mut Context<'_>, field: &Field<'_>, zone: Option<&Field<'_>>) -
     });
     let cron = read.ok()?;
     if let Some(warning) = six_fields_warning(&cron.expression) {
-        cx.notice(field.node.at, format!("`{}` {warning}", field.path));
+        cx.notice(NoticeKind::LikelyMistake, field.node.at, format!("`{}` {warning}", field.path));
     }
     Some(cron)
 }
@@ -111,13 +108,11 @@ fn concurrency(cx: &mut Context<'_>, field: &Field<'_>) -> Option<Concurrency> {
         _ => Err("write `forbid`, `queue` or `allow`".to_owned()),
     });
     if concurrency == Some(Concurrency::Allow) {
-        cx.notice(
-            field.at,
-            format!(
-                "`{}: allow` works in Wherry. Change it only if you also use Docker Compose, which does not accept it",
-                field.path
-            ),
+        let text = format!(
+            "`{}: allow` works in Wherry. Change it only if you also use Docker Compose, which does not accept it",
+            field.path
         );
+        cx.notice(NoticeKind::NotPortable, field.at, text);
     }
     concurrency
 }

@@ -7,6 +7,7 @@ use proto_model::spec::{CanarySpec, Collision, FailureAction, ServiceSpec, Updat
 
 use super::super::tree::Mark;
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 
 /// A service's rollout and rollback settings.
 #[derive(Debug, Default)]
@@ -131,7 +132,8 @@ fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
 /// Only the gateway counts errors.
 pub fn say_unwatched(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
     if spec.update.rollback_on_errors && spec.routes.iter().all(|route| route.error_threshold().is_none()) {
-        cx.remark(at, "`on_errors: rollback` has no effect, because the service has no route whose errors are watched");
+        let text = "`on_errors: rollback` has no effect, because the service has no route whose errors are watched";
+        cx.notice(NoticeKind::ErrorsNotWatched, at, text);
     }
 }
 
@@ -139,12 +141,10 @@ pub fn say_unwatched(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
 pub fn say_forced(cx: &mut Context<'_>, at: Option<Mark>, spec: &ServiceSpec) {
     let forced = spec.collision().filter(|collision| !matches!(collision, Collision::HostPath(_)));
     if let Some((at, collision)) = at.zip(forced) {
-        cx.notice(
-            at,
-            format!(
-                "`order: start-first` is ignored: an update stops the old container before it starts the new one, \
-                 because {collision}"
-            ),
+        let text = format!(
+            "`order: start-first` is ignored: an update stops the old container before it starts the new one, \
+             because {collision}"
         );
+        cx.notice(NoticeKind::StartFirstIgnored, at, text);
     }
 }

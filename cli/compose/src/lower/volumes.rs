@@ -12,6 +12,7 @@ use super::super::tree::{Mark, Value, shorten};
 use super::super::words;
 use super::{Declared, keys};
 use crate::context::{Context, Field, Fields};
+use crate::notice_kind::NoticeKind;
 use crate::windows_paths;
 
 const TYPES: &str = "use `volume`, `bind`, `tmpfs` or `image`";
@@ -37,13 +38,11 @@ pub fn mounts(cx: &mut Context<'_>, service: &mut Fields<'_>, declared: &Declare
         }
         if mount.source == MountSource::Anonymous {
             let target = shorten(&mount.target);
-            cx.remark(
-                item.at,
-                format!(
-                    "`{target}` is an anonymous volume, which Wherry keeps across updates, so no change is \
-                     needed. If you later replace it with a new named volume, its data is not copied"
-                ),
+            let text = format!(
+                "`{target}` is an anonymous volume, which Wherry keeps across updates, so no change is \
+                 needed. If you later replace it with a new named volume, its data is not copied"
             );
+            cx.notice(NoticeKind::AnonymousVolume, item.at, text);
         }
         mounts.push((mount, item.at));
     }
@@ -56,14 +55,12 @@ pub fn api_socket(cx: &mut Context<'_>, service: &mut Fields<'_>) -> Option<(Mou
     if cx.boolean(&field) != Some(true) {
         return None;
     }
-    cx.notice(
-        field.at,
-        format!(
-            "`{}` mounts the Docker socket, but the container gets no registry credentials. To use private \
-             images, it must log in to the registry itself",
-            field.path
-        ),
+    let text = format!(
+        "`{}` mounts the Docker socket, but the container gets no registry credentials. To use private \
+         images, it must log in to the registry itself",
+        field.path
     );
+    cx.notice(NoticeKind::SocketWithoutLogins, field.at, text);
     let path = "/var/run/docker.sock".to_owned();
     let source = MountSource::Bind { path: path.clone(), create: false, propagation: None };
     Some((Mount { source, target: path, read_only: false, selinux: None }, field.at))
@@ -222,11 +219,12 @@ fn short_options(cx: &mut Context<'_>, item: &Field<'_>, written: &str) -> Optio
                 options.read_only |= access == "ro";
                 options.selinux = Relabel::of(label);
                 let theirs = "Docker Compose ignores it without the comma, and lets the container write";
-                cx.notice(item.at, format!("`{option}` in `{}` is read as `{access},{label}`. {theirs}", item.path));
+                let text = format!("`{option}` in `{}` is read as `{access},{label}`. {theirs}", item.path);
+                cx.notice(NoticeKind::Reinterpreted, item.at, text);
             }
             "consistent" | "cached" | "delegated" => {
                 let message = format!("`{option}` in `{}` has no effect: it applies only to Docker Desktop", item.path);
-                cx.notice(item.at, message);
+                cx.notice(NoticeKind::NoEffect, item.at, message);
             }
             // Compose ignores it. It may be a mistyped `ro`, and ignoring that would let the container write.
             other => {
@@ -266,7 +264,7 @@ fn bind(cx: &mut Context<'_>, field: &Field<'_>, path: &str, create: bool) -> Op
                      uploaded, because the path begins with `~`",
                     shorten(path)
                 );
-                cx.remark(field.node.at, message);
+                cx.notice(NoticeKind::HomePathOnNode, field.node.at, message);
             } else if is_by_pwd || !path.starts_with('/') {
                 cx.note_mounted_env_file(field.node.at, absolute.as_ref());
                 cx.relative_paths.insert(absolute.clone());
@@ -297,7 +295,7 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opti
     let create = bind_options(cx, &mut keys, &mut options);
     volume_options(cx, &mut keys, &mut options);
     if let Some(field) = keys.take("consistency") {
-        cx.notice(field.at, format!("`{}` has no effect: it applies only to Docker Desktop", field.path));
+        cx.no_effect(NoticeKind::NoEffect, &field, "it applies only to Docker Desktop");
     }
     let tmpfs = tmpfs(cx, &mut keys);
     let image_subpath = image_subpath(cx, &mut keys);
@@ -418,8 +416,7 @@ fn volume_options(cx: &mut Context<'_>, mount: &mut Fields<'_>, options: &mut Op
     options.nocopy = keys.take("nocopy").and_then(|f| cx.boolean(&f)).unwrap_or_default();
     options.subpath = keys.take("subpath").and_then(|f| subpath(cx, &f));
     if let Some(field) = keys.take("labels") {
-        let message = format!("`{}` has no effect: set a volume's labels under the top-level `volumes`", field.path);
-        cx.notice(field.at, message);
+        cx.no_effect(NoticeKind::IgnoredSetting, &field, "set a volume's labels under the top-level `volumes`");
     }
     keys.finish(cx, keys::MOUNT_VOLUME);
 }

@@ -1,6 +1,6 @@
 //! Files as editors, web pages and chats leave them: the same project comes out, or the cause is named with its line.
 
-use super::{notices, shown, world};
+use super::{NoticeKind, noticed, notices, shown, world};
 
 const PLAIN: &str = "services:\n  web:\n    image: \"nginx:1.27\"\n    restart: always\n    command: [\"sh\", \"-c\", \"echo Zoë\"]\n    env_file: web.env\n";
 
@@ -54,5 +54,5 @@ fn what_is_changed_is_said_once() {
     let text = "services:\n  web:\n    image: a\n    restart: always\n    labels: {a: “x”, b: “y”}\n";
     let loaded = world().load(text).expect("it is accepted");
     assert_eq!(notices(&loaded).lines().count(), 1, "{}", notices(&loaded));
-    assert!(notices(&loaded).starts_with("compose.yaml:5:17: typographic quotes here are read as plain quotes"));
+    assert!(matches!(noticed(&loaded, NoticeKind::Typography)[..], [one] if (one.line, one.col) == (5, 17)));
 }

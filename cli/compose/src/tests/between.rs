@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proto_model::spec::{DependencyCondition, RestartPolicy, ServiceSpec, UpdateOrder};
 
-use super::{notices, shown, spec, world};
+use super::{NoticeKind, noticed, shown, spec, world};
 
 fn service<'a>(services: &'a BTreeMap<String, ServiceSpec>, name: &str) -> &'a ServiceSpec {
     services.get(name).unwrap_or_else(|| panic!("no service {name}"))
@@ -75,7 +75,7 @@ fn an_ipv6_address_is_ignored_unless_somebody_relies_on_it() {
         )
     };
     let loaded = world().load(manifest("fd00::20").as_str()).expect("another address");
-    assert!(notices(&loaded).contains("ipv6_address` has no effect"), "{}", notices(&loaded));
+    assert!(noticed(&loaded, NoticeKind::IgnoredSetting).iter().any(|one| one.text.contains("ipv6_address")));
     let relied = refused(&manifest("fd00::2"));
     assert!(relied.contains("`web` refers to fd00::2"), "{relied}");
 }

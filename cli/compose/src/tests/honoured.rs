@@ -7,7 +7,7 @@ use proto_model::id::BlobDigest;
 use proto_model::spec::{BlobKind, Relabel};
 use serde_json::{Value, json};
 
-use super::{World, indented, loaded, notices, spec, web, world};
+use super::{NoticeKind, World, indented, loaded, noticed, notices, spec, web, world};
 
 /// Keys of the service `web`, and what must stand at a place of its JSON.
 fn check(keys: &str, place: &str, want: Value) {
@@ -372,11 +372,7 @@ fn builds() {
         (&builds[2].context, &builds[2].dockerfile),
         (&directory("/home/me/shop"), &Dockerfile::Inline("FROM scratch".to_owned()))
     );
-    assert!(
-        notices(&loaded).contains("6:69: the build argument `NOPE` has no value, so it is not passed to the build"),
-        "{}",
-        notices(&loaded)
-    );
+    assert!(noticed(&loaded, NoticeKind::VariableWithoutValue).iter().any(|one| (one.line, one.col) == (6, 69)));
 }
 
 #[test]
@@ -484,7 +480,7 @@ fn errors() {
     check(keys, "/routes/0/error_percent", json!(5));
     check(keys, "/routes/1/error_percent", json!(0));
     let without_route = "services: {web: {image: a, x-wherry: {update: {on_errors: rollback}}}}";
-    assert!(notices(&loaded(without_route)).contains("`on_errors: rollback` has no effect"));
+    assert_eq!(noticed(&loaded(without_route), NoticeKind::ErrorsNotWatched).len(), 1);
 }
 
 #[test]
@@ -497,6 +493,6 @@ fn an_order_that_cannot_be_had_is_said() {
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data\"]\nvolumes: {data: {}}\n")));
     let told = "6:9: `order: start-first` is ignored: an update stops the old container before it starts the new one, because both containers write to volume `data`";
     assert!(said.contains(told), "{said}");
-    let said = notices(&loaded(&manifest("    volumes: [\"data:/data:ro\"]\nvolumes: {data: {}}\n")));
-    assert!(!said.contains("start-first"), "{said}");
+    let read_only = loaded(&manifest("    volumes: [\"data:/data:ro\"]\nvolumes: {data: {}}\n"));
+    assert!(noticed(&read_only, NoticeKind::StartFirstIgnored).is_empty());
 }

@@ -2,7 +2,7 @@
 
 use proto_model::discovery::DiscoveryApi::{CloudMap, Consul, Eureka};
 
-use super::{loaded, notices, service, shown, world};
+use super::{NoticeKind, loaded, noticed, service, shown, world};
 
 fn manifest(extension: &str, web: &str) -> String {
     format!("x-wherry: {{{extension}}}\nservices:\n  web: {{image: nginx, {web}}}\n")
@@ -53,5 +53,5 @@ fn mistakes_are_refused() {
 fn an_included_file_switches_nothing_on_and_says_so() {
     let loaded = world().file("part.yaml", manifest("discovery: consul", "")).load("include: [part.yaml]").unwrap();
     assert!(service(&loaded, "web").discovery.is_empty());
-    assert!(notices(&loaded).contains("`x-wherry` has no effect in an included file"));
+    assert_eq!(noticed(&loaded, NoticeKind::MisplacedSetting).len(), 1);
 }

@@ -27,7 +27,7 @@ use std::path::{Path, PathBuf};
 
 use proto_model::spec::{ProjectSpec, ServiceSpec};
 
-use super::{Input, LoadOptions, Loaded, Problem, ReadError, Sources, load};
+use super::{Input, LoadOptions, Loaded, Notice, NoticeKind, Problem, ReadError, Sources, load};
 
 /// Files and variables around a manifest at `/home/me/shop/compose.yaml`.
 #[derive(Default)]
@@ -108,6 +108,11 @@ fn shown(problems: &[Problem]) -> String {
 
 fn notices(loaded: &Loaded) -> String {
     loaded.notices.iter().map(|n| format!("{n}\n")).collect()
+}
+
+/// The notices of one kind.
+fn noticed(loaded: &Loaded, kind: NoticeKind) -> Vec<&Notice> {
+    loaded.notices.iter().filter(|notice| notice.kind == kind).collect()
 }
 
 fn service<'a>(loaded: &'a Loaded, name: &str) -> &'a ServiceSpec {

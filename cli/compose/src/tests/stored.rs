@@ -5,7 +5,7 @@ use proto_model::revision::Wall;
 use proto_model::spec::BlobKind;
 use proto_model::variable::{StoredValue, StoredVariable};
 
-use super::{World, indented, notices, service, shown};
+use super::{NoticeKind, World, indented, noticed, notices, service, shown};
 use crate::{Loaded, Problem, Stored, VariableSource};
 
 /// `PW` and `TAG` stand in for `app.env`.
@@ -119,7 +119,8 @@ fn an_empty_local_value_replaces_no_sealed_one() {
 #[test]
 fn a_variable_that_only_an_env_file_misses_is_named() {
     let world = world().file(".env", "LOGIN=live").file("url.env", "URL=${LOGIN:-dev}@db");
-    assert!(notices(&load(world, "env_file: url.env", "").unwrap()).contains("`LOGIN` is unset"));
+    let loaded = load(world, "env_file: url.env", "").unwrap();
+    assert!(matches!(noticed(&loaded, NoticeKind::OnlyInIgnoredEnvFile)[..], [one] if one.text.contains("`LOGIN`")));
 }
 
 #[test]
@@ -129,9 +130,9 @@ fn local_files_are_ignored_with_a_note() {
     let loaded = load(world, "env_file: ./app.env\nenvironment: ['D=${DEBUG:-0}']", "include: [part/c.yaml]").unwrap();
     assert_eq!(environment(&loaded), "D=0 PW={{.Sealed.PW}} TAG=7");
     assert_eq!(service(&loaded, "db").container.image, "b:0");
-    assert_eq!(notices(&loaded).matches("this file is ignored").count(), 3, "{}", notices(&loaded));
+    assert_eq!(noticed(&loaded, NoticeKind::EnvFileIgnored).len(), 3, "{}", notices(&loaded));
     assert_eq!(Vec::from_iter(loaded.variables.only_in_dotenv.keys()), ["DEBUG"]);
-    assert!(notices(&loaded).contains("`DEBUG` is unset, as only an ignored env file has it"));
+    assert!(matches!(noticed(&loaded, NoticeKind::OnlyInIgnoredEnvFile)[..], [one] if one.text.contains("`DEBUG`")));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use proto::{command, v1};
 use crate::args::{ApplyArgs, DataFormat, ManifestArgs, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
+use crate::notice::NoticeKind;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::{data_notes, jobs, views};
 use crate::session::Session;
@@ -237,11 +238,12 @@ fn say_awaited_exits(session: &mut Session, spec: &ProjectSpec, answer: &v1::App
     for (name, service) in spec.services.iter().filter(|(name, _)| ends(spec, name) && is_changed(answer, name)) {
         let is_dependency = spec.services.values().any(|other| other.depends_on.contains_key(name));
         if service.job.is_none() && service.replicas > 0 && !is_dependency {
-            session.terminal.notes([format!(
+            let text = format!(
                 "the apply waits up to {} s for {name} to exit, because it has `restart: \"no\"` and no ports or health \
                  check. If it is meant to keep running, give it a `healthcheck` or another restart policy",
                 ONCE_MS / 1000
-            )]);
+            );
+            session.terminal.notice(NoticeKind::AwaitsExit, text);
         }
     }
 }

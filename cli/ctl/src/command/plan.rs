@@ -11,6 +11,7 @@ use super::neighbours;
 use crate::args::{Format, PlanArgs};
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::notice::NoticeKind;
 use crate::output::json::{self, to_json, to_yaml};
 use crate::output::plan::{PlanDetail, page};
 use crate::output::style::{DIM, paint};
@@ -40,7 +41,8 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     let prepared =
         Box::pin(submit::prepare(session, &client, &loaded, &args.ship, Purpose::Plan, true, args.take_over)).await?;
     let answer = prepared.plan(&client, &loaded, args.prune, args.take_over).await;
-    let mut answer = answer.inspect_err(|_| session.terminal.notes(submit::open_paths(&prepared.paths)))?;
+    let mut answer =
+        answer.inspect_err(|_| session.terminal.notices(NoticeKind::Obstacle, submit::open_paths(&prepared.paths)))?;
     answer.apply.iter_mut().for_each(|applied| prepared.omit_unselected(applied));
     omit_replicas_of_jobs(&mut answer, &prepared.spec);
     session.terminal.server_notes(answer.apply.iter().flat_map(|applied| &applied.notices));
@@ -49,16 +51,20 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
         let snapshot = client.stale_snapshot().await.unwrap_or_default();
         let (host, project, ctl) =
             (volumes::hostname(&snapshot, &answer.compose_node), &prepared.spec.name, session.ctl());
-        session.terminal.notes([format!(
+        let text = format!(
             "the take-over first stops the Docker Compose containers on {host}, so the project is unavailable until \
              its services are ready. The containers are kept, so that `{}` can switch back to them",
             command!("{} hand-back {}", ctl, project)
-        )]);
+        );
+        session.terminal.notice(NoticeKind::TakeOver, text);
         // This needs a leader and an admin, so a plan does without it.
-        session.terminal.notes(match client.neighbours(project.as_str(), &answer.compose_node).await {
-            Ok(found) => neighbours::check(found, host, args.leave_neighbours)?,
-            Err(why) => vec![neighbours::unchecked(host, &why.message)],
-        });
+        session.terminal.notices(
+            NoticeKind::TakeOver,
+            match client.neighbours(project.as_str(), &answer.compose_node).await {
+                Ok(found) => neighbours::check(found, host, args.leave_neighbours)?,
+                Err(why) => vec![neighbours::unchecked(host, &why.message)],
+            },
+        );
     }
     show(session, &prepared, &variables::of(&loaded.variables), &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);

@@ -20,6 +20,7 @@ use crate::args::{ApplyArgs, HandBackArgs};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
 use crate::name;
+use crate::notice::NoticeKind;
 use crate::output::volumes;
 use crate::session::Session;
 use crate::ship::{Purpose, submit};
@@ -64,7 +65,7 @@ pub async fn begin(
     let snapshot = client.snapshot("", 0).await?;
     let retired = Retired::new(spec.name.as_str(), &plan.compose_node, &snapshot);
     let found = client.neighbours(&retired.project, &retired.node).await?;
-    session.terminal.notes(neighbours::check(found, &retired.host, args.leave_neighbours)?);
+    session.terminal.notices(NoticeKind::TakeOver, neighbours::check(found, &retired.host, args.leave_neighbours)?);
     session.terminal.say("pulling images while Docker Compose still runs the project");
     pull(client, &spec, &plan, &snapshot).await?;
     prepared.grant(session, client).await?;
@@ -198,12 +199,13 @@ impl Retired {
     /// Says what has become of Compose's containers, and passes the exit code on.
     pub fn explain(&self, session: &mut Session, exit: Exit) -> Exit {
         let (Retired { project, host, .. }, ctl) = (self, session.ctl());
-        session.terminal.notes([format!(
+        let text = format!(
             "Compose's containers on {host} are stopped and renamed, so that `{}` can switch back to them. Do not run \
              `docker compose up` on that host. When you no longer need them, you can remove them with `docker compose \
              down` without -v",
             command!("{} hand-back {}", ctl, project)
-        )]);
+        );
+        session.terminal.notice(NoticeKind::TakeOver, text);
         exit
     }
 

@@ -11,6 +11,7 @@ use super::Terminal;
 use super::style::{DIM, paint};
 use super::table::one_line;
 use super::volumes::hostname;
+use crate::notice::NoticeKind;
 
 const STANDBY: &str = "x-wherry: {standby: {every: 1m}}";
 const PROMOTION: &str = "After a loss, `ctl volume promote` switches to the copy";
@@ -63,10 +64,11 @@ impl Applied<'_> {
         };
         for volume in self.volumes().filter(is_told) {
             let (path, name) = (&volume.path, &volume.docker_name);
-            terminal.notes([format!(
+            let text = format!(
                 "{service} keeps {path} in an anonymous volume (Docker volume `{name}`). The data is kept across \
                  updates. An update stops the old container first, so that only one container writes to the volume"
-            )]);
+            );
+            terminal.notice(NoticeKind::DataInAnonymousVolume, text);
             let key = format!("{service}{}", path.replace(|c: char| !c.is_ascii_alphanumeric(), "-"));
             let naming = |more: &str| {
                 format!(
@@ -78,7 +80,7 @@ impl Applied<'_> {
                 hint(terminal, &format!("optional: to make it a named volume, {}", naming("")));
                 continue;
             };
-            terminal.notes([waits]);
+            terminal.notice(NoticeKind::NoFailover, waits);
             // Replicas would share a named volume.
             let how = match self.service.replicas_max() > 1 {
                 true => format!("make each replica a service with a named volume, and give that `{STANDBY}`"),
@@ -113,7 +115,7 @@ impl Applied<'_> {
         for key in keys.filter(|key| !has_standby(key) && !self.service.is_shared_storage(key)) {
             let volume = self.volumes().find(|volume| volume.name == key);
             if let Some(waits) = volume.and_then(|volume| self.waits_for(volume, &format!("volume `{key}`"))) {
-                terminal.notes([waits]);
+                terminal.notice(NoticeKind::NoFailover, waits);
                 hint(
                     terminal,
                     &format!("to keep a standby copy on another host, add `{STANDBY}` to `volumes.{key}`. {PROMOTION}"),

@@ -24,6 +24,7 @@ use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::notice::NoticeKind;
 use crate::platform::terminal;
 use style::{BOLD, DIM, paint};
 
@@ -43,6 +44,8 @@ pub struct Terminal {
     pub can_ask: bool,
     /// Something was written to stdout.
     pub has_printed: bool,
+    /// The notices that have been given.
+    pub noticed: Vec<(NoticeKind, String)>,
 }
 
 impl std::fmt::Debug for Terminal {
@@ -85,6 +88,7 @@ impl Terminal {
             out_is_terminal: out_is_terminal && !dumb,
             can_ask: io::stdin().is_terminal() && err_is_terminal,
             has_printed: false,
+            noticed: Vec::new(),
             out: Box::new(anstream::AutoStream::auto(io::stdout())),
             err: Box::new(anstream::AutoStream::auto(io::stderr())),
         }
@@ -114,6 +118,7 @@ impl Terminal {
             out_is_terminal: false,
             can_ask: false,
             has_printed: false,
+            noticed: Vec::new(),
         }
     }
 
@@ -140,14 +145,31 @@ impl Terminal {
         self.say_inline(&format!("{text}\n"));
     }
 
-    /// Prints a `note:` line to stderr for each item.
+    /// Prints a `note:` line to stderr for each item. An apply uses `notice` instead.
     pub fn notes(&mut self, notes: impl IntoIterator<Item: Display>) {
         notes.into_iter().for_each(|note| self.say_wrapped(&paint(BOLD, "note: "), &note.to_string()));
     }
 
-    /// Prints the server's notices to stderr, dimmed.
+    /// Prints a notice to stderr, and records it.
+    pub fn notice(&mut self, kind: NoticeKind, text: impl Display) {
+        let text = text.to_string();
+        match kind {
+            NoticeKind::Server | NoticeKind::RegistrySilent => self.say_wrapped(&paint(DIM, "note: "), &text),
+            NoticeKind::Build(_) => self.say(&format!("{} {text}", paint(BOLD, "note:"))),
+            NoticeKind::RequestsFail => self.say(&format!("warning: {text}")),
+            NoticeKind::ChangedForPreview => self.say_wrapped("  ", &text),
+            NoticeKind::TaskKilled => self.say(&text),
+            _ => self.notes([&text]),
+        }
+        self.noticed.push((kind, text));
+    }
+
+    pub fn notices(&mut self, kind: NoticeKind, texts: impl IntoIterator<Item: Display>) {
+        texts.into_iter().for_each(|text| self.notice(kind, text));
+    }
+
     pub fn server_notes<'n>(&mut self, notes: impl IntoIterator<Item = &'n String>) {
-        notes.into_iter().for_each(|note| self.say_wrapped(&paint(DIM, "note: "), note));
+        self.notices(NoticeKind::Server, notes);
     }
 
     /// Prints `head` and `text` to stderr, word-wrapped with a hanging indent if stdout is a terminal. Container log

@@ -6,6 +6,7 @@ use proto::v1;
 use super::node_engine::NodeEngine;
 use crate::client::streams::TaskStream;
 use crate::exit::{Exit, Failure};
+use crate::notice::NoticeKind;
 use crate::output::{Terminal, size};
 
 /// The default is no slot, and no limits.
@@ -34,7 +35,10 @@ impl BuildSlot {
         let Output::BuildSlot(limits) = stream.output.next().await? else { return Err(too_old()) };
         match limits.problem.as_str() {
             "" => terminal.say(&format!("the build may use {} of memory", size::bytes(limits.memory_bytes))),
-            why => terminal.notes([format!("the build's memory and CPU are not limited on {node}: {why}")]),
+            why => terminal.notice(
+                NoticeKind::BuildUnlimited,
+                format!("the build's memory and CPU are not limited on {node}: {why}"),
+            ),
         }
         Ok(BuildSlot { stream: Some(stream), limits })
     }

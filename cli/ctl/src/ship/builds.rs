@@ -29,8 +29,9 @@ use super::node_engine::NodeEngine;
 use super::preview_engine::PreviewEngine;
 use super::{Shipment, upload};
 use crate::exit::{Exit, Failure};
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
-use crate::output::style::{BOLD, DIM, paint};
+use crate::output::style::{DIM, paint};
 use crate::output::table::{cut, one_line};
 use crate::session::Session;
 
@@ -192,7 +193,10 @@ fn choose<'a>(
         (Ok(local), Err(_)) => Ok(Builder::Here(local)),
         (_, Ok(node)) => {
             let note = |why| format!("building on a cluster node, because your Docker Engine is unavailable ({why})");
-            session.terminal.notes(local.err().filter(|_| shipment.args.source_node.is_none()).map(note));
+            session.terminal.notices(
+                NoticeKind::BuildsOnNode,
+                local.err().filter(|_| shipment.args.source_node.is_none()).map(note),
+            );
             Ok(Builder::Node(NodeEngine { shipment, node, renamed: BTreeMap::new() }))
         }
         // Such a node may only be away for a while.
@@ -377,7 +381,8 @@ async fn run(
     terminal.say(&format!("building {name} for {services}{place}"));
     // BuildKit pulls all base images or none, and a registry has at best an older one.
     if !build.bases.is_empty() && take(&mut spec.pull) {
-        terminal.notes([format!("the base images of {name} are not pulled again, because one of them was just built")]);
+        let text = format!("the base images of {name} are not pulled again, because one of them was just built");
+        terminal.notice(NoticeKind::BasesNotPulled, text);
     }
     let is_source = shipment.args.source_node.is_some();
     let mut progress = |line| show(terminal, &line, &spec, is_source);
@@ -386,7 +391,7 @@ async fn run(
         terminal.say_inline("\r\x1b[2K");
     }
     built.map_err(|error| {
-        terminal.notes(logins.problem.get());
+        terminal.notices(NoticeKind::LoginUnreadable, logins.problem.get());
         let words = without_proxy_logins(&error.to_string(), &spec).replace(spec.tag(), name);
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
@@ -415,9 +420,9 @@ fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec, in_full: bo
             format!("  {place} {}{}", one_line(instruction), if *is_cached { " (cached)" } else { "" })
         }
         BuildLine::Output(text) => format!("      {}", one_line(text)),
-        BuildLine::Notice(text) => {
-            let clear = if terminal.live { "\r\x1b[2K" } else { "" };
-            return terminal.say(&format!("{clear}{} {text}", paint(BOLD, "note:")));
+        BuildLine::Notice(kind, text) => {
+            terminal.say_inline(if terminal.live { "\r\x1b[2K" } else { "" });
+            return terminal.notice(NoticeKind::Build(*kind), text);
         }
     };
     let text = without_proxy_logins(&text, spec);

@@ -7,6 +7,7 @@ use proto::spec::ProjectSpec;
 use super::Shipment;
 use super::obstacles::problem_at;
 use crate::exit::Failure;
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
 
 /// For a dev cluster, whose host is this machine.
@@ -43,7 +44,8 @@ pub async fn missing_on_nodes(
         if one.blocks {
             lines.push(line);
         } else {
-            terminal.notes([format!("{line}; its containers cannot start there until it does")]);
+            let text = format!("{line}; its containers cannot start there until it does");
+            terminal.notice(NoticeKind::HostPathMissing, text);
         }
     }
     let hint = "copy each missing host path to the named node, or correct the path. To upload a file from this \

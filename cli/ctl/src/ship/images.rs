@@ -19,6 +19,7 @@ use super::logins::{self, docker_config};
 use super::{Purpose, Shipment};
 use crate::exit::Failure;
 use crate::name::plural;
+use crate::notice::NoticeKind;
 use crate::session::Session;
 
 /// What this machine's engine has under an image's name.
@@ -83,17 +84,21 @@ pub async fn pin(
             }
             Some(Local::Unsure(own))
                 if found.is_some_and(|found| own.digests.iter().any(|own| own.ends_with(&found.image_digest))) => {}
-            Some(Local::Unsure(_)) => session.terminal.notes([format!(
-                "{name} uses `{image}` from its registry, not the local image with the same name. If you want the \
+            Some(Local::Unsure(_)) => session.terminal.notice(
+                NoticeKind::LocalImageUnused,
+                format!(
+                    "{name} uses `{image}` from its registry, not the local image with the same name. If you want the \
                  local image, tag it with another name and use that name in `image:`"
-            )]),
+                ),
+            ),
             _ => {}
         }
         if loaded.builds.contains_key(name) && !to_build.contains(image) && !shipment.args.no_build {
-            session.terminal.notes([format!(
+            let text = format!(
                 "{name} uses the existing image `{image}`, as Docker Compose would; add --build to \
                      rebuild the image"
-            )]);
+            );
+            session.terminal.notice(NoticeKind::ImageNotRebuilt, text);
         }
     }
     let is_active = |name: &ServiceName| spec.services.contains_key(name);
@@ -112,10 +117,11 @@ pub async fn pin(
         } else if service.job.is_some() && !loaded.builds.contains_key(name) {
             // Unlike a service, it does not start now, so nothing else would tell.
             let image = &service.container.image;
-            session.terminal.notes([format!(
+            let text = format!(
                 "image `{image}` of the job {name} was not found; the job will fail unless its node can pull the \
                  image"
-            )]);
+            );
+            session.terminal.notice(NoticeKind::JobImageMissing, text);
         }
     }
     Ok(())
@@ -244,7 +250,7 @@ impl Pinning<'_> {
                 if !may_wait {
                     return Err(failure.lines(["nothing was applied".to_owned()]));
                 }
-                session.terminal.notes([failure.message].into_iter().chain(failure.hints));
+                session.terminal.notices(NoticeKind::Obstacle, [failure.message].into_iter().chain(failure.hints));
             }
             let old = |name: &String| {
                 format!(
@@ -252,7 +258,7 @@ impl Pinning<'_> {
                      current image is kept; run `ctl apply` again later"
                 )
             };
-            session.terminal.server_notes(&Vec::from_iter(answer.unanswered.iter().map(old)));
+            session.terminal.notices(NoticeKind::RegistrySilent, answer.unanswered.iter().map(old));
             return Ok(answer);
         }
         Ok(v1::ResolveImagesResponse::default())
@@ -269,10 +275,11 @@ impl Pinning<'_> {
         let id = match known {
             Some(id) if self.is_kept(&id).await => id,
             _ if purpose == Purpose::Plan => {
-                session.terminal.notes([format!(
+                let text = format!(
                     "image `{name}` was not found in a registry, so `ctl apply` will upload it \
                          from this machine"
-                )]);
+                );
+                session.terminal.notice(NoticeKind::ImagePlanned, text);
                 image.id.clone()
             }
             _ => {
@@ -364,7 +371,8 @@ impl Pinning<'_> {
             Some(_) => format!("the plan uses the most recent build of image {name}"),
             None => format!("image {name} has not been built yet"),
         };
-        session.terminal.notes([format!("{services}: `ctl plan` does not build images; {how}")]);
+        let text = format!("{services}: `ctl plan` does not build images; {how}");
+        session.terminal.notice(NoticeKind::ImagePlanned, text);
         Ok(last.unwrap_or_default())
     }
 }

@@ -10,6 +10,7 @@ use shipping::docker_config::DockerConfig;
 use super::{Purpose, Shipment};
 use crate::client::Client;
 use crate::exit::Failure;
+use crate::notice::NoticeKind;
 use crate::session::Session;
 
 pub fn docker_config(session: &Session) -> DockerConfig {
@@ -46,7 +47,12 @@ impl builder::Logins for BuildLogins {
 /// may be allowed to push, so it is never copied unasked.
 pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, words: &str) -> Result<(), Failure> {
     let (host, project) = (registry(image), &shipment.cluster.settings_owner);
-    let own = docker_config(session).login(&host).await.inspect_err(|why| session.terminal.notes([why])).ok().flatten();
+    let own = docker_config(session)
+        .login(&host)
+        .await
+        .inspect_err(|why| session.terminal.notice(NoticeKind::LoginUnreadable, why))
+        .ok()
+        .flatten();
     let login = command!("{} registry login {} --username NAME --password-stdin -p {}", session.ctl(), host, project);
     let mut failure = Failure::refused(format!("{host} denied access to image `{image}`: {words}"))
         .hint(format!("check the image name; if the image is private, run `{login}`"));

@@ -6,6 +6,7 @@ use compose::{Loaded, Problem};
 use proto::spec::{MountSource, ProjectSpec};
 
 use crate::exit::Failure;
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
 
 #[derive(Debug, Default)]
@@ -44,7 +45,8 @@ impl Obstacles {
 
 /// Prints an obstacle that does not end the command.
 pub fn note(terminal: &mut Terminal, obstacle: &Failure) {
-    terminal.notes([[std::slice::from_ref(&obstacle.message), &obstacle.hints[..]].concat().join("; ")]);
+    let text = [std::slice::from_ref(&obstacle.message), &obstacle.hints[..]].concat().join("; ");
+    terminal.notice(NoticeKind::Obstacle, text);
     obstacle.places.iter().chain(&obstacle.detail).for_each(|line| terminal.say_wrapped("  ", line));
 }
 

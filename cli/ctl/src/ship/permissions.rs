@@ -7,6 +7,7 @@ use proto::spec::ProjectSpec;
 use super::cluster::Deployment;
 use super::{Purpose, Shipment};
 use crate::exit::Failure;
+use crate::notice::NoticeKind;
 use crate::session::Session;
 
 /// What a spec needs beyond the permissions that its project has.
@@ -28,9 +29,8 @@ impl Needed {
         let previews_grant = shipment.purpose == Purpose::Plan && !missing.is_empty();
         if !cluster.is_admin && !previews_grant && !to_grant.is_empty() {
             let words = needs::words(&std::mem::take(&mut to_grant));
-            session
-                .terminal
-                .notes([format!("--allow {words} has no effect, because only an admin can grant permissions")]);
+            let text = format!("--allow {words} has no effect, because only an admin can grant permissions");
+            session.terminal.notice(NoticeKind::FlagIgnored, text);
         }
         Needed { to_grant, missing }
     }

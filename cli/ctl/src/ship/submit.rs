@@ -17,6 +17,7 @@ use proto::{command, v1};
 use crate::args::ShipArgs;
 use crate::client::{CallError, Client};
 use crate::exit::Failure;
+use crate::notice::NoticeKind;
 use crate::output::style::{DIM, paint};
 use crate::output::{size, timetable};
 use crate::session::Session;
@@ -46,7 +47,8 @@ impl Prepared {
     /// The request that applies it. Says what will be recorded of the `source`.
     pub fn request(&self, session: &mut Session, mut source: Option<ReleaseSource>) -> v1::ApplyProjectRequest {
         if source.take_if(|_| !self.takes_source).is_some_and(|source| !source.message.is_empty()) {
-            session.terminal.notes(["this cluster is too old to record a release's commit and message"]);
+            let text = "this cluster is too old to record a release's commit and message";
+            session.terminal.notice(NoticeKind::OldCluster, text);
         }
         if let Some(source) = &source {
             session.terminal.say(&paint(DIM, &format!("source: {source}")));
@@ -101,7 +103,7 @@ pub async fn prepare(
 ) -> Result<Prepared, Failure> {
     let (whole, selected) = (loaded, selection::of_project(loaded, &args.services)?);
     let (loaded, partial) = (&*selected, !args.services.is_empty());
-    session.terminal.notes(&loaded.notices);
+    loaded.notices.iter().for_each(|notice| session.terminal.notice(NoticeKind::Compose(notice.kind), notice));
     if purpose == Purpose::Apply {
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
@@ -122,14 +124,14 @@ pub async fn prepare(
         .hint("upgrade the cluster, or replace the relative paths in `volumes` with absolute paths on the nodes"));
     }
     if !cluster.is_dev && !cluster.can_ship && !loaded.relative_paths.is_empty() && client.socket().is_none() {
-        session
-            .terminal
-            .notes(["this cluster is too old to receive uploaded files. Until you upgrade it, files that \
-             you mount by a relative path must already exist on the nodes"]);
+        let text = "this cluster is too old to receive uploaded files. Until you upgrade it, files that \
+             you mount by a relative path must already exist on the nodes";
+        session.terminal.notice(NoticeKind::OldCluster, text);
     }
     if !cluster.can_ship && !args.directories.is_empty() {
-        session.terminal.notes(["--directory has no effect on a dev cluster, or on one that is too old for \
-         uploads. Directories are mounted directly from the host"]);
+        let text = "--directory has no effect on a dev cluster, or on one that is too old for \
+         uploads. Directories are mounted directly from the host";
+        session.terminal.notice(NoticeKind::FlagIgnored, text);
     }
     let decided =
         obstacles.check(cluster.can_ship.then(|| Paths::decide(session, shipment, whole, loaded)).transpose());
@@ -159,6 +161,11 @@ pub async fn prepare(
     Box::pin(images::pin(session, shipment, loaded, &mut spec, may_wait)).await?;
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
+    }
+    if args.source_node.is_some()
+        && let Some((_, text)) = session.terminal.noticed.iter().find(|(kind, _)| kind.stops_source())
+    {
+        return Err(Failure::refused(text));
     }
     Ok(Prepared {
         spec,

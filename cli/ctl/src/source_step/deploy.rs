@@ -37,6 +37,7 @@ pub(super) struct Checkout {
 }
 
 pub(super) fn run(
+    terminal: Terminal,
     project: &ProjectName,
     checkout: &Checkout,
     step: &v1::DeployStep,
@@ -49,8 +50,7 @@ pub(super) fn run(
     }
     // The Compose file can interpolate all that is here.
     let env = BTreeMap::from([("PWD".to_owned(), dir.display().to_string())]);
-    let (terminal, places) = (Terminal::on_stderr(), Places::of_process());
-    let mut session = Session { terminal, target: Target::default(), places, dir, env };
+    let mut session = Session { terminal, target: Target::default(), places: Places::of_process(), dir, env };
     let (commit, branch, subject) = (step.commit.clone(), branch.to_owned(), subject.to_owned());
     let source = ReleaseSource { commit, branch, subject, dirty: Some(false), message: String::new() }.bounded();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();

@@ -23,6 +23,7 @@ use proto::v1;
 use proto::v1::source_action::Step;
 
 use crate::exit::{Exit, Failure};
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
 use deploy::Checkout;
 use git::Git;
@@ -56,19 +57,21 @@ fn take(disk: &Path, memory: &Path, result: &mut v1::SourceResult) -> Result<(),
         Some(Step::PrepareSsh(_)) => *result = ssh::prepare(&scratch, &url, &remote)?,
         Some(Step::Poll(_)) => result.commit = Git::new(&scratch, &url, &remote)?.newest_commit()?,
         Some(Step::Deploy(step)) => {
+            let mut terminal = Terminal::on_stderr();
             let mut submodules = Vec::new();
             if step.release.is_none() {
-                Terminal::on_stderr().say(&format!("fetching commit {:.7} of {url} on {}", step.commit, step.node));
+                terminal.say(&format!("fetching commit {:.7} of {url} on {}", step.commit, step.node));
                 let git = Git::new(&scratch, &url, &remote)?;
                 result.subject = git.fetch(&step.commit)?;
                 submodules = git.check_out(&step.commit)?;
                 let empty = submodules.first().map(|_| "submodules are not fetched, so their directories are empty");
                 let pointers =
                     git.uses_lfs(&step.commit).then_some("Git LFS is not fetched, so its files hold only pointers");
-                Terminal::on_stderr().notes(empty.into_iter().chain(pointers));
+                terminal.notices(NoticeKind::EmptySubmodules, empty);
+                terminal.notices(NoticeKind::LfsPointers, pointers);
             }
             let checkout = Checkout { dir: scratch.enter_jail()?, submodules };
-            deploy::run(&project, &checkout, &step, &remote.branch, &result.subject)?;
+            deploy::run(terminal, &project, &checkout, &step, &remote.branch, &result.subject)?;
         }
         Some(Step::ReadLog(_)) | None => return Err(unreadable(&"it has no step for ctl")),
     }

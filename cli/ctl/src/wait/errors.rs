@@ -5,6 +5,7 @@ use std::time::Duration;
 use proto::v1;
 
 use crate::client::Client;
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
 use crate::output::table::one_line;
 
@@ -31,6 +32,6 @@ pub async fn warn(terminal: &mut Terminal, client: &Client, project: &str, relea
         asked = tokio::time::timeout(WAIT_AT_MOST, ask) => asked.ok().flatten().unwrap_or_default(),
         _ = tokio::signal::ctrl_c() => Vec::new(),
     };
-    warnings.iter().for_each(|warning| terminal.say(&format!("warning: {}", one_line(warning))));
+    terminal.notices(NoticeKind::RequestsFail, warnings.iter().map(|warning| one_line(warning)));
     warnings
 }

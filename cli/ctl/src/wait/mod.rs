@@ -21,6 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 use self::readiness::{Judge, Rollback, Trouble, Verdict, WaitGoal};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
+use crate::notice::NoticeKind;
 use crate::output::Terminal;
 use crate::output::progress::{Line, Progress};
 use crate::output::style::{DIM, paint};
@@ -156,13 +157,17 @@ fn say_canaries(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision
         let Some((key, rollout)) = service.key.as_ref().zip(service.rollout.as_ref()) else { continue };
         let name = crate::name::full(key);
         let is_new = service.modified > since_revision && rollout.failed_release == 0;
-        terminal.notes(rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")));
+        terminal.notices(
+            NoticeKind::Canary,
+            rollout.canary_results.iter().filter(|_| is_new).map(|line| format!("{name}: {line}")),
+        );
         if rollout.awaits_promotion {
-            terminal.notes([format!(
+            let text = format!(
                 "{name} is waiting for you to run `{}` or `{}`",
                 command!("ctl rollout promote {}", name),
                 command!("ctl rollout abort {}", name)
-            )]);
+            );
+            terminal.notice(NoticeKind::Canary, text);
         }
     }
 }
@@ -173,7 +178,7 @@ fn say_network_problems(terminal: &mut Terminal, snapshot: &v1::Snapshot) {
         let problem = node.conditions.as_ref().map_or("", |conditions| conditions.network_problem.as_str());
         if !problem.is_empty() {
             let host = node.info.as_ref().map_or("", |info| info.hostname.as_str());
-            terminal.notes([format!("{host}: {problem}")]);
+            terminal.notice(NoticeKind::NetworkProblem, format!("{host}: {problem}"));
         }
     }
 }
@@ -299,7 +304,7 @@ pub fn say_killed(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revisi
     for (cause, mut names) in by_cause {
         names.sort_unstable();
         names.dedup();
-        terminal.say(&format!("{} had to be killed: {cause}", names.join(", ")));
+        terminal.notice(NoticeKind::TaskKilled, format!("{} had to be killed: {cause}", names.join(", ")));
     }
 }
 

@@ -18,6 +18,7 @@ use super::model::Service;
 use super::routes::known_ports;
 use super::scaling::add_monitor;
 use crate::context::{Context, Field};
+use crate::notice_kind::NoticeKind;
 use options::{Label, Refusal};
 
 /// What one service says to proxies.
@@ -42,7 +43,7 @@ struct Findings<'a> {
     routes: Vec<Found<'a>>,
     /// Services with a label that could be meant to protect any of their routes.
     unclear: BTreeMap<usize, Refusal>,
-    notices: Vec<(Mark, String)>,
+    notices: Vec<(NoticeKind, Mark, String)>,
 }
 
 pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Option<&Field<'_>>) {
@@ -56,7 +57,8 @@ pub fn add_routes(cx: &mut Context<'_>, services: &mut [Service], section: Optio
             (!service.spec.routes.is_empty()).then(|| "`x-wherry.http` already defines the service's routes".to_owned())
         });
         if let (Some(why), Some(at)) = (left, labels.iter().map(|label| label.at).min()) {
-            cx.remark(at, format!("Wherry's gateway ignores these proxy labels, because {why}"));
+            let text = format!("Wherry's gateway ignores these proxy labels, because {why}");
+            cx.notice(NoticeKind::LabelsNotRead, at, text);
             labels.clear();
         }
         labelled.push(Labelled { labels, ports: known_ports(&service.spec) });
@@ -80,9 +82,10 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
         }
     }
     routes.retain(|found| !found.route.rule.is_empty());
-    notices.into_iter().for_each(|(at, text)| cx.notice(at, text));
+    notices.into_iter().for_each(|(kind, at, text)| cx.notice(kind, at, text));
     for (service, Refusal { at, why }) in &unclear {
-        cx.notice(*at, format!("all routes to `{}` will reject requests because of {why}", services[*service].name));
+        let text = format!("all routes to `{}` will reject requests because of {why}", services[*service].name);
+        cx.notice(NoticeKind::RouteRejectsRequests, *at, text);
     }
     let mut names = BTreeSet::new();
     for Found { service, mut route, label, refusal } in routes {
@@ -93,7 +96,8 @@ fn settle(cx: &mut Context<'_>, Findings { mut routes, mut unclear, notices }: F
         }
         let refusal = refusal.or_else(|| route.check().err().map(|why| label.refusal(&why)));
         if let Some(Refusal { at, why }) = &refusal {
-            cx.notice(*at, format!("route `{}` will reject requests because of {why}", route.name));
+            let text = format!("route `{}` will reject requests because of {why}", route.name);
+            cx.notice(NoticeKind::RouteRejectsRequests, *at, text);
         }
         if let Some(Refusal { why, .. }) = refusal.or_else(|| unclear.get(&service).cloned()) {
             route = route.refusing(why);
@@ -110,21 +114,18 @@ fn remark_on_cluster_names(cx: &mut Context<'_>, route: &Route, at: Mark) {
     let named = Vec::from_iter(route.named_middlewares()).join("`, `");
     if !named.is_empty() {
         let needs = format!("route `{}` needs `{named}` to be defined as cluster-wide middleware", route.name);
-        cx.remark(
-            at,
-            format!("{needs}. If the cluster does not have it yet, an admin must add it with {IMPORT_MIDDLEWARES}"),
-        );
+        let text =
+            format!("{needs}. If the cluster does not have it yet, an admin must add it with {IMPORT_MIDDLEWARES}");
+        cx.notice(NoticeKind::GatewayPrerequisite, at, text);
     }
     if let Err(name) = Entrypoints::default().scheme(&route.entrypoints) {
         let settings = "the `https-entrypoints` or `http-entrypoints` setting, using `ctl gateway settings`";
-        cx.remark(
-            at,
-            format!(
-                "route `{}` uses the custom Traefik entrypoint `{name}`. If the cluster does not have it yet, \
-                 an admin must add it to {settings}",
-                route.name
-            ),
+        let text = format!(
+            "route `{}` uses the custom Traefik entrypoint `{name}`. If the cluster does not have it yet, \
+             an admin must add it to {settings}",
+            route.name
         );
+        cx.notice(NoticeKind::GatewayPrerequisite, at, text);
     }
 }
 

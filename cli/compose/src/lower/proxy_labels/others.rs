@@ -7,6 +7,7 @@ use proto_model::route::{Middleware, Route, RouteScheme, comma_list};
 use super::super::routes::matcher;
 use super::options::{Label, Options, Refusal};
 use super::{Findings, Found, Labelled};
+use crate::notice_kind::NoticeKind;
 
 /// Splits `caddy_1.reverse_proxy` at its first dot.
 pub(super) fn caddy_site(key: &str) -> Option<(&str, &str)> {
@@ -38,7 +39,7 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
             (_, Some(label)) => {
                 let text = "VIRTUAL_HOST alone creates no route; if Wherry's gateway should serve this host \
                  name, also set VIRTUAL_PORT";
-                findings.notices.push((label.at, text.to_owned()));
+                findings.notices.push((NoticeKind::LabelsWithoutRoute, label.at, text.to_owned()));
                 continue;
             }
             (None, None) => {
@@ -52,7 +53,7 @@ pub(super) fn read<'a>(service: usize, labelled: &'a Labelled, findings: &mut Fi
                  image exposes; set VIRTUAL_PORT to use a different port",
                 route.port
             );
-            findings.notices.push((label.at, text));
+            findings.notices.push((NoticeKind::Reinterpreted, label.at, text));
         }
         findings.routes.push(Found { service, route, label, refusal: options.finish().and(read).err() });
     }

@@ -10,6 +10,7 @@ use super::super::routes::sticky_cookie;
 use super::chain::{self, Meant};
 use super::options::{Label, Options, Refusal};
 use super::{Findings, Found, Labelled};
+use crate::notice_kind::NoticeKind;
 use crate::tree::Mark;
 
 /// They tell Traefik which containers are its own, and how to reach them. Those from `port` on are of Traefik 1: later
@@ -56,9 +57,8 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
         if protocol != "http" && !passes_through {
             let why = "TCP and UDP routers are not supported, except for TLS passthrough by host name; \
                        publish a port instead";
-            findings
-                .notices
-                .push((rule.unwrap_or(options.first).at, format!("Traefik router `{name:.100}` is ignored: {why}")));
+            let text = format!("Traefik router `{name:.100}` is ignored: {why}");
+            findings.notices.push((NoticeKind::LabelsWithoutRoute, rule.unwrap_or(options.first).at, text));
             continue;
         }
         let Some(label) = rule else {
@@ -79,7 +79,7 @@ pub(super) fn read<'a>(services: &'a [Labelled], findings: &mut Findings<'a>) {
         if is_bare && all_are_bare {
             found.route.scheme = RouteScheme::Both;
         } else if is_bare && !rules_with_tls.contains(&label.value) {
-            findings.notices.push((label.at, choose_scheme(&mut found)));
+            findings.notices.push((NoticeKind::Reinterpreted, label.at, choose_scheme(&mut found)));
         }
         findings.routes.push(found);
     }
@@ -105,14 +105,14 @@ impl<'a> Definitions<'a> {
             (Some((_, enable)), _) if enable.value.eq_ignore_ascii_case("false") || enable.value == "0" => return,
             (_, first) => {
                 let text = "Traefik labels create routes only if the service also has the label `traefik.enable=true`";
-                return findings.notices.extend(first.map(|(_, label)| (label.at, text.to_owned())));
+                return findings
+                    .notices
+                    .extend(first.map(|(_, label)| (NoticeKind::LabelsWithoutRoute, label.at, text.to_owned())));
             }
         }
         if labels.iter().all(|(key, _)| key == "enable" || WITHOUT_MEANING.iter().any(|start| key.starts_with(start))) {
-            findings.notices.push((
-                labels[0].1.at,
-                "these labels create no route, because no Traefik router has a rule".to_owned(),
-            ));
+            let text = "these labels create no route, because no Traefik router has a rule";
+            findings.notices.push((NoticeKind::LabelsWithoutRoute, labels[0].1.at, text.to_owned()));
         }
         for (key, label) in labels {
             match Vec::from_iter(key.splitn(4, '.'))[..] {
@@ -146,7 +146,7 @@ impl<'a> Definitions<'a> {
         mut options: Options<'a>,
         services: &[Labelled],
         found: &mut Found<'a>,
-        notices: &mut Vec<(Mark, String)>,
+        notices: &mut Vec<(NoticeKind, Mark, String)>,
     ) -> Result<(), Refusal> {
         let route = &mut found.route;
         route.priority =
@@ -241,7 +241,7 @@ fn entrypoints(options: &mut Options<'_>, route: &mut Route) -> Result<(), Refus
 fn load_balancer(
     definition: &Definition<'_>,
     route: &mut Route,
-    notices: &mut Vec<(Mark, String)>,
+    notices: &mut Vec<(NoticeKind, Mark, String)>,
 ) -> Result<(), Refusal> {
     let mut options = definition.options.clone();
     if definition.owners.len() > 1 {
@@ -258,7 +258,7 @@ fn load_balancer(
     route.backend_tls = options.accept("server.scheme", &["https"]);
     options.accept("passhostheader", &["true"]);
     let mut without_effect = |label: &Label, why: &str| {
-        notices.push((label.at, format!("`{:.200}` has no effect: {why}", label.key)));
+        notices.push((NoticeKind::IgnoredSetting, label.at, format!("`{:.200}` has no effect: {why}", label.key)));
     };
     if let Some((_, label)) = options.take_below("healthcheck.").first() {
         without_effect(label, "the gateway uses the service's `healthcheck` instead");

@@ -6,6 +6,7 @@ use proto_model::spec::{Concurrency, Cron, JobSchedule, JobSpec};
 
 use crate::context::Context;
 use crate::cron::{CronError, read_cron, split_zone};
+use crate::notice_kind::NoticeKind;
 use crate::tree::Mark;
 
 /// The remedy where `jobs:` can express what the labels cannot.
@@ -93,7 +94,8 @@ impl<'a> Options<'a> {
     /// Accepts the options that `is_meant` picks, and says why they have no effect.
     pub fn ignore(&mut self, cx: &mut Context<'_>, is_meant: impl Fn(&str) -> bool, why: &str) {
         for (_, label) in self.unread.iter().filter(|(option, _)| is_meant(option)) {
-            cx.notice(label.at, format!("the label `{}` has no effect: {why}", label.shown));
+            let text = format!("the label `{}` has no effect: {why}", label.shown);
+            cx.notice(NoticeKind::IgnoredSetting, label.at, text);
         }
         self.unread.retain(|option, _| !is_meant(option));
     }
@@ -118,14 +120,16 @@ impl<'a> Options<'a> {
 
     /// Warns once; `ctl check` also marks the job's other labels.
     pub fn warn(&self, cx: &mut Context<'_>, scheduler: &str, job: &str, Refusal { at, why }: Refusal) {
-        cx.notice(at, format!("the {scheduler} job `{job}` will not run on its schedule: {why}"));
+        cx.notice(
+            NoticeKind::LabelsWithoutJob,
+            at,
+            format!("the {scheduler} job `{job}` will not run on its schedule: {why}"),
+        );
         if cx.checks_all_keys() {
             for other in self.marks.iter().filter(|other| **other != at) {
                 let place = cx.elsewhere(at, *other);
-                cx.notice(
-                    *other,
-                    format!("this label has no effect until you fix the {scheduler} job `{job}` {place}"),
-                );
+                let text = format!("this label has no effect until you fix the {scheduler} job `{job}` {place}");
+                cx.notice(NoticeKind::LabelsWithoutJob, *other, text);
             }
         }
     }

@@ -13,6 +13,7 @@ use proto_model::spec::VolumeSpec;
 
 use super::model::{Declared, Service};
 use crate::context::{Context, Field};
+use crate::notice_kind::NoticeKind;
 use crate::tree::Node;
 use labels::{Label, is_true};
 use ofelia_run::Project;
@@ -70,7 +71,8 @@ impl Scheduler {
                 labelled.push((index, labels));
                 continue;
             };
-            cx.remark(at, format!("Wherry creates no job from the `{}*` labels, because {why}", self.prefix));
+            let text = format!("Wherry creates no job from the `{}*` labels, because {why}", self.prefix);
+            cx.notice(NoticeKind::LabelsNotRead, at, text);
         }
         labelled
     }
@@ -97,10 +99,9 @@ impl Scheduler {
                 if place == self.place {
                     labels.push(Label { shown, key: key.to_owned(), value: value.clone(), at });
                 } else {
-                    cx.notice(
-                        at,
-                        format!("the label `{shown}` has no effect under `{place}`: move it to `{}`", self.place),
-                    );
+                    let text =
+                        format!("the label `{shown}` has no effect under `{place}`: move it to `{}`", self.place);
+                    cx.notice(NoticeKind::LabelsWithoutJob, at, text);
                 }
             }
         }

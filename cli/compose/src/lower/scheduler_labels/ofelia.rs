@@ -15,6 +15,7 @@ use crate::context::Context;
 use crate::cron::{has_fields, in_words, split_zone};
 use crate::lower::job;
 use crate::lower::model::Service;
+use crate::notice_kind::NoticeKind;
 use crate::tree::shorten;
 use crate::words::split_command;
 
@@ -33,6 +34,7 @@ pub fn definitions<'a>(cx: &mut Context<'_>, labels: &'a [Label]) -> Vec<Definit
         match Vec::from_iter(label.key.splitn(3, '.'))[..] {
             [kind, name, option] => _ = jobs.entry((kind, name)).or_default().insert(option, label),
             _ => cx.notice(
+                NoticeKind::LabelsWithoutJob,
                 label.at,
                 format!("`ofelia.{}` has no effect: expected `ofelia.TYPE.JOB.OPTION`", shorten(&label.key)),
             ),
@@ -50,7 +52,7 @@ pub fn translate(
     let Definition { kind, name, labels } = definition;
     if let Some((at, warning)) = labels.get("schedule").and_then(|label| Some((label.at, five_fields_warning(label)?)))
     {
-        cx.notice(at, warning);
+        cx.notice(NoticeKind::LikelyMistake, at, warning);
     }
     let mut options = Options::new(labels, owner.at);
     let is_report =
@@ -66,14 +68,12 @@ pub fn translate(
     let read = free.and_then(|name| read(&mut options, kind, name, owner, project));
     let (job, cron) = read.map_err(|refusal| options.warn(cx, "ofelia", &shorten(name), refusal)).ok()?;
     let place = if kind == EXEC { new_container(&job, owner) } else { String::new() };
-    cx.notice(
-        job.at,
-        format!(
-            "the ofelia labels are converted to the job `{}`, with the schedule {cron}{place}. {}",
-            job.name,
-            opt_out("ofelia")
-        ),
+    let text = format!(
+        "the ofelia labels are converted to the job `{}`, with the schedule {cron}{place}. {}",
+        job.name,
+        opt_out("ofelia")
     );
+    cx.notice(NoticeKind::JobFromLabels, job.at, text);
     cx.implied.insert(format!("services.{}", job.name), job.at);
     cx.label_jobs.insert(job.name.clone(), owner.name.clone());
     Some(job)

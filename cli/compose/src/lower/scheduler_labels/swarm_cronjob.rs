@@ -6,6 +6,7 @@ use super::labels::{Label, Options, Refusal, USE_JOBS, opt_out};
 use crate::context::Context;
 use crate::lower::job;
 use crate::lower::model::Service;
+use crate::notice_kind::NoticeKind;
 
 pub fn translate(cx: &mut Context<'_>, labels: &[Label], index: usize, services: &mut [Service]) {
     let service = &services[index];
@@ -22,7 +23,7 @@ pub fn translate(cx: &mut Context<'_>, labels: &[Label], index: usize, services:
                 "the swarm-cronjob labels convert `{}` to a job that runs only on the schedule {cron}",
                 service.name
             );
-            cx.notice(options.at, format!("{becomes}. {}", opt_out("swarm-cronjob")));
+            cx.notice(NoticeKind::JobFromLabels, options.at, format!("{becomes}. {}", opt_out("swarm-cronjob")));
             job::convert(&mut services[index], job);
         }
         Err(refusal) => options.warn(cx, "swarm-cronjob", service.name.as_str(), refusal),

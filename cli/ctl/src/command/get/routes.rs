@@ -14,6 +14,7 @@ use crate::args::{Format, GetArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::name::full;
+use crate::notice::NoticeKind;
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
@@ -208,9 +209,14 @@ pub async fn urls(session: &mut Session, client: &Client, spec: &ProjectSpec) ->
     }
     // The project runs, whatever this answers.
     let routes = settled(client, spec.name.as_str()).await.unwrap_or_default();
-    session.terminal.notes(routes.is_empty().then_some("the routes' status could not be read; see `ctl get routes`"));
+    session.terminal.notices(
+        NoticeKind::RouteProblem,
+        routes.is_empty().then_some("the routes' status could not be read; see `ctl get routes`"),
+    );
     let troubled = routes.iter().filter(|route| matches!(route.state.as_str(), "degraded" | "unavailable"));
-    session.terminal.notes(troubled.map(|route| format!("{}: {}", route.urls.join(", "), route.cause)));
+    session
+        .terminal
+        .notices(NoticeKind::RouteProblem, troubled.map(|route| format!("{}: {}", route.urls.join(", "), route.cause)));
     let served = routes.iter().filter(|route| matches!(route.state.as_str(), "ready" | "pending"));
     let mut urls = Vec::from_iter(
         served.flat_map(|r| r.urls.iter().filter_map(|url| Some((r.service.clone()?.service, url.clone())))),

@@ -30,6 +30,7 @@ use shipping::tree::{Keep, Tree};
 use super::{Purpose, Shipment, upload};
 use crate::exit::Failure;
 use crate::name::plural;
+use crate::notice::NoticeKind;
 use crate::output::size::with_unit;
 use crate::session::Session;
 use decide::Decision;
@@ -123,7 +124,9 @@ impl Paths {
                     "volume `{name}` has `device: {device}`, which is not uploaded; that path must exist on the node"
                 )
             };
-            session.terminal.notes(volume.driver_opts.get("device").filter(is_local).map(note));
+            session
+                .terminal
+                .notices(NoticeKind::LocalDevice, volume.driver_opts.get("device").filter(is_local).map(note));
         }
         Ok(paths)
     }
@@ -150,7 +153,8 @@ impl Paths {
             Decision::ReadOnly => return self.prepare_send(session, shipment, mapping),
             Decision::Keep(Directory { mode: DirectoryMode::Send, .. }) | Decision::Becomes(DirectoryMode::Send) => {
                 if shipment.cluster.volumes.contains(&volume) && matches!(mapping.decision, Decision::Becomes(_)) {
-                    session.terminal.notes([format!("volume {volume} is no longer mounted, but its data is kept")]);
+                    let text = format!("volume {volume} is no longer mounted, but its data is kept");
+                    session.terminal.notice(NoticeKind::VolumeUnmounted, text);
                 }
                 (Directory::of(DirectoryMode::Send), self.prepare_send(session, shipment, mapping)?)
             }
@@ -166,10 +170,11 @@ impl Paths {
             Decision::Keep(known) => {
                 let (name, cluster) = (known.volume(key), shipment.cluster);
                 if cluster.volumes.contains(&name) && !cluster.is_mounted(&name) {
-                    session.terminal.notes([format!(
+                    let text = format!(
                         "{key} uses the volume {name} with the data from an earlier release; nothing is uploaded \
                          from this machine"
-                    )]);
+                    );
+                    session.terminal.notice(NoticeKind::VolumeReused, text);
                 }
                 self.warn_if_changed(session, mapping, known);
                 (
@@ -188,10 +193,11 @@ impl Paths {
                     .here()
                     .ok_or_else(|| away().hint("in the Compose file, use the absolute path on the node"))?;
                 if shipment.take_over && mapping.path.kind == Kind::File && mapping.path.is_written {
-                    session.terminal.notes([format!(
+                    let text = format!(
                         "{key} stays a writable file on {}, so `ctl apply` will not upload changes to it",
                         node.name
-                    )]);
+                    );
+                    session.terminal.notice(NoticeKind::TakeOver, text);
                 }
                 let path = mapping.path.absolute.to_string_lossy().into_owned();
                 let directory = Directory { path, node: node.name.clone(), ..Directory::of(DirectoryMode::Host) };
@@ -274,16 +280,18 @@ impl Paths {
         }
         let tree = self.list(session, mapping)?;
         for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
-            session.terminal.notes([format!("the upload of {key} includes {private}, which may contain secrets")]);
+            let text = format!("the upload of {key} includes {private}, which may contain secrets");
+            session.terminal.notice(NoticeKind::UploadMayHoldSecrets, text);
         }
         let detail = match (kind, mapping.decision == Decision::ReadOnly && mapping.path.is_written) {
             (Kind::Missing, _) => "does not exist on this machine, and is mounted as an empty directory".to_owned(),
             (_, true) if shipment.take_over => {
-                session.terminal.notes([format!(
+                let text = format!(
                     "{key} is writable under Docker Compose, but becomes read-only. If a container writes to it, \
                      add {} to this or a later `ctl apply`, in the project's directory on Compose's host",
                     command!("--directory {}=host --allow host-paths", key)
-                )]);
+                );
+                session.terminal.notice(NoticeKind::TakeOver, text);
                 format!("is uploaded ({}) and mounted read-only", contents(&tree))
             }
             (_, true) if !shipment.cluster.can_mount_subpaths() => format!(
@@ -336,10 +344,11 @@ impl Paths {
         };
         if let Some(link) = tree.outward_links.first() {
             let link = Path::new(key).join(link);
-            session.terminal.notes([format!(
+            let text = format!(
                 "{} is a symbolic link that points outside {key}; the link's target is not uploaded",
                 link.display()
-            )]);
+            );
+            session.terminal.notice(NoticeKind::LinkNotUploaded, text);
         }
         Ok(tree.with_directories(&self.below(mapping, |_| true)))
     }
@@ -355,12 +364,13 @@ impl Paths {
             || Tree::list(&mapping.path.absolute, &self.volumes_below(mapping)).and_then(|tree| tree.fingerprint());
         let is_other = || known.fingerprint == NO_CONTENT || now().ok().is_none_or(|now| now != known.fingerprint);
         if has_content && !known.fingerprint.is_empty() && is_other() {
-            session.terminal.notes([format!(
+            let text = format!(
                 "{key} has changed on this machine since it became a volume, and the changes are not uploaded. To \
                  copy them into the volume once, use `ctl cp`. If {key} holds only configuration, add {} to use this \
                  machine's copy instead of the volume in every release",
                 command!("--directory {}=send", key)
-            )]);
+            );
+            session.terminal.notice(NoticeKind::ChangesNotUploaded, text);
         }
     }
 
