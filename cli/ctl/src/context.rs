@@ -216,11 +216,8 @@ impl Contexts {
 
 /// Validates a context name, which is used as a file name.
 fn check(name: &str) -> Result<(), Failure> {
-    let wrong = |e: proto::id::IdError| {
-        let message = e.to_string().replace("project ", "");
-        Failure::usage(format!("`{name}` is not a valid context name: {message}"))
-    };
-    name.parse::<proto::id::ProjectName>().map(|_| ()).map_err(wrong)
+    proto::id::check_like_project(name)
+        .map_err(|why| Failure::usage(format!("`{name}` is not a valid context name: {why}")))
 }
 
 fn absent(name: &str, others: &[String]) -> Failure {

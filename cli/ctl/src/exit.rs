@@ -54,10 +54,27 @@ impl From<Exit> for std::process::ExitCode {
     }
 }
 
+/// What a caller needs to know about a failure. Several that are reported as one have the greatest of their kinds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FailureKind {
+    Other,
+    /// A source's node lacks a program or a capability.
+    NodeUnfit,
+    /// The cluster answers and goes on with the change, but ctl has waited long enough.
+    WaitTimedOut,
+    /// A relative path has nothing that could be uploaded.
+    PathMissing,
+    /// A relative path needs a `--directory`, or has a wrong one.
+    DirectoryMode,
+    /// Data would no longer be used, which needs `--leave-data`.
+    LeavesData,
+}
+
 /// A command's error: exit code, message, details and hints.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub struct Failure {
     pub exit: Exit,
+    pub kind: FailureKind,
     /// A one-line summary. If empty, nothing is printed (used for a closed pipe).
     pub message: String,
     /// `file:line:col: message` lines, printed first and without a prefix so that editors can parse them.
@@ -80,6 +97,7 @@ impl Failure {
     pub fn new(exit: Exit, message: impl Into<String>) -> Failure {
         Failure {
             exit,
+            kind: FailureKind::Other,
             message: message.into(),
             places: Vec::new(),
             detail: Vec::new(),
@@ -101,6 +119,11 @@ impl Failure {
     pub fn needs_linux() -> Failure {
         Failure::refused("this command starts a server or an agent, which run on Linux only")
             .hint("run the command on a Linux host, or in a Linux virtual machine")
+    }
+
+    #[must_use]
+    pub fn of_kind(self, kind: FailureKind) -> Failure {
+        Failure { kind, ..self }
     }
 
     /// Adds a hint on what to do.

@@ -80,13 +80,8 @@ impl Places {
 
 /// Validates a dev cluster's name by the rules for project names, since it becomes part of a path.
 pub fn check_name(name: &str) -> Result<(), Failure> {
-    match name.parse::<proto::id::ProjectName>() {
-        Ok(_) => Ok(()),
-        Err(e) => Err(Failure::usage(format!(
-            "`{name}` is not a valid dev cluster name: {}",
-            e.to_string().replace("project ", "")
-        ))),
-    }
+    proto::id::check_like_project(name)
+        .map_err(|why| Failure::usage(format!("`{name}` is not a valid dev cluster name: {why}")))
 }
 
 /// Whether a server listens on the socket. "Permission denied" counts as yes, so that the user sees that error.

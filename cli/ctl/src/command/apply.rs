@@ -21,7 +21,7 @@ use crate::output::{data_notes, jobs, views};
 use crate::session::Session;
 use crate::ship::{Purpose, submit};
 use crate::wait::readiness::{ONCE_MS, WaitGoal};
-use crate::wait::{self, WaitOutcome, report};
+use crate::wait::{self, Awaited, WaitOutcome, report};
 use crate::{checkout, manifest_loader, preview_loader};
 
 pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failure> {
@@ -177,7 +177,7 @@ async fn await_release(
             suggest(session, spec, answer);
         }
     }
-    wait::conclude(session, ended, waiting.timeout, &format!("project {}", spec.name))
+    wait::conclude(session, ended, waiting.timeout, Awaited::Project(spec.name.as_str()))
 }
 
 fn goal(spec: &ProjectSpec, answer: &v1::ApplyProjectResponse) -> WaitGoal {

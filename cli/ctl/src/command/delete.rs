@@ -15,7 +15,7 @@ use crate::name::{self, ResolvedName, full, plural, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::volumes::title;
 use crate::session::Session;
-use crate::wait::{self, WaitOutcome};
+use crate::wait::{self, Awaited, WaitOutcome};
 
 pub async fn run(session: &mut Session, args: &DeleteArgs) -> Result<Exit, Failure> {
     match (args.kind, &args.name, &args.file) {
@@ -55,7 +55,7 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     if !args.waiting.no_wait {
         let ended = wait::until_gone(&mut session.terminal, &client, project, None, args.waiting.timeout).await?;
         let WaitOutcome::Done(last) = &ended else {
-            return wait::conclude(session, ended, args.waiting.timeout, &format!("deleting {project}"));
+            return wait::conclude(session, ended, args.waiting.timeout, Awaited::Deletion(&project));
         };
         wait::say_killed(&mut session.terminal, last, asked.revision);
     }
@@ -111,7 +111,7 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
         let ended =
             wait::until_gone(&mut session.terminal, &client, project, Some(service), args.waiting.timeout).await?;
         let WaitOutcome::Done(last) = &ended else {
-            return wait::conclude(session, ended, args.waiting.timeout, &format!("deleting {found}"));
+            return wait::conclude(session, ended, args.waiting.timeout, Awaited::Deletion(&found.to_string()));
         };
         wait::say_killed(&mut session.terminal, last, asked.revision);
     }

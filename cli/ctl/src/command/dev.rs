@@ -31,7 +31,7 @@ use crate::output::style::{BOLD, DIM, paint};
 use crate::paths::{self, DEFAULT_DEV};
 use crate::session::Session;
 use crate::time::now_ms;
-use crate::wait::{self, WaitOutcome};
+use crate::wait::{self, Awaited, WaitOutcome};
 
 const OPTIONS: ApplyOptions = ApplyOptions {
     preview_id: None,
@@ -408,7 +408,7 @@ async fn delete_all(session: &mut Session, client: &Client, volumes: bool) -> Re
         if let WaitOutcome::Done(last) = &ended {
             wait::say_killed(&mut session.terminal, last, snapshot.revision);
         } else {
-            wait::conclude(session, ended, DOWN_TIMEOUT, &format!("deleting {}", project.name))?;
+            wait::conclude(session, ended, DOWN_TIMEOUT, Awaited::Deletion(&project.name))?;
             return Err(Failure::new(Exit::Interrupted, "the cluster was not removed").hint("run `ctl dev down` again"));
         }
         let count =

@@ -10,7 +10,7 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
 use crate::wait::readiness::WaitGoal;
-use crate::wait::{self, WaitOutcome, report};
+use crate::wait::{self, Awaited, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleAction) -> Result<Exit, Failure> {
     let scope = manifest_loader::scope(session, &args.scope);
@@ -62,10 +62,10 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
         goals.push(goal);
     }
     for goal in goals.into_iter().filter(|_| !args.waiting.no_wait) {
-        let (what, revision) = (format!("project {}", goal.project), goal.revision);
+        let (project, revision) = (goal.project.clone(), goal.revision);
         match wait::until(&mut session.terminal, &client, goal, args.waiting.timeout).await? {
             WaitOutcome::Done(snapshot) => wait::say_killed(&mut session.terminal, &snapshot, revision),
-            other => return wait::conclude(session, other, args.waiting.timeout, &what),
+            other => return wait::conclude(session, other, args.waiting.timeout, Awaited::Project(&project)),
         }
     }
     Ok(Exit::Done)

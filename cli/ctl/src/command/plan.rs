@@ -18,7 +18,7 @@ use crate::output::style::{DIM, paint};
 use crate::output::{timetable, variables, volumes};
 use crate::session::Session;
 use crate::ship::Purpose;
-use crate::ship::paths::PathReport;
+use crate::ship::paths::{PathAction, PathReport};
 use crate::ship::submit::{self, Prepared};
 
 /// The JSON and YAML output.
@@ -68,7 +68,8 @@ pub async fn run(session: &mut Session, args: &PlanArgs) -> Result<Exit, Failure
     }
     show(session, &prepared, &variables::of(&loaded.variables), &answer, args.output.format)?;
     let is_nothing = is_nothing(&answer);
-    let would_be_refused = !prepared.noted.is_empty() || prepared.paths.iter().any(|path| path.action == "missing");
+    let would_be_refused =
+        !prepared.noted.is_empty() || prepared.paths.iter().any(|path| path.action == PathAction::Missing);
     if matches!(args.output.format, Format::Table | Format::Wide) && !is_nothing && !would_be_refused {
         suggest(session, args, answer.present_release);
     }

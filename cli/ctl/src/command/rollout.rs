@@ -22,7 +22,7 @@ use crate::output::views;
 use crate::session::Session;
 use crate::time::age_since;
 use crate::wait::readiness::WaitGoal;
-use crate::wait::{self, WaitOutcome, report};
+use crate::wait::{self, Awaited, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &RolloutArgs) -> Result<Exit, Failure> {
     match &args.command {
@@ -275,8 +275,9 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
             )
         }));
     }
-    let what = only.map_or_else(|| format!("project {project}"), |service| format!("service {project}/{service}"));
-    wait::conclude(session, ended, args.waiting.timeout, &what)
+    let service = only.map(|service| format!("{project}/{service}"));
+    let what = service.as_deref().map_or(Awaited::Project(&project), Awaited::Service);
+    wait::conclude(session, ended, args.waiting.timeout, what)
 }
 
 async fn steer(

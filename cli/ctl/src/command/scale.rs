@@ -9,7 +9,7 @@ use crate::name::{self, ResolvedName, full, plural};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::wait::readiness::WaitGoal;
-use crate::wait::{self, WaitOutcome};
+use crate::wait::{self, Awaited, WaitOutcome};
 
 pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failure> {
     let typed = args.changes.iter().map(|text| parse(text)).collect::<Result<Vec<_>, _>>()?;
@@ -50,7 +50,7 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
         let total: u32 = goal.services.values().sum();
         let ended = wait::until(&mut session.terminal, &client, goal, args.waiting.timeout).await?;
         let done = matches!(ended, WaitOutcome::Done(_));
-        let exit = wait::conclude(session, ended, args.waiting.timeout, &words.join(" "))?;
+        let exit = wait::conclude(session, ended, args.waiting.timeout, Awaited::Other(&words.join(" ")))?;
         if !done {
             return Ok(exit);
         }

@@ -24,7 +24,7 @@ use crate::notice::NoticeKind;
 use crate::output::volumes;
 use crate::session::Session;
 use crate::ship::{Purpose, submit};
-use crate::wait::{self, WaitOutcome};
+use crate::wait::{self, Awaited, WaitOutcome};
 use compose::Loaded;
 
 /// How long the node may take to report that Compose's containers have stopped.
@@ -252,7 +252,7 @@ impl Retired {
     ) -> Result<(), Failure> {
         let ended = wait::until_gone(&mut session.terminal, client, &self.project, None, timeout).await?;
         if !matches!(ended, WaitOutcome::Done(_)) {
-            let exit = wait::conclude(session, ended, timeout, &format!("deleting {}", self.project))?;
+            let exit = wait::conclude(session, ended, timeout, Awaited::Deletion(self.project.as_str()))?;
             let again = format!(
                 "they do not start by themselves; run `{}` again",
                 command!("{} hand-back {}", session.ctl(), self.project)

@@ -34,6 +34,7 @@ impl Obstacles {
         let mut all = Failure::new(self.0[0].exit, "the project cannot be applied, for these reasons:");
         all.problems = self.0.iter().flat_map(|one| one.problems.iter().cloned()).collect();
         for one in self.0 {
+            all.kind = all.kind.max(one.kind);
             all.detail.push(format!("- {}", one.headline()));
             all.detail.extend(one.detail.iter().map(|line| format!("    {line}")));
             all.places.extend(one.places);
@@ -79,4 +80,18 @@ pub fn without_uploads(mut spec: ProjectSpec) -> ProjectSpec {
         service.routes.iter_mut().for_each(|route| route.certificate = Default::default());
     }
     spec
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::exit::FailureKind::{DirectoryMode, LeavesData, Other};
+
+    #[test]
+    fn several_obstacles_keep_the_kind_that_needs_an_admin_most() {
+        for (kinds, kept) in [([Other, DirectoryMode], DirectoryMode), ([LeavesData, DirectoryMode], LeavesData)] {
+            let obstacles = Obstacles(kinds.map(|kind| Failure::refused("no").of_kind(kind)).into());
+            assert_eq!(obstacles.refuse().unwrap_err().kind, kept);
+        }
+    }
 }

@@ -23,7 +23,7 @@ use crate::output::{size, timetable};
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
 use crate::ship::obstacles::{Obstacles, note, problem_at, without_relative_paths, without_uploads};
-use crate::ship::paths::{PathReport, Paths};
+use crate::ship::paths::{PathAction, PathReport, Paths};
 use crate::ship::sealed::SealedDigests;
 use crate::ship::{Purpose, Shipment, host_paths, images, permissions, selection};
 
@@ -211,7 +211,7 @@ async fn check_nodes(
 
 /// What a plan has found wrong with the relative paths, for one that fails before it shows them.
 pub fn open_paths(reports: &[PathReport]) -> impl Iterator<Item = String> {
-    let open = reports.iter().filter(|report| matches!(report.action, "missing" | "undecided"));
+    let open = reports.iter().filter(|report| matches!(report.action, PathAction::Missing | PathAction::Undecided));
     open.map(|report| format!("{} {}", report.path, report.detail))
 }
 

@@ -18,7 +18,7 @@ use super::{confine, surprises};
 use crate::args::{ManifestArgs, ShipArgs, Target, Waiting};
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, FailureKind};
 use crate::manifest_loader::{self, Manifest};
 use crate::output::Terminal;
 use crate::paths::Places;
@@ -72,9 +72,7 @@ pub(super) fn run(
         Ok(Exit::Done) => Ok(()),
         Ok(_) => Err(Failure::new(Exit::Unreachable, "ctl was interrupted")),
         // Unlike a call that has timed out, a rollout that has is not waited for again.
-        Err(failure)
-            if failure.exit == Exit::TimedOut && failure.hints.iter().any(|hint| hint.contains("--timeout")) =>
-        {
+        Err(failure) if failure.kind == FailureKind::WaitTimedOut => {
             Err(Failure { exit: Exit::Refused, hints: Vec::new(), ..failure })
         }
         Err(failure) => Err(with_hints_for_admin(failure, project, step)),
@@ -83,19 +81,21 @@ pub(super) fn run(
 
 /// `ctl apply` names its own flags, and a source has none of those that could lose data.
 fn with_hints_for_admin(mut failure: Failure, project: &ProjectName, step: &v1::DeployStep) -> Failure {
-    let has = |flag: &str| failure.hints.iter().any(|hint| hint.contains(flag));
-    let advice = if has("--leave-data") && !step.parent.is_empty() {
-        "close the pull request, and open it again, so that it gets a new preview".to_owned()
-    } else if has("--leave-data") {
-        let options = step.files.iter().map(|file| command!("--file {}", file));
-        let options = options.chain(step.profiles.iter().map(|profile| command!("--profile {}", profile)));
-        let options = options.chain(step.directory_modes.iter().map(|mode| command!("--directory {}", mode)));
-        let apply = CommandLine::from_iter([command!("ctl apply -p {}", project)].into_iter().chain(options));
-        format!("an admin must decide this, with `{apply}` in a clone of this commit")
-    } else if has("--directory") {
-        "an admin must decide this: repeat `ctl source add` with --replace and --directory PATH=MODE".to_owned()
-    } else {
-        return failure;
+    let advice = match failure.kind {
+        FailureKind::LeavesData if !step.parent.is_empty() => {
+            "close the pull request, and open it again, so that it gets a new preview".to_owned()
+        }
+        FailureKind::LeavesData => {
+            let options = step.files.iter().map(|file| command!("--file {}", file));
+            let options = options.chain(step.profiles.iter().map(|profile| command!("--profile {}", profile)));
+            let options = options.chain(step.directory_modes.iter().map(|mode| command!("--directory {}", mode)));
+            let apply = CommandLine::from_iter([command!("ctl apply -p {}", project)].into_iter().chain(options));
+            format!("an admin must decide this, with `{apply}` in a clone of this commit")
+        }
+        FailureKind::DirectoryMode => {
+            "an admin must decide this: repeat `ctl source add` with --replace and --directory PATH=MODE".to_owned()
+        }
+        _ => return failure,
     };
     failure.hints.insert(0, advice);
     failure
@@ -162,4 +162,18 @@ async fn await_rollout(
 ) -> Result<Exit, Failure> {
     session.terminal.say(&format!("waiting for release {release} again, after an interruption"));
     Box::pin(wait::until_started_services_serve(session, client, project.as_str(), Some(release), ROLLOUT_WITHIN)).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn advice_for_an_admin_follows_the_kind_and_not_the_hints() {
+        let hints = |kind| {
+            let failure = Failure::refused("no").of_kind(kind).hint("./--leave-data is a --directory");
+            with_hints_for_admin(failure, &"shop".parse().unwrap(), &v1::DeployStep::default()).hints.len()
+        };
+        assert_eq!([FailureKind::Other, FailureKind::DirectoryMode, FailureKind::LeavesData].map(hints), [1, 2, 2]);
+    }
 }

@@ -18,7 +18,7 @@ use rustix::fs::Mode;
 use rustix::process::{Gid, Resource, Rlimit, Signal, Uid};
 
 use super::tree::CHECKOUT_MAX_BYTES;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, FailureKind};
 
 /// A user and group that distributions give to nobody, so no other process of the host can read the credentials.
 const UNUSED_ID: u32 = 65_432;
@@ -42,7 +42,9 @@ pub(super) fn of_node(what: &str) -> impl FnOnce(io::Error) -> Failure {
     move |error| {
         let failure = Failure::new(Exit::Unreachable, format!("the node cannot {what}: {error}"));
         match error.raw_os_error() == Some(rustix::io::Errno::PERM.raw_os_error()) {
-            true => failure.hint("its agent needs the capabilities CAP_SYS_CHROOT, CAP_SETUID and CAP_SETGID"),
+            true => failure
+                .of_kind(FailureKind::NodeUnfit)
+                .hint("its agent needs the capabilities CAP_SYS_CHROOT, CAP_SETUID and CAP_SETGID"),
             false => failure,
         }
     }

@@ -5,7 +5,7 @@ use proto::v1;
 
 use super::jail::{Scratch, of_node};
 use super::tool;
-use crate::exit::Failure;
+use crate::exit::{Failure, FailureKind};
 
 const PORT: u16 = 22;
 /// The pinned keys are stored under this name, whatever the host is called.
@@ -29,7 +29,7 @@ pub(super) fn prepare(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -
                 .hint("for another port, write ssh://USER@HOST:PORT/PATH")
         };
         result.host_keys = match scanned {
-            Err(failure) if !failure.hints.is_empty() => return Err(failure),
+            Err(failure) if failure.kind == FailureKind::NodeUnfit => return Err(failure),
             scanned => scanned.ok().filter(|keys| !keys.is_empty()).ok_or_else(silent)?,
         };
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::jail::{Scratch, of_node};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, FailureKind};
 
 /// A poll has the agent's shorter limit.
 const DONE_WITHIN: Duration = Duration::from_secs(600);
@@ -36,7 +36,9 @@ pub(super) fn stream<T>(
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let package = if program == "git" { "git" } else { "openssh-client" };
             let failure = Failure::new(Exit::Unreachable, format!("{program} is not installed"));
-            return Err(failure.hint(format!("install the package {package} on that host")));
+            return Err(failure
+                .of_kind(FailureKind::NodeUnfit)
+                .hint(format!("install the package {package} on that host")));
         }
         child => child.map_err(of_node(&format!("start {program}")))?,
     };

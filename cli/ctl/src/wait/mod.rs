@@ -20,7 +20,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use self::readiness::{Judge, Rollback, Trouble, Verdict, WaitGoal};
 use crate::client::{CallError, Client};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, FailureKind};
 use crate::notice::NoticeKind;
 use crate::output::Terminal;
 use crate::output::progress::{Line, Progress};
@@ -204,7 +204,7 @@ pub async fn until_started_services_serve(
         ..WaitGoal::default()
     };
     let ended = until(&mut session.terminal, client, goal, timeout).await?;
-    conclude(session, ended, timeout, &format!("project {project}"))
+    conclude(session, ended, timeout, Awaited::Project(project))
 }
 
 /// Waits until nothing of a project, or of one of its services, is left.
@@ -312,8 +312,24 @@ fn elapsed_ms(started: Instant) -> u64 {
     u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
+/// What a command has waited for.
+#[derive(Debug, Clone, Copy)]
+pub enum Awaited<'a> {
+    Project(&'a str),
+    /// With its full name.
+    Service(&'a str),
+    Deletion(&'a str),
+    /// Words that `ctl why` would not take.
+    Other(&'a str),
+}
+
 /// Converts the outcome of a wait to an exit code or a failure.
-pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, what: &str) -> Result<Exit, Failure> {
+pub fn conclude(
+    session: &mut Session,
+    ended: WaitOutcome,
+    timeout: Duration,
+    what: Awaited<'_>,
+) -> Result<Exit, Failure> {
     let ctl = session.ctl();
     match ended {
         WaitOutcome::Done(_) => Ok(Exit::Done),
@@ -328,17 +344,18 @@ pub fn conclude(session: &mut Session, ended: WaitOutcome, timeout: Duration, wh
         WaitOutcome::Superseded(words) => Err(Failure::refused(words).hint(format!("see `{ctl} get events`"))),
         WaitOutcome::TimedOut(lines) => {
             let seconds = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+            let (what, see) = match what {
+                Awaited::Project(name) => (format!("project {name}"), command!("{} why project {}", ctl, name)),
+                Awaited::Service(name) => (format!("service {name}"), command!("{} why service {}", ctl, name)),
+                Awaited::Deletion(name) => (format!("deleting {name}"), command!("{} ps", ctl)),
+                Awaited::Other(words) => (words.to_owned(), command!("{} ps", ctl)),
+            };
             let message = format!("timed out: {what} is not done after {}", crate::time::age(seconds));
             let detail = lines.iter().map(|l| match l.reason.as_str() {
                 "" => format!("{}: {} {}", l.name, l.state, l.count),
                 reason => format!("{}: {} {}: {reason}", l.name, l.state, l.count),
             });
-            // `what` is "KIND NAME", as `ctl why` takes it, except for a deletion.
-            let see = match what.split_once(' ') {
-                Some((kind @ ("project" | "service"), name)) => command!("{} why {} {}", ctl, kind, name),
-                _ => command!("{} ps", ctl),
-            };
-            Err(Failure::new(Exit::TimedOut, message).lines(detail).hint(format!(
+            Err(Failure::new(Exit::TimedOut, message).of_kind(FailureKind::WaitTimedOut).lines(detail).hint(format!(
                 "the operation continues in the background; see `{see}`, or use --timeout to wait longer"
             )))
         }

@@ -6,7 +6,7 @@ use proto::v1;
 use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, FailureKind};
 use crate::output::Terminal;
 use crate::output::table::one_line;
 
@@ -59,7 +59,8 @@ async fn until(
         let now = format!("{project}: {}", one_line(&found.unwrap_or_default().cause));
         if began.elapsed() >= timeout {
             let hint = "the cluster goes on with it; see `ctl preview list`, or wait longer with --timeout";
-            return Err(Failure::new(Exit::TimedOut, format!("timed out: {now}")).hint(hint));
+            let failure = Failure::new(Exit::TimedOut, format!("timed out: {now}"));
+            return Err(failure.of_kind(FailureKind::WaitTimedOut).hint(hint));
         } else if now != told {
             terminal.say(&now);
             told = now;

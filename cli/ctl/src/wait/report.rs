@@ -12,6 +12,7 @@ use crate::output::Terminal;
 use crate::output::json::Task;
 use crate::session::Session;
 use crate::wait;
+use crate::wait::Awaited;
 
 /// The document of a change that the cluster has accepted.
 pub fn accepted(project: &str, answer: &v1::ApplyProjectResponse) -> Value {
@@ -31,15 +32,17 @@ pub async fn after_waiting(
     waiting: Waiting,
     format: DataFormat,
 ) -> Result<Exit, Failure> {
-    let (mut document, what) = (accepted(&goal.project, answer), format!("project {}", goal.project));
+    let mut document = accepted(&goal.project, answer);
+    let mut is_done = false;
     let (mut result, project) = (Ok(Exit::Done), goal.project.clone());
     if !waiting.no_wait {
         result = wait::until(&mut session.terminal, client, goal, waiting.timeout).await.and_then(|ended| {
+            is_done = matches!(&ended, WaitOutcome::Done(snapshot) if !awaits_promotion(snapshot));
             add_outcome(&mut document, &ended);
-            wait::conclude(session, ended, waiting.timeout, &what)
+            wait::conclude(session, ended, waiting.timeout, Awaited::Project(&project))
         });
     }
-    if answer.changed && document["state"] == "done" {
+    if answer.changed && is_done {
         let warnings = Box::pin(wait::errors::warn(&mut session.terminal, client, &project, answer.release)).await;
         if !warnings.is_empty() {
             document["warnings"] = warnings.into();
@@ -53,13 +56,16 @@ pub async fn after_waiting(
     result
 }
 
+fn awaits_promotion(snapshot: &v1::Snapshot) -> bool {
+    snapshot.services.iter().flat_map(|s| &s.rollout).any(|rollout| rollout.awaits_promotion)
+}
+
 fn add_outcome(document: &mut Value, ended: &WaitOutcome) {
     let trouble = |t: &Trouble| json!({"name": t.subject, "reason": t.reason, "log": t.log});
     let (state, failures) = match ended {
         WaitOutcome::Done(snapshot) => {
             document["tasks"] = snapshot.tasks.iter().map(|task| json!(Task::from(task))).collect();
-            let waits = snapshot.services.iter().flat_map(|s| &s.rollout).any(|rollout| rollout.awaits_promotion);
-            (if waits { "awaits-promotion" } else { "done" }, Vec::new())
+            (if awaits_promotion(snapshot) { "awaits-promotion" } else { "done" }, Vec::new())
         }
         WaitOutcome::RolledBack(rollback) => {
             document["restored_release"] = rollback.to.into();

@@ -11,7 +11,7 @@ use crate::exit::{Exit, Failure};
 use crate::output::volumes::describe_copy;
 use crate::session::Session;
 use crate::wait::readiness::WaitGoal;
-use crate::wait::{self, WaitOutcome};
+use crate::wait::{self, Awaited, WaitOutcome};
 
 const RUNNING_WITHIN: Duration = Duration::from_secs(300);
 
@@ -94,7 +94,7 @@ pub(super) async fn until_running(session: &mut Session, goals: Vec<WaitGoal>) -
         let project = goal.project.clone();
         let ended = wait::until(&mut session.terminal, &client, goal, RUNNING_WITHIN).await?;
         if !matches!(ended, WaitOutcome::Done(_)) {
-            return wait::conclude(session, ended, RUNNING_WITHIN, &project);
+            return wait::conclude(session, ended, RUNNING_WITHIN, Awaited::Other(&project));
         }
     }
     Ok(Exit::Done)

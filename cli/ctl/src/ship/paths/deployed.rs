@@ -8,7 +8,7 @@ use proto::command;
 use proto::spec::{Directory, DirectoryMode, MountSource};
 
 use super::found::{self, RelativePath};
-use crate::exit::Failure;
+use crate::exit::{Failure, FailureKind};
 use crate::ship::Shipment;
 use crate::ship::cluster::Deployment;
 
@@ -25,6 +25,7 @@ pub fn refuse_to_fill(key: &str, volume: &Directory) -> Failure {
     Failure::refused(format!(
         "cannot copy {key} into the volume {volume}, which already contains data; nothing was applied"
     ))
+    .of_kind(FailureKind::DirectoryMode)
     .hint(format!("to keep the volume's data, use {flag} (here, `empty` means: copy nothing)"))
     .hint("to fill the volume again, first back it up and remove it; see `ctl volume --help`")
 }
@@ -54,6 +55,7 @@ pub fn host_path<'a>(
             _ => Err(Failure::refused(format!(
                 "host path {old} may contain data that an earlier deployment wrote to {key}; nothing was applied"
             ))
+            .of_kind(FailureKind::LeavesData)
             .hint(format!("to keep using the existing data, add {}", flag("host")))
             .hint(format!(
                 "to continue without the data, or if you have moved it yourself, add {}; nothing is deleted",
@@ -74,6 +76,7 @@ pub fn host_path<'a>(
     }
     let on_host = if is_deleted { command!("{} {}", flag("host"), leave(&volume)) } else { flag("host") };
     Err(Failure::refused(format!("{key} has data both in {old} and in the volume {volume}; nothing was applied"))
+        .of_kind(FailureKind::LeavesData)
         .hint(format!("to keep using the host path, use {on_host}"))
         .hint(format!(
             "to keep the volume's data, use {} {} (here, `empty` means: copy nothing)",

@@ -17,7 +17,7 @@ use super::decide::Decision;
 use super::deployed::{self, ending};
 use super::found::{self, Kind};
 use super::mapping::Mapping;
-use crate::exit::Failure;
+use crate::exit::{Failure, FailureKind};
 use crate::ship::Shipment;
 use crate::ship::cluster::{Deployment, place};
 
@@ -52,7 +52,8 @@ pub fn refuse(
         let failure = Failure::refused(format!(
             "{} would no longer use the data in {places}; nothing was applied",
             mapping.path.key
-        ));
+        ))
+        .of_kind(FailureKind::LeavesData);
         return Err(left
             .iter()
             .fold(failure, |failure, (name, how)| failure.hint(format!("to keep using {}, {how}", named(name))))

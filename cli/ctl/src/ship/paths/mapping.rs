@@ -12,7 +12,7 @@ use proto::spec::DirectoryMode;
 use super::decide::{Decision, Situation, decide};
 use super::deployed;
 use super::found::{self, Kind, RelativePath};
-use crate::exit::Failure;
+use crate::exit::{Failure, FailureKind};
 use crate::session::Session;
 use crate::ship::{Purpose, Shipment};
 
@@ -121,12 +121,12 @@ fn answers(
             return Ok((absolute, mode));
         }
         let known = Vec::from_iter(paths.iter().map(|path| path.key.as_str())).join(", ");
-        let hint = if known.is_empty() {
-            "the Compose file has no relative paths, so omit --directory".to_owned()
-        } else {
-            format!("the Compose file mounts {known}")
-        };
-        Err(Failure::usage(format!("--directory {written}: no service mounts that path")).hint(hint))
+        let failure = Failure::usage(format!("--directory {written}: no service mounts that path"));
+        if known.is_empty() {
+            let hint = "the Compose file has no relative paths, so omit --directory";
+            return Err(failure.of_kind(FailureKind::DirectoryMode).hint(hint));
+        }
+        Err(failure.hint(format!("the Compose file mounts {known}")))
     });
     checked.collect()
 }
@@ -180,7 +180,7 @@ pub fn unanswered(mappings: &[Mapping]) -> Option<Failure> {
     let flags = CommandLine::from_iter(keys.iter().map(|key| command!("--directory {}=MODE", key)));
     let message =
         format!("you must choose how to deploy the content of {}, which containers can write to", keys.join(", "));
-    Some(Failure::refused(message).lines(choices(&open)).hint(format!(
+    Some(Failure::refused(message).of_kind(FailureKind::DirectoryMode).lines(choices(&open)).hint(format!(
         "add {flags}, where MODE is one of the listed modes; the cluster remembers your choice. \
              Nothing was applied"
     )))

@@ -28,7 +28,7 @@ use shipping::chunks::blocking;
 use shipping::tree::{Keep, Tree};
 
 use super::{Purpose, Shipment, upload};
-use crate::exit::Failure;
+use crate::exit::{Failure, FailureKind};
 use crate::name::plural;
 use crate::notice::NoticeKind;
 use crate::output::size::with_unit;
@@ -41,9 +41,21 @@ use mapping::Mapping;
 #[derive(Debug, Clone, Serialize)]
 pub struct PathReport {
     pub path: String,
-    /// `send`, `fill`, `empty`, `volume`, `host`, `inside`, `undecided` or `missing`.
-    pub action: &'static str,
+    pub action: PathAction,
     pub detail: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PathAction {
+    Send,
+    Fill,
+    Empty,
+    Volume,
+    Host,
+    Inside,
+    Undecided,
+    Missing,
 }
 
 /// The mappings of a project's paths, and what is known of each so far.
@@ -143,12 +155,15 @@ impl Paths {
         shipment: Shipment<'_>,
         loaded: &compose::Loaded,
         mapping: &Mapping,
-    ) -> Result<(&'static str, String), Failure> {
+    ) -> Result<(PathAction, String), Failure> {
         let (key, is_file) = (&mapping.path.key, matches!(mapping.path.kind, Kind::File | Kind::DataFile));
         let volume = Directory::volume_key(key, is_file);
         let (directory, report) = match &mapping.decision {
             Decision::Inside => {
-                return Ok(("inside", format!("is a part of {}", mapping.inside.as_ref().map_or("", |(key, _)| key))));
+                return Ok((
+                    PathAction::Inside,
+                    format!("is a part of {}", mapping.inside.as_ref().map_or("", |(key, _)| key)),
+                ));
             }
             Decision::ReadOnly => return self.prepare_send(session, shipment, mapping),
             Decision::Keep(Directory { mode: DirectoryMode::Send, .. }) | Decision::Becomes(DirectoryMode::Send) => {
@@ -179,7 +194,7 @@ impl Paths {
                 self.warn_if_changed(session, mapping, known);
                 (
                     known.clone(),
-                    ("volume", format!("is stored in the volume {name}, which `ctl apply` never overwrites")),
+                    (PathAction::Volume, format!("is stored in the volume {name}, which `ctl apply` never overwrites")),
                 )
             }
             Decision::Becomes(DirectoryMode::Host) => {
@@ -214,7 +229,7 @@ impl Paths {
                 self.trees.insert(key.clone(), if is_file { tree.within_directory() } else { tree });
                 let name = mapping.path.absolute.file_name().filter(|_| is_file).unwrap_or_default();
                 let path = name.to_string_lossy().into_owned();
-                (Directory { fingerprint, path, ..Directory::of(DirectoryMode::Fill) }, ("fill", detail))
+                (Directory { fingerprint, path, ..Directory::of(DirectoryMode::Fill) }, (PathAction::Fill, detail))
             }
             Decision::Becomes(DirectoryMode::Empty) | Decision::StartsEmpty | Decision::Ask => {
                 self.prepare_empty(loaded, mapping)?
@@ -228,10 +243,11 @@ impl Paths {
         &mut self,
         loaded: &compose::Loaded,
         mapping: &Mapping,
-    ) -> Result<(Directory, (&'static str, String)), Failure> {
+    ) -> Result<(Directory, (PathAction, String)), Failure> {
         let key = &mapping.path.key;
         if matches!(mapping.path.kind, Kind::File | Kind::DataFile) && mapping.decision != Decision::Ask {
             return Err(Failure::usage(format!("{key} is a file, so it cannot become an empty volume"))
+                .of_kind(FailureKind::DirectoryMode)
                 .hint(format!("use {}", command!("--directory {}=fill", key))));
         }
         let ownership = owner::of_volume(loaded, &mapping.path);
@@ -243,7 +259,7 @@ impl Paths {
         let fingerprint = if mapping.decision == Decision::StartsEmpty { NO_CONTENT.to_owned() } else { String::new() };
         let report = match mapping.decision {
             Decision::Ask => (
-                "undecided",
+                PathAction::Undecided,
                 format!(
                     "has content and is writable; choose a mode when `ctl apply` prompts you, or pass \
                      {} with one of: {}",
@@ -252,7 +268,7 @@ impl Paths {
                 ),
             ),
             _ => (
-                "empty",
+                PathAction::Empty,
                 format!("becomes the volume {}, which starts empty{owned}", Directory::volume_key(key, false)),
             ),
         };
@@ -264,7 +280,7 @@ impl Paths {
         session: &mut Session,
         shipment: Shipment<'_>,
         mapping: &Mapping,
-    ) -> Result<(&'static str, String), Failure> {
+    ) -> Result<(PathAction, String), Failure> {
         let (key, kind) = (&mapping.path.key, mapping.path.kind);
         let containers = shipment.cluster.release.iter().flat_map(|release| release.services.values());
         let was_sent = containers.flat_map(|service| service.container.uploads()).any(|upload| upload.name == *key);
@@ -272,11 +288,11 @@ impl Paths {
             let what = if kind == Kind::Special { "is a socket or device" } else { "does not exist on this machine" };
             if shipment.purpose == Purpose::Plan {
                 self.trees.insert(key.clone(), Tree::empty());
-                return Ok(("missing", format!("{what}, so `ctl apply` will reject it")));
+                return Ok((PathAction::Missing, format!("{what}, so `ctl apply` will reject it")));
             }
             let hint = "create the file or directory on this machine; if it is on the nodes, use its absolute path \
                  instead";
-            return Err(Failure::refused(format!("{key} {what}; nothing was applied")).hint(hint));
+            return Err(Failure::refused(format!("{key} {what}")).of_kind(FailureKind::PathMissing).hint(hint));
         }
         let tree = self.list(session, mapping)?;
         for private in [".env", ".git"].into_iter().filter(|name| tree.contains(name)) {
@@ -309,7 +325,7 @@ impl Paths {
             (_, false) => format!("is uploaded with the release: {}", contents(&tree)),
         };
         self.trees.insert(key.clone(), tree);
-        Ok(("send", detail))
+        Ok((PathAction::Send, detail))
     }
 
     /// The directories below a path that are mounted, too, relative to it.
@@ -420,10 +436,14 @@ const NO_CONTENT: &str = "empty";
 
 /// One error with all of the failures, and the exit code of the first.
 fn refuse_all(mut failures: Vec<Failure>) -> Result<(), Failure> {
+    if let [Failure { kind: FailureKind::PathMissing, message, .. }] = &mut failures[..] {
+        message.push_str("; nothing was applied");
+    }
     let [first, _, ..] = &failures[..] else { return failures.pop().map_or(Ok(()), Err) };
     let mut all = Failure::new(first.exit, "several relative paths cannot be deployed; nothing was applied");
     for mut failure in failures {
-        all.detail.push(failure.message.replace("; nothing was applied", ""));
+        all.kind = all.kind.max(failure.kind);
+        all.detail.push(failure.message);
         all.detail.extend(failure.detail.iter().map(|line| format!("  {line}")));
         failure.hints.retain(|hint| !all.hints.contains(hint));
         all.hints.append(&mut failure.hints);
@@ -452,16 +472,17 @@ fn refuse_ignored_content(
     Err(Failure::refused(format!(
         "{key} is mounted from {place} on a node, so the commit's files there would not be deployed"
     ))
+    .of_kind(FailureKind::LeavesData)
     .hint(format!("to deploy them, apply once with {send}. To keep the node's files, add {keep} to the source")))
 }
 
-fn stays_on_host(directory: &Directory) -> (&'static str, String) {
+fn stays_on_host(directory: &Directory) -> (PathAction, String) {
     let place = if directory.node.is_empty() {
         "its node".to_owned()
     } else {
         format!("{}, so the services that mount it run on that node", directory.node)
     };
-    ("host", format!("is mounted from {} on {place}", directory.path))
+    (PathAction::Host, format!("is mounted from {} on {place}", directory.path))
 }
 
 fn contents(tree: &Tree) -> String {
