@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use proto::identity::OperatorName;
+use proto::join_token::TokenKind;
 use proto::v1;
 
 use crate::client::{CallError, Client};
@@ -13,13 +14,14 @@ pub async fn name_first_admin(
     client: &Client,
     mut token: v1::CreateTokenRequest,
 ) -> Result<v1::CreateTokenRequest, CallError> {
-    let is_for_one_admin = token.kind == "operator" && token.role == "admin" && token.uses == 1;
+    let operator = TokenKind::Operator.as_str();
+    let is_for_one_admin = token.kind == operator && token.role == "admin" && token.uses == 1;
     if is_for_one_admin
         && token.name.is_empty()
         && client.socket().is_some()
         && let Some(user) = name(env, &[])
-        && client.identities().await?.identities.iter().all(|known| known.kind != "operator")
-        && client.tokens().await?.tokens.iter().all(|known| known.kind != "operator")
+        && client.identities().await?.identities.iter().all(|known| known.kind != operator)
+        && client.tokens().await?.tokens.iter().all(|known| known.kind != operator)
     {
         token.name = user;
     }

@@ -97,6 +97,14 @@ states! {
         InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked",
         Missing = "missing", Unmanaged = "unmanaged"
     }
+    /// Of a route of the gateway. `Inactive`: the gateway may not serve it.
+    RouteState {
+        Ready = "ready", Pending = "pending", Degraded = "degraded", Unavailable = "unavailable", Inactive = "inactive"
+    }
+    /// Where a route's certificate comes from.
+    CertificateIssuer { Acme = "acme", Local = "local", Secret = "secret", NotYet = "none" }
+    /// The states that only a preview has. Otherwise it reports a `SourceState` or a `ServiceState`.
+    PreviewState { Seeding = "seeding", Resetting = "resetting", Removing = "removing" }
     /// A server's role in Raft.
     ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
     /// As the leader sees it. Other servers answer `Unknown`.

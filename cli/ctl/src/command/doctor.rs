@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::finding::{Finding, Level};
-use proto::states::NodeState;
+use proto::states::{NodeState, ServerState};
 use proto::{command, v1};
 use serde::Serialize;
 
@@ -127,7 +127,7 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
 
 fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
     let safety = snapshot.servers.first().map(|server| server.safety.clone()).unwrap_or_default();
-    let away = snapshot.servers.iter().filter(|server| server.state != "ready");
+    let away = snapshot.servers.iter().filter(|server| server.state() != Some(ServerState::Ready));
     let mut findings = Vec::from_iter(away.map(|server| {
         let name = if server.hostname.is_empty() { &server.id } else { &server.hostname };
         Finding::new("servers", Level::Error, format!("the server on {name} is {}; {safety}", server.state)).remedy(
@@ -198,9 +198,8 @@ fn of_host(check: Option<v1::HostCheck>) -> Vec<Finding> {
             let findings = check.findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok());
             // Only the host commands know how a host without systemd is started.
             let at_boot = "run `sudo wherry doctor --local` on that host to see the command that must run at each boot";
-            let is_about_boot = |finding: &Finding| finding.check == "system" && finding.level != Level::Ok;
             findings
-                .map(|finding| if is_about_boot(&finding) { finding.remedy(at_boot) } else { finding })
+                .map(|finding| if finding.is_about_boot() { finding.remedy(at_boot) } else { finding })
                 .chain([clock])
                 .collect()
         }

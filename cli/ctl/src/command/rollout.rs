@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use proto::compat::causes;
-use proto::states::{RolloutStatus, ServiceState, SlotState};
+use proto::states::{RolloutStatus, ServiceChange, ServiceState, SlotState};
 use proto::{command, v1};
 
 use crate::args::{Format, InProject, RolloutArgs, RolloutCommand, RolloutShowArgs, RolloutSteerArgs, RolloutUndoArgs};
@@ -230,8 +230,9 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
         }
     };
     session.terminal.server_notes(&answer.notices);
-    let is_undone =
-        |one: &&v1::ServiceChange| only.as_ref().map_or(one.change != "unchanged", |name| *name == one.service);
+    let is_undone = |one: &&v1::ServiceChange| {
+        only.as_ref().map_or(one.change() != Some(ServiceChange::Unchanged), |name| *name == one.service)
+    };
     let undone = Vec::from_iter(answer.services.iter().filter(is_undone));
     if args.output.format.is_none() {
         for v1::ServiceChange { service, change } in &undone {

@@ -33,8 +33,7 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
     let docker = asked.docker.as_deref().or(earlier.docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
     let mut findings = embedded().check_host(docker, &plan).await;
     let start = start_command(host, asked, server.is_some());
-    let is_about_boot = |finding: &&mut Finding| finding.check == "system" && finding.level != Level::Ok;
-    if let Some(finding) = findings.iter_mut().find(is_about_boot).filter(|_| plan.is_set_up) {
+    if let Some(finding) = findings.iter_mut().find(|finding| finding.is_about_boot()).filter(|_| plan.is_set_up) {
         finding.remedy = format!("have your init system run `{start}` at each boot");
     }
     let listen = saved_flags::listen(host);

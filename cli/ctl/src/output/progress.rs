@@ -4,17 +4,16 @@
 
 use std::collections::BTreeSet;
 
+use proto::compat::causes::canary_step;
+use proto::states::ServiceState;
+
 use super::Terminal;
 use super::style::{DIM, of_state, paint};
 use super::table::{cut, one_line};
 use unicode_width::UnicodeWidthStr;
 
-/// Transient states, left out of non-terminal output until the item has settled.
-const PASSING: [&str; 2] = ["pending", "running"];
-/// States printed with their reason. For other states the reason is routine progress.
-const TELLING: [&str; 3] = ["waiting", "degraded", "failed"];
-/// States printed again whenever their reason changes.
-const WORSENING: [&str; 2] = ["degraded", "failed"];
+/// The state of a service that the cluster does not show yet.
+pub const NOT_CREATED: &str = "pending";
 
 /// The progress of one item, usually a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,18 +73,24 @@ impl Progress {
 
     /// Output for non-terminals: prints each new state or count once, with the reason if it needs attention.
     fn append(&mut self, terminal: &mut Terminal, lines: &[Line]) {
-        for line in lines.iter().filter(|line| line.settled || !PASSING.contains(&line.state.as_str())) {
-            let state = line.state.as_str();
-            let mut now = format!("{state} {}", line.count).trim_end().to_owned();
+        for line in lines {
+            let state = ServiceState::parse(&line.state);
+            let is_transient = state == Some(ServiceState::Running) || line.state == NOT_CREATED;
+            if is_transient && !line.settled {
+                continue;
+            }
+            // Such a line is printed again whenever its reason changes.
+            let is_bad = matches!(state, Some(ServiceState::Degraded | ServiceState::Failed));
+            let mut now = format!("{} {}", line.state, line.count).trim_end().to_owned();
             let reason = one_line(&line.reason);
             // A canary step lasts long, and changes neither the state nor the count.
-            let step = reason.split("; ").next().filter(|first| first.starts_with("canary "));
-            let shown = match TELLING.contains(&state) && !reason.is_empty() {
+            let step = canary_step(&reason);
+            let shown = match (is_bad || state == Some(ServiceState::Waiting)) && !reason.is_empty() {
                 _ if let Some(step) = step => format!("{now}: {step}"),
                 true => format!("{now}: {reason}"),
                 false => now.clone(),
             };
-            if WORSENING.contains(&state) || step.is_some() {
+            if is_bad || step.is_some() {
                 now.clone_from(&shown);
             }
             if self.said.insert((line.name.clone(), now)) {

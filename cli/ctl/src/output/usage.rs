@@ -13,6 +13,8 @@ use crate::time::rfc3339;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The highest bar means at least this, so that an idle task's noise stays flat.
 const SCALE_MIN_MILLIS: u64 = 100;
+/// The state of a task or node that has samples, and no longer exists.
+const GONE: &str = "gone";
 
 /// An item of a `UsageList`. A rate is absent until there are two samples.
 #[derive(Debug, Serialize)]
@@ -64,7 +66,7 @@ impl UsageRow {
         };
         UsageRow {
             name: series.service.as_ref().map_or(info.hostname.clone(), |key| format!("{}.{}", full(key), series.slot)),
-            state: state.unwrap_or("gone").to_owned(),
+            state: state.unwrap_or(GONE).to_owned(),
             node: info.hostname,
             restarts: task.and_then(|task| task.status.as_ref()).map(|status| status.restarts_told()),
             cpu_millis: cpu_millis(last(2)),
@@ -105,7 +107,7 @@ pub fn table(rows: &[UsageRow], whole: bool) -> Table {
         let bars: String =
             row.history.iter().map(|point| BARS[((point.cpu_millis * 7 + scale / 2) / scale) as usize]).collect();
         table.row(vec![
-            if row.state == "gone" {
+            if row.state == GONE {
                 Cell::styled(format!("{} (gone)", row.name), style::DIM)
             } else {
                 row.name.as_str().into()

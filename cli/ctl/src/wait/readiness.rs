@@ -9,7 +9,7 @@ use proto::compat::causes::Cause;
 use proto::states::{NodeState, RolloutStatus, ServiceState, TaskState};
 use proto::v1;
 
-use crate::output::progress::Line;
+use crate::output::progress::{Line, NOT_CREATED};
 use crate::output::views::{port_problem, task_name};
 
 /// How long a task without a health check must run before it counts as up.
@@ -159,7 +159,7 @@ impl Judge {
             lines.push(match self.service(snapshot, name) {
                 Some(service) if service.job.is_some() => continue,
                 Some(service) => self.line(snapshot, service, now_ms),
-                None => line(name, "pending", format!("0/{replicas}"), ""),
+                None => line(name, NOT_CREATED, format!("0/{replicas}"), ""),
             });
         }
         for name in &self.goal.removed {
@@ -169,7 +169,7 @@ impl Judge {
             // If a lost node blocks the removal, show that as the reason.
             let waits_for = service.map(|s| s.reason.as_str()).filter(|reason| Cause::of(reason) == Cause::LostNode);
             let mut removed = match waits_for {
-                Some(reason) => line(name, "waiting", String::new(), reason),
+                Some(reason) => line(name, ServiceState::Waiting.as_str(), String::new(), reason),
                 None => line(name, if gone { "removed" } else { "stopping" }, String::new(), ""),
             };
             removed.settled = gone;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{OPERATORS_PORT, with_port};
-use proto::states::NodeState;
+use proto::states::{NodeState, ServerState};
 use proto::{command, v1};
 
 use crate::args::{ClusterAddArgs, ClusterInitArgs, HostArgs};
@@ -234,7 +234,9 @@ async fn until_ready(client: &Client, host: &RemoteHost, with_server: bool) -> R
         let snapshot = client.snapshot("", 0).await?;
         let knows_engine = |node: &&v1::Node| node.info.as_ref().is_some_and(|info| !info.engine_version.is_empty());
         let node = host.node_in(&snapshot).filter(knows_engine).filter(|node| node.state() != Some(NodeState::Down));
-        match node.filter(|_| !with_server || host.server_in(&snapshot).is_some_and(|server| server.state == "ready")) {
+        match node.filter(|_| {
+            !with_server || host.server_in(&snapshot).is_some_and(|server| server.state() == Some(ServerState::Ready))
+        }) {
             Some(node) => return Ok(node.clone()),
             None if tokio::time::Instant::now() < end => tokio::time::sleep(POLL).await,
             None => {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use proto::finding::Level;
-use proto::states::ServerRole;
+use proto::states::{ServerRole, ServerState};
 use proto::v1;
 
 use super::upgrade_backup;
@@ -40,7 +40,9 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
     let book = AddressBook::of(&session.places, &client.version().await?.hello.unwrap_or_default().cluster);
     let snapshot = client.snapshot("", 0).await?;
     let addresses = addresses(&book, &snapshot, args)?;
-    if let Some(away) = snapshot.servers.iter().find(|server| server.state != "ready").filter(|_| !args.force) {
+    if let Some(away) =
+        snapshot.servers.iter().find(|server| server.state() != Some(ServerState::Ready)).filter(|_| !args.force)
+    {
         return Err(Failure::refused(format!(
             "the server on {} is {}, so restarting another server may stop the cluster",
             away.hostname, away.state
@@ -152,7 +154,7 @@ fn reach_all(
 }
 
 fn ready_servers(snapshot: &v1::Snapshot) -> usize {
-    snapshot.servers.iter().filter(|server| server.state == "ready").count()
+    snapshot.servers.iter().filter(|server| server.state() == Some(ServerState::Ready)).count()
 }
 
 /// Returns when the leader sees the new version, and `ready` servers are ready again.

@@ -22,6 +22,7 @@ use crate::host::processes::{self, Launch};
 use crate::host::supervisor::Supervisor;
 use crate::host::{agent_files, systemd};
 use crate::session::Session;
+use proto::states::ServerState;
 
 /// A program counts as up once it has worked for this long.
 const STEADY: Duration = Duration::from_secs(2);
@@ -190,7 +191,7 @@ async fn server_is_ready(layout: &Layout) -> Result<(), String> {
     let servers = impatient_client(layout).await?.snapshot("", 0).await.map_err(|error| error.to_string())?.servers;
     let id = processes::id(layout, Role::Server);
     match servers.iter().find(|server| Some(&server.id) == id.as_ref()).map(|server| server.state.as_str()) {
-        Some("ready") => Ok(()),
+        Some(state) if state == ServerState::Ready.as_str() => Ok(()),
         state => Err(format!("the server is {}", state.unwrap_or("not listed as a member of the cluster yet"))),
     }
 }

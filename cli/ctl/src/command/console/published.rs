@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use proto::states::{CertificateIssuer, RouteState};
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
@@ -35,7 +36,7 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
     let now = loop {
         sleep(LOOK_EVERY).await;
         let now = client.publication().await?;
-        if now.state != "pending" || Instant::now() >= end {
+        if now.state() != Some(RouteState::Pending) || Instant::now() >= end {
             break now;
         }
     };
@@ -49,7 +50,12 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
         notes.push(format!("sign-in through {} is now disabled, because --issuer was not specified", earlier.issuer));
     }
     let gateway = client.gateway("", &now.host).await?;
-    if now.state == "ready" && gateway.routes.iter().flat_map(|route| &route.certificates).any(|c| c.issuer == "local")
+    if now.state() == Some(RouteState::Ready)
+        && gateway
+            .routes
+            .iter()
+            .flat_map(|route| &route.certificates)
+            .any(|c| c.issuer() == Some(CertificateIssuer::Local))
     {
         notes.push(format!(
             "the console's certificate is from the cluster's own CA, which browsers do not trust; for a \

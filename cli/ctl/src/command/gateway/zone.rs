@@ -9,7 +9,7 @@ use hickory_proto::rr::{Name, RecordType};
 use proto::dns_client::{DnsClient, PORT, Transport};
 use proto::finding::{Finding, Level};
 use proto::route::ZONE;
-use proto::states::NodeState;
+use proto::states::{NodeState, RouteState};
 use proto::v1;
 use proto::zone::is_in_zone;
 use serde_json::{Value, json};
@@ -90,7 +90,9 @@ fn grave_if_all_failed(found: Vec<Option<Finding>>) -> impl Iterator<Item = Find
 
 /// The ports on which the gateway listens.
 fn served_ports(gateway: &v1::GetGatewayResponse) -> Vec<u16> {
-    let urls = || gateway.routes.iter().filter(|route| route.state != "inactive").flat_map(|route| &route.urls);
+    let urls = || {
+        gateway.routes.iter().filter(|route| route.state() != Some(RouteState::Inactive)).flat_map(|route| &route.urls)
+    };
     let needed = [("http-port", urls().next().is_some()), ("https-port", urls().any(|url| !url.starts_with("http:")))];
     needed
         .into_iter()

@@ -6,6 +6,7 @@ use std::time::Duration;
 use proto::route::rule::{Rule, RuleInput, host_name, is_one_host};
 use proto::route::{FALLBACK_CERTIFICATE, wildcard_of};
 use proto::spec::ProjectSpec;
+use proto::states::{CertificateIssuer, RouteState};
 use proto::v1::{self, RouteStatus};
 use serde_json::{Value, json};
 use tonic::codegen::http::{HeaderMap, Method, Uri};
@@ -143,7 +144,7 @@ fn item(route: &RouteStatus) -> Value {
 pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<v1::WhyResponse, Failure> {
     let routes = select(client, project, asked).await?.routes;
     let dns = if is_full_name(asked) { None } else { Box::pin(dns_status(client, project, host_of(asked))).await? };
-    let worst = routes.iter().min_by_key(|route| route.state == "ready").cloned().unwrap_or_default();
+    let worst = routes.iter().min_by_key(|route| route.state() == Some(RouteState::Ready)).cloned().unwrap_or_default();
     let all =
         routes.iter().map(|r| format!("{} -> {}: {}, ready tasks: {}", r.rule, target(r), r.state, r.ready_tasks));
     let certificates = worst
@@ -154,7 +155,7 @@ pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<
     let mut detail =
         Vec::from_iter(all.chain(certificates).chain(dns.iter().map(|dns| format!("DNS: {}", dns.summary))));
     let of_dns = dns.map(|dns| (dns.cause, dns.next)).filter(|(cause, _)| !cause.is_empty());
-    let of_route = url_problem(asked, &routes).filter(|_| worst.state == "ready");
+    let of_route = url_problem(asked, &routes).filter(|_| worst.state() == Some(RouteState::Ready));
     let (cause, next) = match (of_route.unwrap_or((worst.cause, worst.next)), of_dns) {
         ((cause, _), Some(of_dns)) if cause.is_empty() => of_dns,
         (of_route, of_dns) => {
@@ -213,11 +214,12 @@ pub async fn urls(session: &mut Session, client: &Client, spec: &ProjectSpec) ->
         NoticeKind::RouteProblem,
         routes.is_empty().then_some("the routes' status could not be read; see `ctl get routes`"),
     );
-    let troubled = routes.iter().filter(|route| matches!(route.state.as_str(), "degraded" | "unavailable"));
+    let troubled =
+        routes.iter().filter(|route| matches!(route.state(), Some(RouteState::Degraded | RouteState::Unavailable)));
     session
         .terminal
         .notices(NoticeKind::RouteProblem, troubled.map(|route| format!("{}: {}", route.urls.join(", "), route.cause)));
-    let served = routes.iter().filter(|route| matches!(route.state.as_str(), "ready" | "pending"));
+    let served = routes.iter().filter(|route| matches!(route.state(), Some(RouteState::Ready | RouteState::Pending)));
     let mut urls = Vec::from_iter(
         served.flat_map(|r| r.urls.iter().filter_map(|url| Some((r.service.clone()?.service, url.clone())))),
     );
@@ -227,8 +229,10 @@ pub async fn urls(session: &mut Session, client: &Client, spec: &ProjectSpec) ->
 
 /// Gives the leader a few seconds for an image's port and a first certificate, but does not wait for ACME.
 async fn settled(client: &Client, project: &str) -> Option<Vec<RouteStatus>> {
-    let is_new =
-        |r: &RouteStatus| r.state == "pending" && (r.port == 0 || r.certificates.iter().any(|c| c.issuer == "none"));
+    let is_new = |r: &RouteStatus| {
+        r.state() == Some(RouteState::Pending)
+            && (r.port == 0 || r.certificates.iter().any(|c| c.issuer() == Some(CertificateIssuer::NotYet)))
+    };
     let mut looks = 0..15;
     loop {
         let routes = client.gateway(project, "").await.ok()?.routes;

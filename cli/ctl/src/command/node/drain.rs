@@ -178,7 +178,7 @@ pub async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<Ex
     let moved = async {
         loop {
             let tasks = report(session, &client, &mut pending).await?;
-            let stays = |one: &v1::TaskMove| tasks.iter().any(|t| t.id == one.task && !t.moving && t.desired != "stop");
+            let stays = |one: &v1::TaskMove| tasks.iter().any(|t| t.id == one.task && !t.moving && t.is_wanted());
             if pending.is_empty() {
                 break;
             } else if pending.iter().all(stays) {

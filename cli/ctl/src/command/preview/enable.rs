@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::duration::age;
+use proto::states::PreviewState;
 use proto::{command, v1};
 
 use crate::args::PreviewEnableArgs;
@@ -37,7 +38,9 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
         ("seed", or(seed.clone(), "none; volumes start empty")),
     ];
     facts.iter().try_for_each(|(name, text)| terminal.line(&format!("  {name:6}  {text}")))?;
-    let removed = Vec::from_iter(previews.iter().filter(|one| one.state == "removing").map(|one| one.name.as_str()));
+    let removed = Vec::from_iter(
+        previews.iter().filter(|one| one.state() == Some(PreviewState::Removing)).map(|one| one.name.as_str()),
+    );
     terminal.notes((!removed.is_empty()).then(|| format!("these previews are being removed: {}", removed.join(", "))));
     terminal.notes((!seed.is_empty()).then(|| {
         format!(

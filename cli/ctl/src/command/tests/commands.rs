@@ -483,9 +483,9 @@ async fn a_server_that_does_not_answer_is_a_timeout() {
     client.change_deadline = std::time::Duration::from_millis(100);
     let read = crate::exit::Failure::from(client.snapshot("", 0).await.expect_err("no answer"));
     assert_eq!(read.exit, Exit::TimedOut);
-    let change = crate::exit::Failure::from(client.delete_project("shop", false).await.expect_err("no answer"));
-    assert_eq!(change.exit, Exit::TimedOut);
-    assert!(change.message.contains("the outcome is unknown"), "{}", change.message);
+    let change = client.delete_project("shop", false).await.expect_err("no answer");
+    assert!(matches!(change, crate::client::CallError::OutcomeUnknown { .. }), "{change}");
+    assert_eq!(crate::exit::Failure::from(change).exit, Exit::TimedOut);
 }
 
 #[tokio::test]
