@@ -39,7 +39,7 @@ network: ## the network's tests at full length: 1 000 000 requests, 20 updates, 
 
 gateway: ## the gateway's tests at full length: 1 000 000 requests, 20 updates, 10 000 000 fuzzed requests; needs root
 	WHERRY_REQUESTS=1000000 WHERRY_UPDATES=20 WHERRY_CERTIFICATE_SECONDS=180 \
-	  tests/scripts/test --profile long -E 'package(tests) & test(/^(gateway|zone)::/)'
+	  tests/scripts/test --profile long -E 'package(tests*) & test(/^(gateway|zone)::/)'
 	WHERRY_FUZZ=10000000 cargo test --profile fuzz --locked -p gateway fuzz
 
 hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; needs root
@@ -48,7 +48,7 @@ hosts: ## hosts that are cut off, fenced, drained and replaced, at full length; 
 	  tests/scripts/test --profile long -E 'binary(docker) & test(/^(hosts|tutorial)::/)'
 
 jobs: ## 50 scheduled times with leaders killed, and 1 000 in each of 60 simulated clusters; needs root
-	WHERRY_TIMES=50 WHERRY_SEEDS=60 tests/scripts/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests)'
+	WHERRY_TIMES=50 WHERRY_SEEDS=60 tests/scripts/test --profile long -E 'test(/^jobs(_sim)?::/) & package(tests*)'
 
 copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and failover, 30 kills, slow faults; needs root
 	WHERRY_COPIES=100 WHERRY_PGBENCH_SCALE=70 WHERRY_KILLS=30 WHERRY_SLOW_FAULTS=1 WHERRY_LIBRARY_THOUSANDS=400 \
@@ -56,7 +56,7 @@ copies: ## 100 standby copies of 1 GiB of PostgreSQL under load, its move and fa
 
 scaling: ## autoscaling, sleep and canaries on three hosts with their times, and 20 000 simulated releases; needs root
 	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
-	  tests/scripts/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests)'
+	  tests/scripts/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests*)'
 
 errors: ## 200 simulated weeks of ordinary traffic with deploys, and 1 000 simulated outages
 	WHERRY_WEEKS=200 WHERRY_SEEDS=200 cargo test --workspace --test simulation errors_sim:: -- --nocapture

@@ -1,4 +1,4 @@
-"""The cluster that tests/tests/docker/console has made, as its admin ada uses it from a laptop on the hosts' switch."""
+"""The cluster that tests/blackbox/tests/docker/console has made, as its admin ada uses it from a laptop on the hosts' switch."""
 
 import json
 import os

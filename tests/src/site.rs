@@ -22,9 +22,10 @@ use proto::v1;
 use proto::v1::control_client::ControlClient;
 pub use tests_simulator::node_info::node_info;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Channel;
 
 use crate::scratch::Scratch;
+pub use tests_blackbox::api::{channel_as, shop};
 
 /// Longest wait for what must happen, on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(45);
@@ -280,38 +281,9 @@ impl Guest {
     }
 }
 
-/// A channel to the listeners at an address, seen as this identity.
-pub fn channel_as(kept: &StoredIdentity, address: String) -> Channel {
-    let mut kept = kept.clone();
-    kept.servers = vec![address];
-    kept.remote().expect("an identity").channel(Endpoint::from_static("http://server.wherry"))
-}
-
 /// How the agent of a node begins its session.
 pub fn hello(node: v1::NodeInfo) -> v1::AgentMessage {
     let hello = proto::hello::hello(None, Epoch(0));
     let hello = v1::AgentHello { hello: Some(hello), node: Some(node), ..Default::default() };
     v1::AgentMessage { message: Some(v1::agent_message::Message::Hello(hello)) }
-}
-
-/// A project `shop` with one service `web` of one container that mounts these files.
-pub fn shop(files: Vec<v1::FileMount>) -> v1::ProjectSpec {
-    let container = v1::ContainerSpec {
-        image: "img:1".into(),
-        pull: v1::PullPolicy::Missing.into(),
-        limits: Some(v1::Limits::default()),
-        files,
-        ..Default::default()
-    };
-    let always = v1::restart_policy::Policy::Always(v1::restart_policy::Always::default());
-    let of_image = v1::health_spec::Source::FromImage(v1::health_spec::FromImage {});
-    let service = v1::ServiceSpec {
-        container: Some(container),
-        replicas: 1,
-        restart: Some(v1::RestartPolicy { policy: Some(always) }),
-        health: Some(v1::HealthSpec { source: Some(of_image) }),
-        reservations: Some(v1::Reservations::default()),
-        ..Default::default()
-    };
-    v1::ProjectSpec { name: "shop".into(), services: [("web".to_owned(), service)].into(), ..Default::default() }
 }

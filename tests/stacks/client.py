@@ -1,6 +1,6 @@
 """Writes numbers to a cluster, reads them back, and reconnects by name after any error.
 
-Prints a status after each acknowledged write, for tests/tests/docker/network/clustered_software.rs.
+Prints a status after each acknowledged write, for tests/blackbox/tests/docker/network/clustered_software.rs.
 A connection that is `first` waits for the whole cluster, and goes to its leader on the third host.
 """
 

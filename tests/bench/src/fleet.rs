@@ -120,7 +120,7 @@ impl Fleet<'_> {
         for number in (self.nodes()..).take(WAVE as usize - 1) {
             let containers = Arc::default();
             let session =
-                crate::bare_session::run(NodeId(number as u64), server(number), token.clone(), Arc::clone(&containers));
+                tests::bare_session::run(NodeId(number as u64), server(number), token.clone(), Arc::clone(&containers));
             self.threads[2].spawn(async { Box::pin(session).await.inspect_err(|error| eprintln!("!! {error:#}")) });
             self.sessions.push(containers);
         }

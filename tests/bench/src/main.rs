@@ -5,7 +5,6 @@
 
 mod api;
 mod awake;
-mod bare_session;
 mod engine;
 mod fleet;
 mod flood;

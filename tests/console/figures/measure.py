@@ -1,4 +1,4 @@
-"""Measures a tab, and prints figures as tests/src/docker/figures.rs does. It judges nothing."""
+"""Measures a tab, and prints figures as tests/blackbox/src/docker/figures.rs does. It judges nothing."""
 
 import os
 import statistics

@@ -1,4 +1,4 @@
-"""From an empty cluster to a deployed repository. tests/tests/docker/sources/console.rs makes the host and Gitea."""
+"""From an empty cluster to a deployed repository. tests/blackbox/tests/docker/sources/console.rs makes the host and Gitea."""
 
 import copy
 import os

@@ -74,6 +74,7 @@ fn the_lower_crates_know_no_runtime_and_the_client_needs_no_server() {
         ("-p proto-model -p compose -p orchestrator-explain -p agent-engine", &acting[..]),
         ("-p gateway", &["tonic", "bollard"]),
         ("-p agent-dataplane", &["bollard", "agent"]),
+        ("-p tests-blackbox --edges=dev", &["agent", "cli-ctl", "orchestrator-engine"]),
         ("-p cli-ctl", &of_hosts[..]),
         ("-p cli --target=aarch64-apple-darwin", &of_hosts[..]),
         ("-p cli --target=x86_64-pc-windows-msvc", &of_hosts[..]),

@@ -14,10 +14,10 @@ use tests::docker::dev::{project, service};
 use tests::docker::engine::Container;
 use tests::docker::engine_kind::Engines;
 use tests::docker::load::{Clients, Way};
-use tests::docker::node::Node;
 use tests::docker::private_engine::{Options, PrivateEngine};
 use tests::docker::{IMAGE, until_true};
 use tests::lab::Lab;
+use tests::lab_node::Node;
 use tests::site::{snapshot, until};
 
 const ALL: [usize; 3] = [0, 1, 2];

@@ -1,4 +1,4 @@
-//! Tests of the zone's name server. `tests/tests/docker/zone` compares its answers with Knot's.
+//! Tests of the zone's name server. `tests/blackbox/tests/docker/zone` compares its answers with Knot's.
 
 use std::net::SocketAddr;
 

@@ -8,12 +8,12 @@ use tests::docker::IMAGE;
 use tests::docker::cluster::SWITCH;
 use tests::docker::gitea::Gitea;
 use tests::docker::netns::Netns;
-use tests::docker::node::Node;
 use tests::docker::quorum::eventually;
 use tests::lab::Lab;
+use tests::lab_node::Node;
 
 use crate::chaos::links::Undo;
-use crate::zone::internet::addresses;
+use tests::docker::dns::addresses;
 
 const PROJECT: &str = "shop";
 const ZONE: &str = "apps.example.test";

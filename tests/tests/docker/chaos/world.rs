@@ -4,9 +4,9 @@ use proto::v1;
 use tests::crowd;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
-use tests::docker::node::Node;
 use tests::docker::private_engine::PrivateEngine;
 use tests::lab::Lab;
+use tests::lab_node::Node;
 use tests::site::{snapshot, until};
 
 use crate::chaos::clients::REGISTERS;
