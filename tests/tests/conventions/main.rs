@@ -12,6 +12,7 @@ mod hints;
 mod imports;
 mod layout;
 mod manual;
+mod merge_tests;
 mod mutants;
 mod source;
 mod tree;
