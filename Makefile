@@ -22,7 +22,8 @@ test: ## the tests without Docker, and each guide's main promise on real engines
 test-all: ## every test; needs root
 	@tests/scripts/test
 
-check: lint ## the linters, and every test that needs no Docker; needs root
+check: ## the linters, and every test that needs no Docker; needs root
+	@tests/scripts/lint --no-clippy
 	@tests/scripts/test --profile check
 
 lint: ## format and lints, as strict as CI

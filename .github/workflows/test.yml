@@ -28,6 +28,12 @@ jobs:
         with:
           micromamba-binary-path: ${{ runner.temp }}/bin/micromamba
           init-shell: none
+      # The target directory has the copy of the sources that it was built from, so any earlier one is safe to use.
+      - uses: actions/cache@v4
+        with:
+          path: ${{ runner.temp }}/cache
+          key: build-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-${{ github.sha }}
+          restore-keys: build-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}-
       - run: sudo modprobe --all br_netfilter fuse vxlan
       # The tests need Debian's packages, root, and a Docker Engine that they may disturb.
       - name: Lint and test in Debian
@@ -37,5 +43,11 @@ jobs:
           docker run --rm --privileged --init --volume /var/lib/docker --volume /var/tmp --volume /tmp \
             --volume "$GITHUB_WORKSPACE:/wherry" --workdir /wherry \
             --volume "$RUNNER_TEMP/bin/micromamba:/usr/local/bin/micromamba:ro" \
+            --volume "$RUNNER_TEMP/cache/target:/root/.cache/wherry-target" \
+            --volume "$RUNNER_TEMP/cache/registry:/usr/local/cargo/registry" \
             rust:1.95-bookworm sh -c \
             'git config --global safe.directory /wherry && rustup component add clippy rustfmt && .ci/run "$1"' sh "$TARGET"
+      - name: Make the build readable, and small enough for the cache
+        run: |
+          sudo rm -rf "$RUNNER_TEMP/cache/target/debug/incremental"
+          sudo chown -R "$USER" "$RUNNER_TEMP/cache"

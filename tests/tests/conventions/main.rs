@@ -3,6 +3,7 @@
 //! Reads source text only: no compiler, no Docker. Every rule is a function of text, and each is broken once on a made-up
 //! snippet to show that it notices. What a rule says names the way to put it right.
 
+mod build_tree;
 mod causes;
 mod coverage;
 mod cycles;
