@@ -16,7 +16,7 @@ use crate::watchdog::Watchdog;
 #[derive(Debug, Parser)]
 #[command(
     name = "agent",
-    version,
+    version = proto::version::text(),
     after_help = "Examples:
   wherry agent --data-dir /var/lib/wherry/agent --server-socket /run/wherry/agents.sock
   wherry agent --join 10.0.0.1:7421 --token-file /root/token    # if the server is on another host

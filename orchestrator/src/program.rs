@@ -24,7 +24,7 @@ use crate::server::{Join, RunningServer, ServerConfig, Tcp, start};
 #[derive(Debug, Parser)]
 #[command(
     name = "orchestrator",
-    version,
+    version = proto::version::text(),
     after_help = "Examples:
   wherry orchestrator --bootstrap
       start with the data in /var/lib/wherry/server, or create a new cluster there

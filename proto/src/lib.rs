@@ -22,6 +22,7 @@ mod redacted;
 pub mod size;
 pub mod streams;
 pub mod traffic;
+pub mod version;
 
 pub use proto_model::*;
 

@@ -40,7 +40,8 @@ const ORPHANED_EVERY: Duration = Duration::from_secs(1);
 
 /// Serves DNS, forwards published ports and maintains this node's network rules, even while the agent is stopped.
 #[derive(Debug, Parser)]
-#[command(name = PROGRAM_NAME, version, after_help = "The agent starts the data plane automatically if it is not already running.")]
+#[command(name = PROGRAM_NAME, version = proto::version::text())]
+#[command(after_help = "The agent starts the data plane automatically if it is not already running.")]
 struct DataplaneArgs {
     /// The agent's data directory
     #[arg(long, value_name = "DIR", env = "WHERRY_DATA_DIR", default_value = "/var/lib/wherry/agent")]

@@ -26,6 +26,7 @@ fn main() -> ExitCode {
     /// What Linux and macOS give a main thread. Windows gives it 1 MiB.
     const STACK_BYTES: usize = 8 << 20;
 
+    proto::version::set_commit(env!("WHERRY_COMMIT"));
     let run = || cli_ctl::main(std::env::args_os().collect());
     if cfg!(windows)
         && let Ok(thread) = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(run)

@@ -30,4 +30,5 @@ mod server;
 mod servers_lab;
 mod three_servers;
 mod variables;
+mod version;
 mod wherry;

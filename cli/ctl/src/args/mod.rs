@@ -60,7 +60,8 @@ pub use volume::*;
 
 /// Runs a Compose file on a cluster of Docker hosts, or on this machine alone.
 #[derive(Debug, Parser)]
-#[command(name = "ctl", version, max_term_width = 100, after_help = TOP_HELP, arg_required_else_help = true)]
+#[command(name = "ctl", version = proto::version::text(), max_term_width = 100)]
+#[command(after_help = TOP_HELP, arg_required_else_help = true)]
 #[command(subcommand_help_heading = "Commands")]
 pub struct Args {
     #[command(flatten)]

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 static MEMORY: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    proto::version::set_commit(env!("WHERRY_COMMIT"));
     let mut words: Vec<OsString> = std::env::args_os().collect();
     let called = words.first().and_then(|word| Path::new(word).file_name()).map(|name| name.to_owned());
     let role = match called.as_ref().and_then(|name| name.to_str()).and_then(role) {
