@@ -66,7 +66,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --no-self-update
-      - run: make dist
+      - run: make dist LTO=1
         env:
           TARGETS: ${{ matrix.arch }}
       - uses: actions/upload-artifact@v4
