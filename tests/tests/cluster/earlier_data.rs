@@ -27,6 +27,9 @@ fn shop_hashes(archive: &Path) -> [&'static str; 5] {
         Some("data-91f1dd58.tar.gz") => {
             ["33c22d84e1dce423", "506217f5ac0f2aff", "593a5db31a8d4163", "ecb8bf5832bc3eb6", "9eb79f1dbfaab6b6"]
         }
+        Some("data-668068f6.tar.gz") => {
+            ["9b0ef73e4e138dc9", "154dede00e076cb8", "8ebbfb5eb6b0196d", "8bae1d347ffb467d", "f1ec6ca19268d09d"]
+        }
         _ => panic!("the hashes of {} are missing here", archive.display()),
     }
 }
