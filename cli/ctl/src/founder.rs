@@ -20,7 +20,7 @@ pub async fn name_first_admin(
         && token.name.is_empty()
         && client.socket().is_some()
         && let Some(user) = name(env, &[])
-        && client.identities().await?.identities.iter().all(|known| known.kind != operator)
+        && client.call(v1::GetIdentitiesRequest {}).await?.identities.iter().all(|known| known.kind != operator)
         && client.tokens().await?.tokens.iter().all(|known| known.kind != operator)
     {
         token.name = user;

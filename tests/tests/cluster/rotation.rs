@@ -114,17 +114,18 @@ async fn kept(client: Client, tally: &Tally) {
     for round in 0_u64.. {
         tally.call(of, "the version", client.version().await);
         tally.call(of, "a snapshot", client.snapshot("shop", 10).await);
-        tally.call(of, "why", client.why(why.clone()).await);
-        tally.call(of, "the history", client.history(web()).await);
-        tally.call(of, "who is known", client.identities().await);
-        tally.call(of, "the audit", client.audit(v1::GetAuditRequest::default()).await);
+        tally.call(of, "why", client.call(why.clone()).await);
+        tally.call(of, "the history", client.call(v1::GetHistoryRequest { service: Some(web()) }).await);
+        tally.call(of, "who is known", client.call(v1::GetIdentitiesRequest {}).await);
+        tally.call(of, "the audit", client.call(v1::GetAuditRequest::default()).await);
         tally.call(of, "a digest", client.digest(v1::BlobKind::Secret, b"not kept".to_vec()).await);
         if round % 50 == 0 {
-            let made = tally.call(of, "a token", client.create_token(token.clone()).await);
+            let made = tally.call(of, "a token", client.call(token.clone()).await);
             let id =
                 made.and_then(|made| made.token.parse::<proto::join_token::JoinToken>().ok()).map(|token| token.id);
             if let Some(id) = id {
-                tally.call(of, "revoking it", client.revoke_token(&format!("{id:016x}")).await);
+                let request = v1::RevokeTokenRequest { request: None, id: format!("{id:016x}") };
+                tally.call(of, "revoking it", client.call(request).await);
             }
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -137,7 +138,8 @@ async fn changes(client: Client, tally: &Tally) {
     let mut watch = Watch::new(&client, "", 0);
     for round in 0_u32.. {
         let replicas = 1 + round % 2;
-        let changed = tally.call(&tally.0.changes, "a change", client.scale(web(), replicas).await);
+        let request = v1::ScaleServiceRequest { request: None, service: Some(web()), replicas };
+        let changed = tally.call(&tally.0.changes, "a change", client.call(request).await);
         let Some(changed) = changed else { continue };
         let begun = Instant::now();
         loop {

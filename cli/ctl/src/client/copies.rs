@@ -1,16 +1,12 @@
 //! The calls of the gRPC service `Copies`. Those that stream progress have no deadline, and are not repeated here.
 
-use std::time::Duration;
-
+use prost::bytes::Bytes;
+use proto::calls::{Row, copies};
 use proto::v1;
-use proto::v1::copies_client::CopiesClient;
-use tonic::{Code, Response, Status};
+use tonic::{Code, Request, Status};
 
-use super::transport::{Channel, server_gone};
-use super::{CallError, Client};
-
-/// Longer than the server waits for a repository, so that its message arrives.
-const LIST_DEADLINE: Duration = Duration::from_secs(90);
+use super::transport::server_gone;
+use super::{CallError, Client, wire};
 
 /// A call that streams its progress.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,14 +30,18 @@ pub enum CopyEnd {
 
 impl CopyCall {
     pub fn what(&self) -> &'static str {
+        self.encoded().0.what
+    }
+
+    fn encoded(&self) -> (Row, Bytes) {
         match self {
-            CopyCall::Move(_) => "the move",
-            CopyCall::Promote(_) => "the promotion",
-            CopyCall::PutTarget(_) => "adding the target",
-            CopyCall::Backup(_) => "the backup",
-            CopyCall::Test(_) => "the restore test",
-            CopyCall::Restore(_) => "the restore",
-            CopyCall::Verify(_) => "the verification",
+            CopyCall::Move(request) => (copies::MoveVolumes, wire::encode(request)),
+            CopyCall::Promote(request) => (copies::PromoteVolume, wire::encode(request)),
+            CopyCall::PutTarget(request) => (copies::PutBackupTarget, wire::encode(request)),
+            CopyCall::Backup(request) => (copies::RunBackup, wire::encode(request)),
+            CopyCall::Test(request) => (copies::TestBackups, wire::encode(request)),
+            CopyCall::Restore(request) => (copies::RestoreBackup, wire::encode(request)),
+            CopyCall::Verify(request) => (copies::VerifyBackups, wire::encode(request)),
         }
     }
 }
@@ -64,18 +64,9 @@ impl Client {
     }
 
     async fn until_done(&self, call: CopyCall, mut each: impl FnMut(&v1::CopyProgress)) -> Result<String, Status> {
-        let mut copies = self.copies();
-        let answer = match call {
-            CopyCall::Move(request) => copies.move_volumes(request).await,
-            CopyCall::Promote(request) => copies.promote_volume(request).await,
-            CopyCall::PutTarget(request) => copies.put_backup_target(request).await,
-            CopyCall::Backup(request) => copies.run_backup(request).await,
-            CopyCall::Test(request) => copies.test_backups(request).await,
-            CopyCall::Restore(request) => copies.restore_backup(request).await,
-            CopyCall::Verify(request) => copies.verify_backups(request).await,
-        };
-        let mut stream = answer?.into_inner();
-        while let Some(progress) = stream.message().await? {
+        let (row, message) = call.encoded();
+        let mut stream = wire::server_streaming(self.transport.channel(), row, Request::new(message)).await?;
+        while let Some(progress) = wire::next::<v1::CopyProgress>(&mut stream).await? {
             each(&progress);
             if progress.done {
                 return Ok(progress.message);
@@ -86,32 +77,6 @@ impl Client {
 
     /// `None` if the server is too old for backups, standby copies and jobs.
     pub async fn backup_targets(&self) -> Result<Option<Vec<v1::BackupTarget>>, CallError> {
-        let this = self.clone();
-        let call = async move |_, request| match this.copies().get_backup_targets(request).await {
-            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
-            answer => answer.map(|response| response.map(|listed| Some(listed.targets))),
-        };
-        self.read("listing the backup targets", v1::GetBackupTargetsRequest {}, call).await
-    }
-
-    pub async fn remove_backup_target(&self, name: &str) -> Result<v1::ChangeResponse, CallError> {
-        let request = v1::RemoveBackupTargetRequest { request: self.next_id(), name: name.to_owned() };
-        let this = self.clone();
-        self.change("removing the target", request, async move |_, r| this.copies().remove_backup_target(r).await).await
-    }
-
-    pub async fn adopt_backups(&self) -> Result<v1::ChangeResponse, CallError> {
-        let (request, this) = (v1::AdoptBackupsRequest { request: self.next_id() }, self.clone());
-        self.change("adopting the backups", request, async move |_, r| this.copies().adopt_backups(r).await).await
-    }
-
-    pub async fn backups(&self, request: v1::ListBackupsRequest) -> Result<v1::ListBackupsResponse, CallError> {
-        let this = self.clone();
-        let call = async move |_, request| this.copies().list_backups(request).await;
-        self.unary("listing the backups", request, LIST_DEADLINE, false, call).await
-    }
-
-    fn copies(&self) -> CopiesClient<Channel> {
-        CopiesClient::new(self.transport.channel()).max_decoding_message_size(proto::limits::SERVER_MESSAGE_MAX_BYTES)
+        Ok(self.call_if_supported(v1::GetBackupTargetsRequest {}).await?.map(|listed| listed.targets))
     }
 }

@@ -27,6 +27,11 @@ pub enum CallError {
     Refused { message: String, refusal: v1::Refusal },
     #[error("{message}")]
     NotFound { message: String },
+    #[error(
+        "{what} failed: the server is older than this ctl and does not support the request. Upgrade the cluster with \
+         `ctl cluster upgrade`"
+    )]
+    Unsupported { what: &'static str },
     /// Any other server error.
     #[error("{what} failed: {message}")]
     Failed { what: &'static str, message: String },
@@ -57,7 +62,9 @@ impl From<CallError> for Failure {
                      and `ctl ps --stale` shows their last known state",
             ),
             CallError::Refused { refusal, .. } => refused(message, &refusal),
-            CallError::NotFound { .. } | CallError::Failed { .. } => Failure::refused(message),
+            CallError::NotFound { .. } | CallError::Unsupported { .. } | CallError::Failed { .. } => {
+                Failure::refused(message)
+            }
         }
     }
 }

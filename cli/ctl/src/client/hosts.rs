@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use proto::calls::control;
 use proto::states::ServerRole;
 use proto::v1;
 use tokio::net::TcpStream;
@@ -16,36 +17,22 @@ impl Client {
     /// What a drain of the node would do from now on.
     pub async fn drain_plan(&self, node: &str) -> Result<v1::MovesResponse, CallError> {
         let request = v1::DrainNodeRequest { node: node.to_owned(), dry_run: true, ..Default::default() };
-        self.read("planning the drain", request, async |mut c, r| c.drain_node(r).await).await
+        self.call_as(&control::DrainNode.as_read("planning the drain"), &request).await
     }
 
     pub async fn set_draining(&self, node: &str, draining: bool) -> Result<Vec<v1::TaskMove>, CallError> {
-        let request = v1::DrainNodeRequest {
-            request: self.next_id(),
-            node: node.to_owned(),
-            activate: !draining,
-            dry_run: false,
-        };
-        Ok(self.change("changing the node", request, async |mut c, r| c.drain_node(r).await).await?.moves)
+        let request = v1::DrainNodeRequest { node: node.to_owned(), activate: !draining, ..Default::default() };
+        Ok(self.call(request).await?.moves)
     }
 
-    pub async fn rebalance(&self, dry_run: bool) -> Result<Vec<v1::TaskMove>, CallError> {
-        let request = v1::RebalanceRequest { request: self.next_id(), dry_run };
-        Ok(self.change("rebalancing", request, async |mut c, r| c.rebalance(r).await).await?.moves)
+    pub async fn remove_server(&self, server: &str) -> Result<v1::ChangeResponse, CallError> {
+        self.call(v1::RemoveServerRequest { request: None, server: server.to_owned() }).await
     }
 
-    pub async fn confirm_lost(&self, node: &str) -> Result<v1::ChangeResponse, CallError> {
-        let request = v1::ConfirmLostRequest { request: self.next_id(), node: node.to_owned() };
-        self.change("confirming that the node is lost", request, async |mut c, r| c.confirm_lost(r).await).await
-    }
-
-    pub async fn configure(
-        &self,
-        lost_after_ms: Option<u64>,
-        auto_rebalance: Option<bool>,
-    ) -> Result<v1::ClusterSettings, CallError> {
-        let request = v1::ConfigureClusterRequest { request: self.next_id(), lost_after_ms, auto_rebalance };
-        self.change("changing the settings", request, async |mut c, r| c.configure_cluster(r).await).await
+    /// The progress of key rotation `number`. Does not start one.
+    pub async fn key_rotation(&self, number: u64) -> Result<v1::RotateSealingKeyResponse, CallError> {
+        let request = v1::RotateSealingKeyRequest { request: None, number };
+        self.call_as(&control::RotateSealingKey.as_read("following the rotation"), &request).await
     }
 
     /// `to_node` is empty unless the volume moves.
@@ -57,13 +44,7 @@ impl Client {
     ) -> Result<v1::ChangeResponse, CallError> {
         let v1::Volume { project, name, node, .. } = volume.clone();
         let (action, to_node) = (action.into(), to_node.to_owned());
-        self.send_volume_change(v1::ChangeVolumeRequest { project, name, node, action, to_node, ..Default::default() })
-            .await
-    }
-
-    pub async fn send_volume_change(&self, request: v1::ChangeVolumeRequest) -> Result<v1::ChangeResponse, CallError> {
-        let request = v1::ChangeVolumeRequest { request: self.next_id(), ..request };
-        self.change("changing the volume", request, async |mut c, r| c.change_volume(r).await).await
+        self.call(v1::ChangeVolumeRequest { project, name, node, action, to_node, ..Default::default() }).await
     }
 
     /// Explains a read that timed out, if so many voters accept no connection that the others cannot elect a leader.

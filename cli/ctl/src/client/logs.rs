@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{CallError, Client, Incoming};
 
-const READING: &str = "reading logs";
+const READING: &str = proto::calls::control::Logs.what;
 const AGAIN_PAUSE: Duration = Duration::from_millis(300);
 /// After this much silence, the existing log lines are assumed to have all arrived.
 const QUIET: Duration = Duration::from_secs(1);

@@ -1,20 +1,20 @@
-//! The calls of the gRPC service `Recovery`.
+//! Downloads a backup of the cluster's state.
 
-use super::transport::Channel;
+use proto::calls::recovery;
 use proto::v1;
-use proto::v1::recovery_client::RecoveryClient;
+use tonic::Request;
 
-use super::{CallError, Client};
+use super::{CallError, Client, wire};
 
 impl Client {
     /// A whole backup, checked against its hash.
     pub async fn backup(&self) -> Result<(v1::BackupSummary, Vec<u8>), CallError> {
-        let (what, this) = ("creating a backup", self.clone());
-        let mut parts =
-            self.read(what, v1::BackupRequest {}, async move |_, r| this.recovery().backup(r).await).await?;
+        let what = recovery::Backup.what;
+        let request = Request::new(wire::encode(&v1::BackupRequest {}));
+        let mut parts = self.with_retries(&recovery::Backup, request, wire::server_streaming).await?;
         let (mut summary, mut content) = (None, Vec::new());
         loop {
-            let next = tokio::time::timeout(self.read_deadline, parts.message()).await;
+            let next = tokio::time::timeout(self.read_deadline, wire::next::<v1::BackupPart>(&mut parts)).await;
             let next = next.map_err(|_| CallError::Deadline { what, after_s: self.read_deadline.as_secs() })?;
             let Some(part) = next.map_err(|status| self.stream_error(what, &status))? else { break };
             summary = summary.or(part.summary);
@@ -24,19 +24,5 @@ impl Client {
             Some(summary) if summary.sha256 == proto::digest::sha256_hex(&content) => Ok((summary, content)),
             _ => Err(CallError::Failed { what, message: "the backup was not received intact; try again".to_owned() }),
         }
-    }
-
-    pub async fn adoption(&self) -> Result<v1::Adoption, CallError> {
-        let (request, this) = (v1::GetAdoptionRequest {}, self.clone());
-        self.read("reading the nodes' reports", request, async move |_, r| this.recovery().get_adoption(r).await).await
-    }
-
-    pub async fn adopt(&self, force: bool) -> Result<v1::ChangeResponse, CallError> {
-        let (request, this) = (v1::AdoptRequest { request: self.next_id(), force }, self.clone());
-        self.change("adopting", request, async move |_, r| this.recovery().adopt(r).await).await
-    }
-
-    fn recovery(&self) -> RecoveryClient<Channel> {
-        RecoveryClient::new(self.transport.channel())
     }
 }

@@ -2,14 +2,16 @@
 
 use std::time::Duration;
 
+use prost::bytes::Bytes;
+use proto::calls::tasks;
 use proto::streams::{Action, Input, Output};
-use proto::v1::{self, tasks_client::TasksClient};
+use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use super::{Client, transport};
+use super::{Client, transport, wire};
 use crate::exit::{Exit, Failure};
 use crate::name::ResolvedName;
 
@@ -25,7 +27,7 @@ pub struct TaskStream {
 }
 
 #[derive(Debug)]
-pub struct TaskOutput(Streaming<v1::StreamOutput>);
+pub struct TaskOutput(Streaming<Bytes>);
 
 impl Client {
     pub async fn open_stream(&self, name: &ResolvedName, action: Action) -> Result<TaskStream, Failure> {
@@ -64,20 +66,20 @@ impl Client {
     ) -> Result<TaskStream, Failure> {
         let open = v1::StreamOpen { service, slot, task: 0, action: Some(action.clone()) };
         let (input, rest) = mpsc::channel(4);
-        let inputs = tokio_stream::once(Input::Open(open)).chain(ReceiverStream::new(rest)).map(v1::StreamInput::from);
-        let mut tasks = TasksClient::new(self.transport.new_channel());
+        let inputs = tokio_stream::once(Input::Open(open)).chain(ReceiverStream::new(rest));
+        let inputs = inputs.map(|input| wire::encode(&v1::StreamInput::from(input)));
         // A live copy is ready only when the node has copied the whole volume.
         let within = if matches!(&action, Action::CopyVolume(copy) if copy.live) { Duration::MAX } else { OPEN_WITHIN };
         let call = Box::pin(async {
-            match action {
-                Action::Exec(_) => tasks.exec(inputs).await,
-                Action::Attach(_) => tasks.attach(inputs).await,
-                Action::CopyIn(_) => tasks.copy_in(inputs).await,
-                Action::CopyVolume(_) => tasks.copy_volume(inputs).await,
-                Action::TakeOver(_) => tasks.take_over(inputs).await,
-                Action::CopyOut(_) => tasks.copy_out(inputs).await,
-                Action::PutArtifact(_) => tasks.put_artifact(inputs).await,
-                Action::Build(_) => tasks.build(inputs).await,
+            let row = match action {
+                Action::Exec(_) => tasks::Exec,
+                Action::Attach(_) => tasks::Attach,
+                Action::CopyIn(_) => tasks::CopyIn,
+                Action::CopyVolume(_) => tasks::CopyVolume,
+                Action::TakeOver(_) => tasks::TakeOver,
+                Action::CopyOut(_) => tasks::CopyOut,
+                Action::PutArtifact(_) => tasks::PutArtifact,
+                Action::Build(_) => tasks::Build,
                 Action::Usage(_)
                 | Action::PreviousLogs(_)
                 | Action::SearchLogs(_)
@@ -88,16 +90,17 @@ impl Client {
                 | Action::Source(_)
                 | Action::Import(_)
                 | Action::GetImages(_)
-                | Action::Pull(_) => Err(Status::invalid_argument("only servers can send this request")),
-                Action::PortForward(_) => tasks.port_forward(inputs).await,
-            }
+                | Action::Pull(_) => return Err(Status::invalid_argument("only servers can send this request")),
+                Action::PortForward(_) => tasks::PortForward,
+            };
+            wire::streaming(self.transport.new_channel(), row, inputs).await
         });
         let answer = tokio::time::timeout(within, call).await.unwrap_or(Err(Status::deadline_exceeded("")));
         let answer = answer.map_err(|status| match status.code() {
             Code::Aborted | Code::PermissionDenied => Failure::refused(status.message()),
             _ => self.call_error(OPENING, OPEN_WITHIN, false, &transport::server_gone(status)).into(),
         })?;
-        let mut output = TaskOutput(answer.into_inner());
+        let mut output = TaskOutput(answer);
         match output.next().await? {
             Output::Ready(ready) => Ok(TaskStream { ready, input, output }),
             _ => Err(Failure::refused("the node sent an unexpected response to ctl")
@@ -116,7 +119,8 @@ impl TaskOutput {
                 format!("the stream was interrupted: {}", cause.trim_end_matches("; ask again")),
             )
         };
-        let message = self.0.message().await.map_err(|status| cut(&proto::peer::explain_status(&status)))?;
+        let message = wire::next::<v1::StreamOutput>(&mut self.0).await;
+        let message = message.map_err(|status| cut(&proto::peer::explain_status(&status)))?;
         match message.and_then(|message| message.output).ok_or_else(|| cut("the server closed the stream"))? {
             Output::End(end) if !end.problem.is_empty() => {
                 Err(Failure::new(Exit::of_command(end.exit_code.max(1)), end.problem))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use prost::bytes::Bytes;
 use proto::peer::Remote;
 use proto::v1;
 use tokio::sync::watch;
@@ -14,7 +15,7 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Endpoint;
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, Status};
 
 use crate::context::Contexts;
 use crate::platform::environment::connect_to_server;
@@ -80,14 +81,6 @@ pub(super) enum Transport {
     Program { remote: Arc<Remote>, token: Authorization },
 }
 
-/// A response stream. An endless one is interrupted when the client certificate is renewed, so that the caller reopens
-/// it before the old certificate expires.
-#[derive(Debug)]
-pub struct Incoming<A> {
-    stream: Streaming<A>,
-    shown: Option<watch::Receiver<u64>>,
-}
-
 // === impl Transport ===
 
 impl Transport {
@@ -125,8 +118,9 @@ impl Transport {
     }
 
     /// A request for one attempt. With several servers, it asks the server to give up soon if it reaches no leader.
-    pub(super) fn request<Q>(&self, message: Q) -> tonic::Request<Q> {
-        let (mut request, (_, servers)) = (tonic::Request::new(message), self.turn());
+    pub(super) fn request(&self, original: &tonic::Request<Bytes>) -> tonic::Request<Bytes> {
+        let (mut request, (_, servers)) = (tonic::Request::new(original.get_ref().clone()), self.turn());
+        request.metadata_mut().clone_from(original.metadata());
         if servers > 1 {
             request.metadata_mut().insert(proto::CAN_FAIL_OVER, AsciiMetadataValue::from_static("1"));
         }
@@ -182,30 +176,5 @@ pub(super) fn server_gone(status: Status) -> Status {
             Status::unavailable(proto::peer::explain_status(&status))
         }
         _ => status,
-    }
-}
-
-// === impl Incoming ===
-
-impl<A> Incoming<A> {
-    /// `shown`: the certificate watch; given for endless streams only.
-    pub(super) fn new(stream: Streaming<A>, shown: Option<watch::Receiver<u64>>) -> Incoming<A> {
-        Incoming { stream, shown }
-    }
-
-    /// The next message, or `None` at the end. Cancel-safe.
-    ///
-    /// # Errors
-    /// The server's error, or `Unavailable` when the stream must be reopened.
-    pub async fn message(&mut self) -> Result<Option<A>, Status> {
-        let Some(shown) = &mut self.shown else { return self.stream.message().await.map_err(server_gone) };
-        tokio::select! {
-            biased;
-            got = self.stream.message() => got.map_err(server_gone),
-            changed = shown.changed() => match changed {
-                Ok(()) => Err(Status::unavailable("reconnecting with a renewed certificate")),
-                Err(_) => self.stream.message().await.map_err(server_gone),
-            },
-        }
     }
 }

@@ -19,11 +19,11 @@ pub async fn run(session: &mut Session, command: &AlertCommand) -> Result<Exit, 
         AlertCommand::List(args) => list(session, args).await?,
         AlertCommand::Silence(args) => silence(session, args).await?,
         AlertCommand::Test(args) => {
-            session.client().await?.test_channel(&args.name).await?;
+            session.client().await?.call(v1::TestChannelRequest { name: args.name.clone() }).await?;
             session.terminal.say(&format!("the receiver of channel {} has accepted the test message", args.name));
         }
         AlertCommand::Remove(args) => {
-            session.client().await?.remove_channel(&args.name).await?;
+            session.client().await?.call(v1::RemoveChannelRequest { request: None, name: args.name.clone() }).await?;
             session.terminal.say(&format!("removed channel {}", args.name));
         }
     }
@@ -52,7 +52,7 @@ async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> 
         project: project.clone(),
         replace: args.replace,
     };
-    let channel = client.put_channel(request).await?;
+    let channel = client.call(request).await?;
     let (name, whom) = (&channel.name, stored::for_whom(&project));
     session.terminal.say(&format!("added channel {name}: {} at {}, {whom}", channel.r#type, channel.host));
     if !project.is_empty() && client.snapshot(&project, 0).await.is_ok_and(|snapshot| snapshot.projects.is_empty()) {
@@ -64,7 +64,8 @@ async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> 
 }
 
 async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Failure> {
-    let answer = session.client().await?.channels(args.of.project.as_deref().unwrap_or_default()).await?;
+    let request = v1::GetChannelsRequest { project: args.of.project.clone().unwrap_or_default() };
+    let answer = session.client().await?.call(request).await?;
     let item = |channel: &v1::AlertChannel| {
         json!({
             "name": channel.name, "type": channel.r#type, "project": channel.project, "host": channel.host,
@@ -119,7 +120,7 @@ async fn silence(session: &mut Session, args: &SilenceArgs) -> Result<(), Failur
     let for_ms = if args.end { 0 } else { u64::try_from(args.duration.as_millis()).unwrap_or(u64::MAX) };
     let client = session.client().await?;
     let subject = &*qualified(subject, &client.snapshot("", 0).await?);
-    let changed = client.silence(subject, for_ms).await?.changed;
+    let changed = client.call(v1::SilenceRequest { request: None, subject: subject.to_owned(), for_ms }).await?.changed;
     let what = if args.all { "everything" } else { subject };
     session.terminal.say(&match (for_ms, changed) {
         (0, true) => format!("{what} is no longer silenced"),

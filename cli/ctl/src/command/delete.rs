@@ -105,7 +105,7 @@ async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result
     if !args.yes && !confirm(session, &question, &format!("nothing was {done}"))? {
         return Ok(Exit::Refused);
     }
-    let asked = client.delete_service(found.key.clone()).await?;
+    let asked = client.call(v1::DeleteServiceRequest { request: None, service: Some(found.key.clone()) }).await?;
     if !args.waiting.no_wait {
         let (project, service) = (&found.key.project, &found.key.service);
         let ended =

@@ -46,7 +46,7 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     };
     // A server of the first release does not know this call.
     if let Some(key) = page.service.take()
-        && let Ok(container) = client.container(key).await
+        && let Ok(container) = client.call(v1::GetContainerRequest { service: Some(key) }).await
     {
         page.container(&container);
     }

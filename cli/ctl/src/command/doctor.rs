@@ -105,7 +105,8 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         };
         report.cluster.extend(export.problems.first().map(|problem| failing(problem).remedy("see `ctl export list`")));
     }
-    let v1::CheckHostsResponse { hosts: checks, findings } = client.check_hosts().await?.unwrap_or_default();
+    let v1::CheckHostsResponse { hosts: checks, findings } =
+        client.call_if_supported(v1::CheckHostsRequest {}).await?.unwrap_or_default();
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
     // An older server has no zone.
     if let Ok(gateway) = client.gateway("", "").await {

@@ -83,7 +83,7 @@ impl Past {
             v1::GetAlertsRequest { project: of.project.clone(), incidents_since_unix_ms: Some(since), release: None };
         let too_old =
             || Failure::refused("this cluster is too old for --since").hint("upgrade it with `ctl cluster upgrade`");
-        let all = client.alerts(request).await?.incidents.ok_or_else(too_old)?.items;
+        let all = client.call(request).await?.incidents.ok_or_else(too_old)?.items;
         let mut past = Past { alerts: sent_alerts(client, of, since).await?, ..Past::default() };
         for found in all.into_iter().filter(|one| of.service.is_empty() || one.service.as_ref() == Some(of)) {
             let (key, began, ctl) = (found.service.clone().unwrap_or_default(), found.began_unix_ms, session.ctl());
@@ -110,7 +110,7 @@ impl Past {
         let request =
             v1::GetUsageRequest { project, service, paths: true, since_unix_ms, until_unix_ms, ..Default::default() };
         let usage =
-            client.usage(request).await.inspect_err(|why| self.missing.push(why.to_string())).unwrap_or_default();
+            client.call(request).await.inspect_err(|why| self.missing.push(why.to_string())).unwrap_or_default();
         self.missing.extend(usage.problems);
         let has_errors = |row: &v1::PathTraffic| row.counts.as_ref().is_some_and(|counts| counts.errors > 0);
         usage

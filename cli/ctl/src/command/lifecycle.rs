@@ -28,7 +28,13 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
         return Err(Failure::usage("--output supports only one project; run the command once for each project"));
     }
     for (project, names) in projects {
-        let answer = client.change_lifecycle(&project, names.clone(), action).await?;
+        let request = v1::ChangeLifecycleRequest {
+            request: None,
+            project: project.clone(),
+            services: names.clone(),
+            action: action.into(),
+        };
+        let answer = client.call(request).await?;
         session.terminal.server_notes(&answer.notices);
         let release = (action == LifecycleAction::Restart).then_some(answer.release);
         let stops = action == LifecycleAction::Stop;

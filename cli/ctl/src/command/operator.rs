@@ -12,7 +12,8 @@ use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
 pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> {
-    session.client().await?.revoke_identity("operator", name).await?;
+    let request = v1::RevokeIdentityRequest { request: None, kind: "operator".to_owned(), name: name.to_owned() };
+    session.client().await?.call(request).await?;
     session.terminal.say(&format!("operator {name} can no longer access the cluster"));
     Ok(Exit::Done)
 }
@@ -31,7 +32,7 @@ struct Operator {
 }
 
 pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
-    let mut answer = session.client().await?.identities().await?;
+    let mut answer = session.client().await?.call(v1::GetIdentitiesRequest {}).await?;
     answer.identities.retain(|identity| identity.kind == "operator");
     let operator = |o: &v1::Identity| Operator {
         name: o.name.clone(),

@@ -44,10 +44,7 @@ pub async fn run(session: &mut Session, args: &PullArgs) -> Result<Exit, Failure
     let mut failures = Vec::new();
     for (image, (platform, present)) in images {
         session.terminal.say(&format!("pulling {image}"));
-        match client
-            .pull_image(v1::PullImageRequest { project: project.to_string(), image: image.clone(), platform })
-            .await
-        {
+        match client.call(v1::PullImageRequest { project: project.to_string(), image: image.clone(), platform }).await {
             Ok(pulled) if Some(&pulled.digest) == present => session.terminal.line(&format!("{image}: up to date"))?,
             Ok(pulled) => session
                 .terminal

@@ -54,7 +54,13 @@ async fn set(session: &mut Session, args: &QuotaSetArgs) -> Result<Exit, Failure
         return Err(Failure::refused("the project's name is empty"));
     }
     for (pool, bytes) in &args.limit {
-        client.set_pool_limit(project, *pool, *bytes).await?;
+        let request = v1::SetPoolLimitRequest {
+            request: None,
+            project: project.to_owned(),
+            pool: pool.to_string(),
+            bytes: *bytes,
+        };
+        client.call(request).await?;
     }
     let has_quota = args.priority.is_some() || [args.replicas, args.cpus, args.memory].iter().any(Option::is_some);
     if has_quota {
@@ -81,7 +87,8 @@ async fn set_quota(client: &Client, project: &str, args: &QuotaSetArgs) -> Resul
         cpu_millis: either(args.cpus, known.cpu_millis),
         memory_bytes: either(args.memory, known.memory_bytes),
     };
-    Ok(client.set_quota(project, quota).await?)
+    client.call(v1::SetQuotaRequest { request: None, project: project.to_owned(), quota: Some(quota) }).await?;
+    Ok(())
 }
 
 async fn list_pools(session: &mut Session, project: &str, format: Format) -> Result<Exit, Failure> {

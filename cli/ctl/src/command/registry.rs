@@ -13,7 +13,9 @@ pub async fn run(session: &mut Session, command: &RegistryCommand) -> Result<Exi
         RegistryCommand::Login(args) => login(session, args).await,
         RegistryCommand::Logout(args) => {
             let project = args.project.as_deref().unwrap_or_default();
-            session.client().await?.remove_login(project, &args.registry).await?;
+            let request =
+                v1::RemoveLoginRequest { request: None, project: project.to_owned(), registry: args.registry.clone() };
+            session.client().await?.call(request).await?;
             session.terminal.say(&format!("removed the login for {}, {}", args.registry, for_whom(project)));
             Ok(Exit::Done)
         }
@@ -37,7 +39,8 @@ async fn login(session: &mut Session, args: &LoginArgs) -> Result<Exit, Failure>
     let password = password.map_err(|_| Failure::refused("the password is not UTF-8 text"))?;
     let login = v1::Login { registry: args.registry.clone(), username: args.username.clone(), password };
     let project = args.project.as_deref().unwrap_or_default();
-    let answer = session.client().await?.put_login(project, login).await?;
+    let request = v1::PutLoginRequest { request: None, project: project.to_owned(), login: Some(login) };
+    let answer = session.client().await?.call(request).await?;
     if !answer.unverified.is_empty() {
         session.terminal.notes([format!("the login could not be verified: {}", answer.unverified)]);
     }

@@ -144,7 +144,7 @@ fn slots(snapshot: &v1::Snapshot, key: &v1::ServiceKey, rollout: &v1::Rollout) -
 
 async fn history(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, Failure> {
     let (client, snapshot, service) = find(session, &args.scope, &args.service).await?;
-    let answer = client.history(service.key.clone().unwrap_or_default()).await?;
+    let answer = client.call(v1::GetHistoryRequest { service: Some(service.key.clone().unwrap_or_default()) }).await?;
     let list = || List {
         kind: "ReleaseList",
         revision: snapshot.revision,
@@ -225,7 +225,8 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
         None => {
             let (client, project) = (session.client().await?, args.scope.project.clone().unwrap_or_default());
             let to = confirm_other_data(session, &client, args, &project, "").await?;
-            let answer = client.undo_project(&project, to).await?;
+            let request = v1::UndoProjectRequest { request: None, project: project.clone(), to_release: to };
+            let answer = client.call(request).await?;
             (client, project, None, answer)
         }
     };

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use proto::v1;
+
 use crate::args::ScaleArgs;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
@@ -34,7 +36,8 @@ pub async fn run(session: &mut Session, args: &ScaleArgs) -> Result<Exit, Failur
     };
     let mut goals: BTreeMap<String, WaitGoal> = BTreeMap::new();
     for (found, replicas) in changes {
-        let answer = client.scale(found.key.clone(), replicas).await?;
+        let request = v1::ScaleServiceRequest { request: None, service: Some(found.key.clone()), replicas };
+        let answer = client.call(request).await?;
         let had = snapshot.services.iter().find(|s| s.key.as_ref() == Some(&found.key)).map_or(0, |s| s.replicas);
         let words = if answer.changed { format!("{had} to {replicas}") } else { format!("{replicas}, no change") };
         session.terminal.line(&format!("{} {words}", full(&found.key)))?;

@@ -17,7 +17,8 @@ pub async fn run(session: &mut Session, command: &SecretCommand) -> Result<Exit,
         SecretCommand::Create(args) => create(session, args).await,
         SecretCommand::Remove(args) => {
             let project = scope(session, &args.scope)?;
-            session.client().await?.remove_secret(&project, &args.name).await?;
+            let request = v1::RemoveSecretRequest { request: None, project: project.clone(), name: args.name.clone() };
+            session.client().await?.call(request).await?;
             session.terminal.say(&format!("removed secret {}, {}", args.name, for_whom(&project)));
             Ok(Exit::Done)
         }
@@ -60,7 +61,7 @@ async fn create(session: &mut Session, args: &SecretCreateArgs) -> Result<Exit, 
         content,
         replace: args.replace,
     };
-    let verb = if session.client().await?.put_secret(request).await?.changed { "stored" } else { "no change to" };
+    let verb = if session.client().await?.call(request).await?.changed { "stored" } else { "no change to" };
     session.terminal.say(&format!("{verb} secret {}, {}", args.name, for_whom(&project)));
     Ok(Exit::Done)
 }

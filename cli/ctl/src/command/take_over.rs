@@ -238,7 +238,9 @@ impl Retired {
     }
 
     async fn delete(&self, client: &Client, expected_release: Option<u64>) -> Result<(), Failure> {
-        match client.delete_release(&self.project, false, expected_release).await {
+        let request =
+            v1::DeleteProjectRequest { request: None, project: self.project.clone(), volumes: false, expected_release };
+        match client.call(request).await {
             Ok(_) | Err(CallError::NotFound { .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }

@@ -46,7 +46,7 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     if args.role.len() > 1 {
         roles::check_servers(&client, "several roles").await?;
     }
-    let made = client.create_token(founder::name_first_admin(&session.env, &client, asked).await?).await?;
+    let made = client.call(founder::name_first_admin(&session.env, &client, asked).await?).await?;
     session.terminal.line(&made.token)?;
     if let Some(file) = &args.ca_file {
         std::fs::write(session.dir.join(file), &made.authority).map_err(|error| {
@@ -104,7 +104,7 @@ pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let is_bearer = |token: &v1::Token| token.kind == "program" || token.kind.starts_with("console-");
     let is_bearer = client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && is_bearer(t)));
-    client.revoke_token(id).await?;
+    client.call(v1::RevokeTokenRequest { request: None, id: id.to_owned() }).await?;
     let effect = if is_bearer {
         "it is no longer accepted"
     } else {

@@ -216,7 +216,7 @@ fn project(service: Option<&v1::ServiceKey>, scope: &Scope, snapshot: &v1::Snaps
 
 async fn ask(client: &Client, request: v1::GetUsageRequest) -> Result<v1::GetUsageResponse, Failure> {
     let needs_long_history = request.needs_long_history();
-    let usage = client.usage(request).await?;
+    let usage = client.call(request).await?;
     if needs_long_history && usage.kept_ms == 0 {
         return Err(Failure::refused("this cluster's version keeps no paths, and only one day of usage")
             .hint("upgrade its servers and nodes"));

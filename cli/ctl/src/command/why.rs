@@ -60,7 +60,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         Some(since) => Some(Box::pin(Past::read(session, &client, &with_past(&request)?, since)).await?),
         None => None,
     };
-    let why = client.why(request).await?;
+    let why = client.call(request).await?;
     let of_failure = log_of_failed_release(&object, &snapshot, &why.cause);
     print(session, args, &title, why, past)?;
     if args.output.format.is_some() || args.since.is_some() {

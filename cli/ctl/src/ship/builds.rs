@@ -328,7 +328,7 @@ async fn on_node(
     slot.while_held(Box::pin(run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)))).await?;
     drop(slot);
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
-    let artifact = shipment.client.import_build(v1::ImportBuildRequest { project, node, built_as, name }).await?;
+    let artifact = shipment.client.call(v1::ImportBuildRequest { project, node, built_as, name }).await?;
     let image = artifact.manifest.and_then(|mut manifest| manifest.images.pop()?.try_into().ok());
     let image: ImageManifest = image.ok_or_else(|| {
         Failure::refused(

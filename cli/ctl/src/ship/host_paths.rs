@@ -3,6 +3,7 @@
 use compose::Loaded;
 use proto::needs::Grants;
 use proto::spec::ProjectSpec;
+use proto::v1;
 
 use super::Shipment;
 use super::obstacles::problem_at;
@@ -36,8 +37,9 @@ pub async fn missing_on_nodes(
     assumed: &Grants,
 ) -> Option<Failure> {
     spec.services.values().flat_map(|service| &service.container.mounts).find_map(|mount| mount.needed_on_host())?;
+    let grant = assumed.iter().map(ToString::to_string).collect();
     // An older server cannot tell. The agents check in any case.
-    let answer = shipment.client.check_host_paths(spec.into(), assumed).await.ok()?;
+    let answer = shipment.client.call(v1::CheckHostPathsRequest { project: Some(spec.into()), grant }).await.ok()?;
     let mut lines = Vec::new();
     for one in answer.missing {
         let line = format!("{} mounts `{}`, which does not exist on {}", one.service, one.path, one.node);

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use proto::command;
 use proto::image_name::registry;
 use proto::login::Login;
+use proto::v1;
 use shipping::docker_config::DockerConfig;
 
 use super::{Purpose, Shipment};
@@ -35,11 +36,8 @@ impl builder::Logins for BuildLogins {
             Ok(None) => {}
             Err(why) => _ = self.problem.set(why),
         }
-        let (client, project, registry) = (self.client.clone(), self.project.clone(), registry.to_owned());
-        // The client's futures are not `Send` for every lifetime, which BuildKit's session needs.
-        let runtime = tokio::runtime::Handle::current();
-        let ask = move || runtime.block_on(Box::pin(client.reveal_login(&project, &registry)));
-        tokio::task::spawn_blocking(ask).await.ok()?.ok()?.map(Login::from)
+        let request = v1::RevealLoginRequest { project: self.project.clone(), registry: registry.to_owned() };
+        self.client.call(request).await.ok()?.login.map(Login::from)
     }
 }
 
@@ -63,7 +61,9 @@ pub async fn offer(session: &mut Session, shipment: Shipment<'_>, image: &str, w
         );
         let is_wanted = shipment.args.with_registry_auth;
         if shipment.purpose == Purpose::Apply && (is_wanted || session.agrees(&question)) {
-            shipment.client.put_login(project.as_str(), (&own).into()).await?;
+            let request =
+                v1::PutLoginRequest { request: None, project: project.to_string(), login: Some((&own).into()) };
+            shipment.client.call(request).await?;
             session.terminal.say(&format!("stored your login for {host}, for project {project}"));
             return Ok(());
         }

@@ -30,7 +30,7 @@ impl SealedDigests {
                 value: value.as_str().to_owned(),
                 digest_only: shipment.purpose == Purpose::Plan,
             };
-            digests.insert(name.clone(), BlobDigest(shipment.client.seal_variable(request).await?.digest));
+            digests.insert(name.clone(), BlobDigest(shipment.client.call(request).await?.digest));
         }
         Ok(SealedDigests(digests))
     }

@@ -19,7 +19,7 @@ pub async fn warn(terminal: &mut Terminal, client: &Client, project: &str, relea
     let ask = async {
         let mut has_said = false;
         loop {
-            let errors = client.alerts(request.clone()).await.ok()?.update_errors?;
+            let errors = client.call(request.clone()).await.ok()?.update_errors?;
             if !errors.undecided || !errors.warnings.is_empty() {
                 return Some(errors.warnings);
             } else if !std::mem::replace(&mut has_said, true) {

@@ -18,7 +18,7 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
     let (subject, format) = (args.subject.clone().unwrap_or_default(), args.output.format);
     let client = session.client().await?;
     let revision = client.snapshot("", 0).await?.revision;
-    let mut listed = client.backups(subject.list_request(args.target.as_deref())).await?;
+    let mut listed = client.call(subject.list_request(args.target.as_deref())).await?;
     listed.backups.retain(|backup| subject.is_in(backup));
     let item = |b: &v1::BackupSnapshot| {
         json!({

@@ -43,7 +43,7 @@ async fn adopt(session: &mut Session, yes: bool) -> Result<Exit, Failure> {
         yes,
         "Is the cluster that this one was restored from gone for good? Its old snapshots will be deleted.",
     )?;
-    client.adopt_backups().await?;
+    client.call(v1::AdoptBackupsRequest::default()).await?;
     session
         .terminal
         .line("from the next scheduled backup on, `keep` also applies to the snapshots from before the restore")?;

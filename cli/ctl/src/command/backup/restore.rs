@@ -19,9 +19,8 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     let before = client.snapshot("", 0).await?;
     let to_node = args.to.as_deref().map(|name| ready_node(name, &before)).transpose()?.unwrap_or_default().id;
     let snapshot = args.snapshot.clone().unwrap_or_default();
-    let listed = client
-        .backups(v1::ListBackupsRequest { snapshot, ..args.subject.list_request(args.target.as_deref()) })
-        .await?;
+    let listed =
+        client.call(v1::ListBackupsRequest { snapshot, ..args.subject.list_request(args.target.as_deref()) }).await?;
     let asked = v1::PlanRestoreRequest {
         project: args.subject.project.clone(),
         volume: args.subject.volume.clone(),

@@ -68,7 +68,7 @@ fn state_schedule(session: &mut Session, args: &TargetAddArgs) -> Result<Option<
 }
 
 pub(super) async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {
-    session.client().await?.remove_backup_target(name).await?;
+    session.client().await?.call(v1::RemoveBackupTargetRequest { request: None, name: name.to_owned() }).await?;
     session.terminal.line(&format!("backup target {name} was removed; its repository was not changed"))?;
     Ok(Exit::Done)
 }

@@ -61,7 +61,7 @@ pub(super) async fn with(
     {
         return Ok(Exit::Refused);
     }
-    client.adopt(args.force).await?;
+    client.call(v1::AdoptRequest { request: None, force: args.force }).await?;
     session.terminal.say("the services were adopted; the cluster accepts changes again");
     if args.force && !adoption.missing.is_empty() {
         session.terminal.say(&format!(

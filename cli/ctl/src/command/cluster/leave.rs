@@ -7,6 +7,7 @@ use std::io::ErrorKind;
 use proto::assignment::Desired;
 use proto::command;
 use proto::states::ServerRole;
+use proto::v1;
 
 use super::host_programs::supervisor;
 use crate::args::ClusterLeaveArgs;
@@ -101,7 +102,7 @@ async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<usi
         .hint("first add servers until there are three; create their join tokens with `ctl token create server`"));
     }
     if let Some(node) = node.filter(|id| snapshot.nodes.iter().flat_map(|n| &n.info).any(|info| info.id == *id)) {
-        client.remove_node(node).await?;
+        client.call(v1::RemoveNodeRequest { request: None, node: node.to_owned() }).await?;
     }
     client.remove_server(server).await?;
     Ok(snapshot.servers.len() - 1)

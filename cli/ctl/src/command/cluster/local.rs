@@ -77,7 +77,7 @@ pub async fn init(session: &mut Session, args: &ClusterInitArgs) -> Result<Exit,
     let nodes = args.uses.max(missing.as_ref().map_or(0, |nodes| u32::try_from(nodes.len()).unwrap_or(0)));
     let (kind, uses) = args.servers.map_or(("agent", nodes), |servers| ("server", servers - 1));
     let made = client
-        .create_token(v1::CreateTokenRequest {
+        .call(v1::CreateTokenRequest {
             kind: kind.to_owned(),
             uses,
             valid_ms: u64::try_from(TOKEN_VALID.as_millis()).unwrap_or(u64::MAX),

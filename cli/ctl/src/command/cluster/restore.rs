@@ -137,7 +137,7 @@ async fn print_rejoin(
 ) -> Result<(), Failure> {
     let uses = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
     let asked = CreateTokenRequest { kind: "server".to_owned(), uses, valid_ms: TOKEN_VALID_MS, ..Default::default() };
-    let made = client.create_token(asked).await?;
+    let made = client.call(asked).await?;
     session.terminal.say(&format!(
         "next: run this command within an hour on each host of the other servers ({})",
         hosts.join(", ")

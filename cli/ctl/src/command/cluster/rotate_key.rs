@@ -19,7 +19,7 @@ const POLL: Duration = Duration::from_millis(250);
 pub async fn run(session: &mut Session, args: &RotateKeyArgs) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let ctl = session.ctl();
-    let mut now = client.begin_key_rotation().await?;
+    let mut now = client.call(v1::RotateSealingKeyRequest::default()).await?;
     if args.waiting.no_wait {
         session.terminal.say(&format!(
             "the cluster is replacing the sealing key, which encrypts secrets. When `{ctl} events sealing-key` \

@@ -202,11 +202,11 @@ async fn join(
     let kind = if args.server || is_server { "server" } else { "agent" };
     let asked =
         v1::CreateTokenRequest { kind: kind.to_owned(), uses: 1, valid_ms: TOKEN_VALID_MS, ..Default::default() };
-    let made = client.create_token(asked).await?;
+    let made = client.call(asked).await?;
     let joined = host.change(&program, &["cluster", "join", servers, "--token-file=-"], &flags, &made.token);
     if joined.is_err() || is_server {
         // It expires by itself if this fails.
-        let _ = client.revoke_token(&made.id).await;
+        let _ = client.call(v1::RevokeTokenRequest { request: None, id: made.id.clone() }).await;
     }
     joined.and_then(|_| host.look())
 }

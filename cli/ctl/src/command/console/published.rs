@@ -30,12 +30,12 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
     if !args.scopes.is_empty() {
         roles::check_servers(&client, "--scopes").await?;
     }
-    let before = client.publication().await?;
-    client.publish(&args.host, provider).await?;
+    let before = client.call(v1::GetPublicationRequest {}).await?;
+    client.call(v1::PublishRequest { request: None, host: args.host.clone(), provider }).await?;
     let end = Instant::now() + CERTIFICATE_WITHIN;
     let now = loop {
         sleep(LOOK_EVERY).await;
-        let now = client.publication().await?;
+        let now = client.call(v1::GetPublicationRequest {}).await?;
         if now.state() != Some(RouteState::Pending) || Instant::now() >= end {
             break now;
         }
@@ -67,13 +67,13 @@ pub async fn publish(session: &mut Session, args: &PublishArgs) -> Result<(), Fa
 }
 
 pub async fn unpublish(session: &mut Session) -> Result<(), Failure> {
-    session.client().await?.publish("", None).await?;
+    session.client().await?.call(v1::PublishRequest { request: None, host: String::new(), provider: None }).await?;
     session.terminal.say("the console is no longer published, and its sign-in links and sessions are no longer valid");
     Ok(())
 }
 
 pub async fn status(session: &mut Session) -> Result<(), Failure> {
-    let now = session.client().await?.publication().await?;
+    let now = session.client().await?.call(v1::GetPublicationRequest {}).await?;
     if now.url.is_empty() {
         session.terminal.say(&format!("the console is not published; run `{} console publish HOST`", session.ctl()));
         return Ok(());
@@ -96,7 +96,7 @@ pub async fn link(session: &mut Session, args: &LinkArgs) -> Result<(), Failure>
     if !more_roles.is_empty() {
         roles::check_servers(&client, "several roles").await?;
     }
-    let link = client.create_link(v1::CreateLinkRequest { name, role, project, more_roles, valid_ms }).await?;
+    let link = client.call(v1::CreateLinkRequest { name, role, project, more_roles, valid_ms }).await?;
     session.terminal.line(&link.url)?;
     session.terminal.say(&paint(DIM, &note));
     for one in &args.role {

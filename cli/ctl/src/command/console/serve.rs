@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use proto::v1;
 use tempfile::NamedTempFile;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -33,7 +34,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(5);
 
 pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failure> {
     let (client, port) = (session.client().await?, args.port.unwrap_or(0));
-    let caller = client.caller().await?;
+    let caller = client.call(v1::GetCallerRequest {}).await?;
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.map_err(|error| {
         Failure::refused(format!("cannot listen on 127.0.0.1:{port}: {error}")).hint("omit --port to use any free port")
     })?;

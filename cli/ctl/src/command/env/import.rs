@@ -101,7 +101,7 @@ async fn differs(client: &Client, project: &str, old: &StoredValue, new: &v1::Ne
     let Some(digest) = old.digest() else { return Ok(old.plain().is_some_and(|text| text != new.value)) };
     let (project, name, value) = (project.to_owned(), new.name.clone(), new.value.clone());
     let request = v1::SealVariableRequest { project, name, value, digest_only: true };
-    Ok(client.seal_variable(request).await?.digest != digest.0)
+    Ok(client.call(request).await?.digest != digest.0)
 }
 
 fn no_such_env_file(key: &str) -> Failure {

@@ -45,7 +45,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
         EnvCommand::List(_) => {}
     }
     side_effects::check(session, &client, &manifest, &before, &request).await?;
-    let is_changed = client.change_variables(request.clone()).await?.changed;
+    let is_changed = client.call(request.clone()).await?.changed;
     session.terminal.say(&summary(&request, is_changed));
     details.iter().for_each(|line| session.terminal.say(line));
     if is_changed {

@@ -20,7 +20,7 @@ pub async fn run(session: &mut Session, command: &ExportCommand) -> Result<Exit,
         ExportCommand::Add(args) => add(session, args).await?,
         ExportCommand::List(args) => list(session, args).await?,
         ExportCommand::Remove { name } => {
-            session.client().await?.remove_export(name).await?;
+            session.client().await?.call(v1::RemoveExportRequest { request: None, name: name.to_owned() }).await?;
             session.terminal.say(&format!("removed export {name}"));
         }
     }
@@ -43,7 +43,7 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
             request.excluded = was.excluded;
         }
     }
-    let export = client.put_export(request).await?;
+    let export = client.call(request).await?;
     let (what, whom) = (signals_with_share(&export), stored::for_whom(&export.project));
     session.terminal.say(&format!(
         "export {} sends {what} to {}, {whom}{}",

@@ -22,7 +22,7 @@ pub async fn run(session: &mut Session, command: &MiddlewareCommand) -> Result<(
         }
         MiddlewareCommand::Remove { names } => {
             let lower = names.iter().map(|name| middleware_name(name)).collect();
-            session.client().await?.remove_middlewares(lower).await?;
+            session.client().await?.call(v1::RemoveMiddlewaresRequest { request: None, names: lower }).await?;
             session.terminal.say(&format!("removed {}", names.join(", ")));
             Ok(())
         }
@@ -38,7 +38,8 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
     let middlewares = chosen(read, &args.only)?;
     let names = Vec::from_iter(middlewares.keys().cloned());
     let client = session.client().await?;
-    let has_changed = client.put_middlewares(middlewares, args.replace).await?.changed;
+    let request = v1::PutMiddlewaresRequest { request: None, middlewares, replace: args.replace };
+    let has_changed = client.call(request).await?.changed;
     let left_out = format!("only middlewares are imported; these sections were skipped: {:.200}", others.join(", "));
     session.terminal.notes((!others.is_empty()).then_some(left_out));
     session.terminal.say(if has_changed { "imported" } else { "no change" });

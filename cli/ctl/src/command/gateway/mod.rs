@@ -29,7 +29,8 @@ pub async fn run(session: &mut Session, command: &GatewayCommand) -> Result<Exit
         GatewayCommand::Retry => {
             let client = session.client().await?;
             let acme = client.gateway("", "").await?.settings.remove_entry("acme");
-            let has_failed = client.configure_gateway(acme.into_iter().collect()).await?.changed;
+            let request = v1::ConfigureGatewayRequest { request: None, settings: acme.into_iter().collect() };
+            let has_failed = client.call(request).await?.changed;
             session.terminal.line(if has_failed {
                 "retrying the failed certificate orders"
             } else {
@@ -56,7 +57,7 @@ async fn settings(session: &mut Session, changes: &[(String, String)], output: D
     let client = session.client().await?;
     let before = if changes.contains_key(ZONE) { client.gateway("", "").await? } else { Default::default() };
     if !changes.is_empty() {
-        client.configure_gateway(changes).await?;
+        client.call(v1::ConfigureGatewayRequest { request: None, settings: changes }).await?;
     }
     let gateway = client.gateway("", "").await?;
     show_settings(session, &gateway, output)?;

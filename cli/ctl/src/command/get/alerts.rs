@@ -30,7 +30,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
     loop {
         let incidents_since_unix_ms = Some(proto::peer::now_ms().saturating_sub(MENTIONED_MS));
         let request = v1::GetAlertsRequest { project: project.to_owned(), incidents_since_unix_ms, release: None };
-        let mut answer = client.alerts(request).await?;
+        let mut answer = client.call(request).await?;
         answer
             .alerts
             .retain(|alert| args.name.as_ref().is_none_or(|name| [&alert.subject, &alert.project].contains(&name)));

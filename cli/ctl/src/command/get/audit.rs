@@ -33,7 +33,7 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         after: args.after,
         limit,
     };
-    let answer = session.client().await?.audit(asked).await?;
+    let answer = session.client().await?.call(asked).await?;
     if answer.records.is_empty() {
         session.terminal.say("no matching audit records");
     }

@@ -179,7 +179,7 @@ async fn dns_status(client: &Client, project: Option<&str>, host: &str) -> Resul
     let found = tokio::time::timeout(RESOLVED_WITHIN, found).await.ok().and_then(|found| found.ok()?.ok());
     let resolved = Some(v1::StringList { items: found.iter().flatten().map(|at| at.ip().to_string()).collect() });
     let project = project.unwrap_or_default().to_owned();
-    Ok(client.gateway_with(v1::GetGatewayRequest { project, host, resolved }).await?.dns)
+    Ok(client.call(v1::GetGatewayRequest { project, host, resolved }).await?.dns)
 }
 
 /// Why a URL fails although its host's routes are ready: the cause, and what happens next.

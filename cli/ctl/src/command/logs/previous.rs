@@ -21,7 +21,7 @@ pub(super) async fn run(
     printer: Printer,
 ) -> Result<Exit, Failure> {
     let request = v1::GetPreviousLogsRequest { targets, since_unix_ms: args.since, until_unix_ms: args.until };
-    let answer = client.previous_logs(request).await?;
+    let answer = client.call(request).await?;
     print(session, args, &answer.logs, &mut printer.for_several(answer.logs.len() > 1))?;
     if !answer.problems.is_empty() {
         return Err(Failure::refused("some output may be missing").lines(answer.problems));

@@ -78,7 +78,7 @@ pub(super) async fn show(
             }
         }
         let request = v1::GetPreviousLogsRequest { targets: vec![target.clone()], ..Default::default() };
-        let kept = client.previous_logs(request).await?;
+        let kept = client.call(request).await?;
         if !kept.logs.is_empty() || !is_there {
             return show_kept(session, args, &name, kept, printer);
         }

@@ -162,7 +162,7 @@ pub async fn activate(session: &mut Session, nodes: &[String]) -> Result<Exit, F
 
 pub async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<Exit, Failure> {
     let (client, ctl) = (session.client().await?, session.ctl());
-    let plan = client.rebalance(true).await?;
+    let plan = client.call(v1::RebalanceRequest { request: None, dry_run: true }).await?.moves;
     show(session, &plan)?;
     if plan.is_empty() || args.dry_run {
         return Ok(Exit::Done);
@@ -171,7 +171,7 @@ pub async fn rebalance(session: &mut Session, args: &RebalanceArgs) -> Result<Ex
     {
         return Ok(Exit::Refused);
     }
-    let mut pending = client.rebalance(false).await?;
+    let mut pending = client.call(v1::RebalanceRequest { request: None, dry_run: false }).await?.moves;
     if args.waiting.no_wait {
         return Ok(Exit::Done);
     }

@@ -25,7 +25,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     let info = object::node(name, &snapshot)?.info.clone().unwrap_or_default();
-    client.revoke_identity("agent", &info.id).await?;
+    client.call(v1::RevokeIdentityRequest { request: None, kind: "agent".to_owned(), name: info.id.clone() }).await?;
     zone::say_entries(session, &client).await;
     if snapshot.servers.iter().any(|server| server.hostname == info.hostname) {
         let (ctl, host) = (session.ctl(), &info.hostname);
@@ -47,7 +47,7 @@ pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> 
 pub async fn confirm_lost(session: &mut Session, nodes: &[String]) -> Result<Exit, Failure> {
     let client = session.client().await?;
     for node in nodes {
-        client.confirm_lost(node).await?;
+        client.call(v1::ConfirmLostRequest { request: None, node: node.to_owned() }).await?;
         session.terminal.line(&format!("the tasks of {node} are now being replaced"))?;
     }
     session
@@ -127,8 +127,8 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     );
     let (ctl, host) = (session.ctl(), &info.hostname);
     if !args.yes && session.terminal.can_ask {
-        match client.check_node_removal(&info.id).await? {
-            Some(warnings) => session.terminal.server_notes(&warnings),
+        match client.call_if_supported(v1::CheckNodeRemovalRequest { node: info.id.clone() }).await? {
+            Some(checked) => session.terminal.server_notes(&checked.warnings),
             None if is_lost && !volumes.is_empty() => {
                 session.terminal.notes(["services that use the node's volumes will start without their data"]);
             }
@@ -140,7 +140,7 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
     if !args.yes && !confirm(session, &question, "nothing was removed")? {
         return Ok(Exit::Refused);
     }
-    let gone = client.remove_node(&info.id).await?;
+    let gone = client.call(v1::RemoveNodeRequest { request: None, node: info.id.clone() }).await?;
     let mut failure = None;
     if let Some(server) = lost_server {
         failure = client.remove_server(&server.id).await.err();
@@ -229,7 +229,14 @@ pub async fn label(session: &mut Session, args: &NodeLabelArgs) -> Result<Exit, 
     for node in nodes {
         let info = node.info.clone().unwrap_or_default();
         let remove = asked.remove.iter().cloned().collect();
-        client.label_node(&info.id, asked.set.clone(), remove, args.expect).await?;
+        let request = v1::LabelNodeRequest {
+            request: None,
+            node: info.id.clone(),
+            set: asked.set.clone(),
+            remove,
+            expected_revision: args.expect,
+        };
+        client.call(request).await?;
         for line in asked.told(node) {
             session.terminal.line(&format!("{} {}", info.hostname, one_line(&line)))?;
         }

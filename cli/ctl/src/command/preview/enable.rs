@@ -22,7 +22,7 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
         settings: Some(settings(args, known)),
         replace: args.replace,
     };
-    client.enable_previews(request).await?;
+    client.call(request).await?;
     let v1::PreviewPolicy { settings, group, follows_pull_requests, notices, .. } = policy(&client, project).await?;
     let v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed } = settings.unwrap_or_default();
     let previews = client.previews(project).await?.previews;

@@ -5,6 +5,7 @@ mod list;
 
 use proto::id::ProjectName;
 use proto::preview::project_of;
+use proto::v1;
 
 use super::delete::agree;
 use crate::args::{PreviewCommand, PreviewName};
@@ -23,7 +24,7 @@ pub async fn run(session: &mut Session, command: &PreviewCommand) -> Result<Exit
         PreviewCommand::Disable { project, yes } => {
             let client = session.client().await?;
             agree(session, *yes, &format!("Remove all previews of {project} with their data?"))?;
-            client.disable_previews(project).await?;
+            client.call(v1::DisablePreviewsRequest { request: None, project: project.to_owned() }).await?;
             session
                 .terminal
                 .line(&format!("previews of {project} are disabled, and its previews are being removed"))?;

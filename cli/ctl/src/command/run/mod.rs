@@ -61,7 +61,7 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
         )],
         ..failure
     };
-    let revision = match client.run(request).await.map_err(Failure::from) {
+    let revision = match client.call(request).await.map_err(Failure::from) {
         Err(failure) if failure.exit == Exit::TimedOut => return Err(unknown(failure)),
         created => created?.revision,
     };
@@ -85,7 +85,8 @@ pub async fn run(session: &mut Session, args: &RunArgs) -> Result<Exit, Failure>
         // A migration is not ended because a connection broke.
         Err(failure) if matches!(failure.exit, Exit::TimedOut | Exit::Unreachable) => Err(unknown(failure)),
         ended => {
-            if let Err(error) = client.delete_service(name.key.clone()).await {
+            let request = v1::DeleteServiceRequest { request: None, service: Some(name.key.clone()) };
+            if let Err(error) = client.call(request).await {
                 session.terminal.notes([format!("{name} was not removed: {error}")]);
             }
             Ok(ended?.exit())

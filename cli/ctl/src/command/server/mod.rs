@@ -10,7 +10,8 @@ use crate::session::Session;
 const EVENTS_READ: u32 = 1_000;
 
 pub async fn promote(session: &mut Session, name: &str) -> Result<Exit, Failure> {
-    let answer = session.client().await?.promote_server(name).await?;
+    let request = v1::PromoteServerRequest { request: None, server: name.to_owned() };
+    let answer = session.client().await?.call(request).await?;
     session.terminal.say(&match answer.changed {
         true => format!("server {name} is now a voting member"),
         false => format!("server {name} is already a voting member"),

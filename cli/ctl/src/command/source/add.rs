@@ -23,7 +23,7 @@ pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<E
     if !args.replace {
         Box::pin(confirm_variables(session, &client, &args.project)).await?;
     }
-    let answer = client.put_source(request).await?;
+    let answer = client.call(request).await?;
     let (source, project, ctl) = (answer.source.unwrap_or_default(), &args.project, session.ctl());
     let terminal = &mut session.terminal;
     terminal.line(&format!("{project} is deployed from branch {} of {}", args.branch, args.url))?;

@@ -106,7 +106,7 @@ async fn print_log(
 ) -> Result<(), Failure> {
     let mut offset = 0;
     loop {
-        let page = client.source_log(project, attempt, offset).await?;
+        let page = client.call(v1::GetSourceLogRequest { project: project.to_owned(), attempt, offset }).await?;
         session.terminal.print(&page.text)?;
         offset = page.next_offset;
         if page.complete || page.text.is_empty() && !follow {

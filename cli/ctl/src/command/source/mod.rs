@@ -5,6 +5,7 @@ mod follow;
 mod list;
 
 use proto::command;
+use proto::v1;
 use proto::v1::SteerSourceAction;
 
 use crate::args::SourceCommand;
@@ -29,7 +30,8 @@ pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit,
             format!("resumed the source of {}; if its branch has a new commit, that is deployed now", of.project)
         }
         SourceCommand::Remove(of) => {
-            session.client().await?.remove_source(&of.project).await?;
+            let client = session.client().await?;
+            client.call(v1::RemoveSourceRequest { request: None, project: of.project.clone() }).await?;
             format!("removed the source of {}; the project stays as it is", of.project)
         }
     };

@@ -197,7 +197,7 @@ async fn move_through_ctl(
             let (action, to_node) = (VolumeAction::Move.into(), to.id.clone());
             let request =
                 v1::ChangeVolumeRequest { project, name, node, action, to_node, unchanged: true, ..Default::default() };
-            one.client.send_volume_change(request).await?;
+            one.client.call(request).await?;
         }
         Ok(())
     };

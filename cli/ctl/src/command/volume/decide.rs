@@ -166,7 +166,7 @@ pub(super) async fn grant(
         grantee: grantee.to_owned(),
         ..Default::default()
     };
-    client.send_volume_change(request).await?;
+    client.call(request).await?;
     session.terminal.line(&match action {
         VolumeAction::Share => format!("project {grantee} may mount {typed}"),
         VolumeAction::Unshare => format!("project {grantee} may no longer mount {typed}"),
