@@ -12,6 +12,7 @@ mod earlier_data;
 mod elections;
 mod gateway;
 mod isolation;
+mod limits;
 mod logs;
 mod lone_server;
 mod many_changes;
