@@ -14,9 +14,10 @@ use proto::artifact::Manifest;
 use proto::convert::checked_manifest;
 use proto::id::{NodeId, ProjectName};
 use proto::streams::{Action, Output};
+use proto::sync::WeakMap;
 use proto::v1;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
 
@@ -37,7 +38,6 @@ const IMPORT_WITHIN: Duration = Duration::from_secs(3_600);
 /// A node also has the layers of unfinished uploads, and those that are forgotten but not yet removed.
 const ON_DISK_PER_RECORDED: u64 = 2;
 
-type Turn = tokio::sync::Mutex<()>;
 /// An artifact, and the node that it is sent to; none for an import.
 type Transfer = (ArtifactKey, Option<NodeId>);
 
@@ -46,12 +46,12 @@ pub struct Artifacts {
     raft: RaftHandle,
     switchboard: Switchboard,
     /// So that one artifact is imported, or sent to one node, once at a time.
-    turns: Arc<Mutex<BTreeMap<Transfer, Weak<Turn>>>>,
+    locks: Arc<WeakMap<Transfer, tokio::sync::Mutex<()>>>,
 }
 
 impl Artifacts {
     pub fn new(raft: RaftHandle, switchboard: Switchboard) -> Artifacts {
-        Artifacts { raft, switchboard, turns: Arc::default() }
+        Artifacts { raft, switchboard, locks: Arc::default() }
     }
 
     pub fn switchboard(&self) -> &Switchboard {
@@ -62,15 +62,8 @@ impl Artifacts {
         self.raft.state().borrow().clone()
     }
 
-    async fn turn(&self, key: &ArtifactKey, node: Option<NodeId>) -> tokio::sync::OwnedMutexGuard<()> {
-        let turn = {
-            let mut turns = self.turns.lock().unwrap_or_else(PoisonError::into_inner);
-            turns.retain(|_, turn| turn.strong_count() > 0);
-            let turn = turns.get(&(key.clone(), node)).and_then(Weak::upgrade).unwrap_or_default();
-            turns.insert((key.clone(), node), Arc::downgrade(&turn));
-            turn
-        };
-        turn.lock_owned().await
+    async fn lock(&self, key: &ArtifactKey, node: Option<NodeId>) -> tokio::sync::OwnedMutexGuard<()> {
+        self.locks.get_or_create((key.clone(), node), Default::default).lock_owned().await
     }
 
     /// The record, if a node that is up has the artifact.
@@ -116,7 +109,7 @@ impl Artifacts {
 
     /// The record; if there is none, the first node that has the image in its engine stores it.
     async fn find(&self, key: &ArtifactKey, name: &str) -> Result<Arc<Artifact>, Status> {
-        let _turn = self.turn(key, None).await;
+        let _lock = self.lock(key, None).await;
         let mut failure = Status::not_found("no available node has the image");
         let mut nodes = artifacts::import_nodes(&self.state(), &key.project).into_iter().take(NODES_TRIED);
         loop {
@@ -171,7 +164,7 @@ impl Artifacts {
         let mut result = Ok(());
         for node in holders.into_iter().flatten() {
             let Some(artifact) = self.available(key).filter(|found| found.sizes.is_empty()) else { return Ok(()) };
-            let _turn = self.turn(key, Some(node)).await;
+            let _lock = self.lock(key, Some(node)).await;
             let measured = async { self.fill(&key.project, &artifact.manifest, node).await?.measure().await };
             result = Box::pin(measured).await;
         }
@@ -183,7 +176,7 @@ impl Artifacts {
     }
 
     async fn copy(&self, project: &ProjectName, manifest: &Manifest, node: NodeId) -> Result<(), Status> {
-        let _turn = self.turn(&ArtifactKey::of(project, &manifest.id), Some(node)).await;
+        let _lock = self.lock(&ArtifactKey::of(project, &manifest.id), Some(node)).await;
         self.fill(project, manifest, node).await?.finish().await
     }
 

@@ -1,8 +1,9 @@
 //! Who works on which mirror or repository, and which mirrors the nodes may have. Only this server's memory has it.
 
 use proto::id::NodeId;
+use proto::sync::{Mutex, WeakMap};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 use tokio::sync::{Notify, OwnedMutexGuard};
 
 /// Ends when it is dropped.
@@ -10,29 +11,15 @@ pub(super) type Claim = OwnedMutexGuard<()>;
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Claims {
-    tables: Arc<Mutex<Tables>>,
+    locks: Arc<WeakMap<String, tokio::sync::Mutex<()>>>,
+    mirrors: Arc<Mutex<BTreeMap<NodeId, BTreeSet<String>>>>,
     /// A node has got a mirror that it did not have.
     pub(super) written: Arc<Notify>,
 }
 
-#[derive(Debug, Default)]
-struct Tables {
-    locks: BTreeMap<String, Weak<tokio::sync::Mutex<()>>>,
-    mirrors: BTreeMap<NodeId, BTreeSet<String>>,
-}
-
 impl Claims {
-    fn tables(&self) -> MutexGuard<'_, Tables> {
-        let mut tables = self.tables.lock().unwrap_or_else(PoisonError::into_inner);
-        tables.locks.retain(|_, lock| lock.strong_count() > 0);
-        tables
-    }
-
     fn lock(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut tables = self.tables();
-        let lock = tables.locks.get(name).and_then(Weak::upgrade).unwrap_or_default();
-        tables.locks.insert(name.to_owned(), Arc::downgrade(&lock));
-        lock
+        self.locks.get_or_create(name.to_owned(), Default::default)
     }
 
     /// Waits for its turn.
@@ -45,7 +32,7 @@ impl Claims {
     }
 
     pub(super) fn claimed(&self) -> BTreeSet<String> {
-        self.tables().locks.keys().cloned().collect()
+        self.locks.keys_in_use().into_iter().collect()
     }
 
     pub(super) fn sweep_of(node: NodeId) -> String {
@@ -60,15 +47,15 @@ impl Claims {
     }
 
     pub(super) fn note(&self, node: NodeId, mirrors: impl IntoIterator<Item = String>) {
-        self.tables().mirrors.entry(node).or_default().extend(mirrors);
+        self.mirrors.lock().entry(node).or_default().extend(mirrors);
     }
 
     pub(super) fn mirrors(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
-        self.tables().mirrors.clone()
+        self.mirrors.lock().clone()
     }
 
     pub(super) fn swept(&self, node: NodeId, kept: &BTreeSet<String>) {
-        let mirrors = &mut self.tables().mirrors;
+        let mut mirrors = self.mirrors.lock();
         mirrors.entry(node).or_default().retain(|name| kept.contains(name));
         mirrors.retain(|_, names| !names.is_empty());
     }
