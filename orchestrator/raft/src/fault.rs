@@ -2,7 +2,7 @@
 //!
 //! Never clears, never retries. Set by `log_store` and `state_machine`, awaited by `handle::lost`.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use openraft::AnyError;
 use tokio::sync::watch;
@@ -49,9 +49,4 @@ impl Fault {
         let cause = seen.wait_for(Option::is_some).await.ok().and_then(|cause| cause.clone());
         cause.unwrap_or_default()
     }
-}
-
-/// Locks a mutex, ignoring poisoning: the guarded data stays valid after a panic.
-pub(super) fn held<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,8 +3,8 @@
 //! Never decides what to propose. Opened by `opening`; clones share one log.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use orchestrator_engine::{Command, FIRST_RELEASE, Outcome, Rejection, STATE_VERS
 use proto::id::{RequestId, ServerId};
 use proto::limits::LOG_ENTRY_MAX_BYTES;
 use proto::revision::{Revision, Time};
+use proto::sync::Mutex;
 use proto::v1;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -24,7 +25,7 @@ use super::clock::Clock;
 use super::codec;
 use super::command_forwarding::PendingCommand;
 use super::error::{ProposeError, RaftError, ReadError};
-use super::fault::{Fault, held};
+use super::fault::Fault;
 use super::inbox::Proposal;
 use super::last_contact::Answers;
 use super::leadership::Leadership;
@@ -139,7 +140,7 @@ impl RaftHandle {
 
     /// Closes everything, in order, and returns when the files are closed. Later calls do nothing.
     pub async fn shutdown(&self) -> Result<(), RaftError> {
-        let Some(open) = held(&self.0.open).take() else { return Ok(()) };
+        let Some(open) = self.0.open.lock().take() else { return Ok(()) };
         open.proposer.abort();
         open.passing.abort();
         open.pre_vote.abort();

@@ -3,12 +3,11 @@
 //! Updated by `peer_receiver` and `network`, read by `pre_vote` and `members`.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use proto::sync::Mutex;
 use tokio::time::Instant;
-
-use super::fault::held;
 
 /// When this server last heard from a leader or granted a vote. Clones share the value.
 #[derive(Debug, Clone)]
@@ -23,18 +22,18 @@ impl LastContact {
 
     /// Resets the election timer.
     pub(super) fn touch(&self) {
-        *held(&self.0) = Instant::now();
+        *self.0.lock() = Instant::now();
     }
 
     /// Lets the election timer run out so much sooner.
     pub(super) fn backdate(&self, by: Duration) {
-        let mut last = held(&self.0);
+        let mut last = self.0.lock();
         *last = last.checked_sub(by).unwrap_or(*last);
     }
 
     /// Time since the last contact.
     pub(super) fn silence(&self) -> Duration {
-        held(&self.0).elapsed()
+        self.0.lock().elapsed()
     }
 }
 
@@ -54,11 +53,11 @@ impl Answers {
 
     /// Records a response from server `id`.
     pub(super) fn touch(&self, id: u64) {
-        held(&self.last).insert(id, Instant::now());
+        self.last.lock().insert(id, Instant::now());
     }
 
     /// Time since server `id` last responded, or since startup if it never has.
     pub(super) fn silence(&self, id: u64) -> Duration {
-        held(&self.last).get(&id).unwrap_or(&self.since).elapsed()
+        self.last.lock().get(&id).unwrap_or(&self.since).elapsed()
     }
 }

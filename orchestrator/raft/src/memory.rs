@@ -4,14 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
 use proto::id::ServerId;
+use proto::sync::Mutex;
 
-use super::fault::held;
 use super::peer::Peer;
 use super::peer_receiver::PeerReceiver;
 use super::snapshot_file::SnapshotFile;
@@ -41,22 +41,22 @@ impl MemoryNetwork {
     }
     /// From now on this server receives messages.
     pub fn connect(&self, id: ServerId, receiver: PeerReceiver) {
-        held(&self.0).receivers.insert(id, receiver);
+        self.0.lock().receivers.insert(id, receiver);
     }
     /// Cuts a server off from all others.
     pub fn isolate(&self, id: ServerId) {
-        held(&self.0).isolated.insert(id);
+        self.0.lock().isolated.insert(id);
     }
     /// Makes the answers to a server's messages late.
     pub fn delay_answers(&self, id: ServerId, by: Duration) {
-        held(&self.0).delays.insert(id, by);
+        self.0.lock().delays.insert(id, by);
     }
     pub fn heal(&self, id: ServerId) {
-        held(&self.0).isolated.remove(&id);
+        self.0.lock().isolated.remove(&id);
     }
 
     fn receiver(&self, from: ServerId, to: ServerId) -> Option<PeerReceiver> {
-        let links = held(&self.0);
+        let links = self.0.lock();
         let cut = links.isolated.contains(&from) || links.isolated.contains(&to);
         links.receivers.get(&to).filter(|_| !cut).cloned()
     }
@@ -78,7 +78,7 @@ impl From {
     ) -> Result<T, TransportError> {
         let lost = |cause: &str| TransportError::Unreachable { to: to.id, cause: cause.to_owned() };
         let receiver = self.network.receiver(self.from, to.id).ok_or_else(|| lost("no link"))?;
-        let delay = held(&self.network.0).delays.get(&self.from).copied();
+        let delay = self.network.0.lock().delays.get(&self.from).copied();
         let round_trip = async {
             let answer = send(receiver).await;
             if let Some(delay) = delay {

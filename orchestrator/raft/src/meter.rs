@@ -3,11 +3,10 @@
 //! Never touches the disk. Fed by `log_store`, read by `handle::metrics` and `log_compaction`.
 
 use std::collections::VecDeque;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::fault::held;
+use proto::sync::Mutex;
 
 const SAMPLES: usize = 256;
 const ALARM_EVERY: Duration = Duration::from_secs(10);
@@ -73,7 +72,7 @@ impl Meter {
     }
 
     pub(super) fn record_sync(&self, took: Duration) {
-        let mut syncs = held(&self.syncs);
+        let mut syncs = self.syncs.lock();
         syncs.count += 1;
         if syncs.recent_us.len() == SAMPLES {
             syncs.recent_us.pop_front();
@@ -91,7 +90,7 @@ impl Meter {
     }
 
     pub(super) fn sync_latency(&self) -> SyncLatency {
-        let syncs = held(&self.syncs);
+        let syncs = self.syncs.lock();
         let mut sorted: Vec<u64> = syncs.recent_us.iter().copied().collect();
         sorted.sort_unstable();
         let at = |percent: usize| sorted.get((sorted.len() * percent / 100).min(sorted.len().saturating_sub(1)));

@@ -2,11 +2,12 @@
 //!
 //! Called by `server`.
 
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use proto::id::ServerId;
+use proto::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::command_forwarding::CommandForwarder;

@@ -3,14 +3,14 @@
 //! Its appends may still arrive, although the responses come too late or not at all. The followers then elect nobody
 //! else until it is silent. Started by `opening`, and read by `network`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{BasicNode, RaftMetrics};
+use proto::sync::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::fault::held;
 use super::options::Timing;
 use super::quorum::QuorumContact;
 
@@ -29,7 +29,7 @@ pub(super) struct Pause(Arc<Mutex<Option<Instant>>>);
 
 impl Pause {
     pub(super) fn is_on(&self) -> bool {
-        held(&self.0).is_some_and(|until| Instant::now() < until)
+        self.0.lock().is_some_and(|until| Instant::now() < until)
     }
 
     /// Follows openraft's metrics until openraft stops.
@@ -43,7 +43,7 @@ impl Pause {
                 QuorumContact::Awaited | QuorumContact::Lost => isolation.observe(false, now, length),
                 QuorumContact::NotNeeded => isolation = Isolation::new(now),
             }
-            *held(&self.0) = isolation.paused_until;
+            *self.0.lock() = isolation.paused_until;
         }
     }
 }

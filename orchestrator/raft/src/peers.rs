@@ -7,10 +7,11 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotRespon
 use proto::calls::servers;
 use proto::id::{ClusterId, ServerId};
 use proto::peer::{Credentials, KeyError, PrivateKey, Remote, Trust, explain_status};
+use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::servers_client::ServersClient;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -19,7 +20,6 @@ use tonic::{Code, Response, Status};
 use zeroize::Zeroizing;
 
 use super::bulk_append::is_bulk;
-use super::fault::held;
 use super::peer::Peer;
 use super::snapshot_file::SnapshotFile;
 use super::transport::{Transport, TransportError};
@@ -83,7 +83,7 @@ struct Inner {
 impl Peers {
     /// Sets the credentials that new connections present.
     pub fn show(&self, me: PeerIdentity) -> Result<(), KeyError> {
-        let mut inner = held(&self.0);
+        let mut inner = self.0.lock();
         for link in inner.links.values() {
             link.show(me.credentials()?);
         }
@@ -110,7 +110,7 @@ impl Peers {
         if address.is_empty() {
             return Err("the server has no advertised address".to_owned());
         }
-        let mut inner = held(&self.0);
+        let mut inner = self.0.lock();
         let Some(me) = inner.me.clone() else { return Err("this server has no certificate yet".to_owned()) };
         let link = match inner.links.get(&(address.to_owned(), what)) {
             Some(link) => link.clone(),

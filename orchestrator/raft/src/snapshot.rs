@@ -8,15 +8,15 @@
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use proto::revision::Revision;
+use proto::sync::Mutex;
 use tokio::sync::watch;
 
 use super::codec::{self, CodecError};
 use super::data_dir::DirectoryLock;
 use super::error::RaftError;
-use super::fault::held;
 use super::record::{self, SnapshotRecord};
 use super::snapshot_file::SnapshotFile;
 use super::type_config::{Snapshot, SnapshotMeta};
@@ -90,7 +90,7 @@ impl Snapshots {
 
     /// For each snapshot, oldest first, the first index that it does not cover.
     pub(super) fn next_indexes(&self) -> Vec<u64> {
-        held(&self.kept).files.iter().map(|(next, _)| *next).collect()
+        self.kept.lock().files.iter().map(|(next, _)| *next).collect()
     }
 
     /// Writes a snapshot, durably, and removes those that are no longer needed. Blocks.
@@ -114,9 +114,9 @@ impl Snapshots {
     fn store(&self, record: &SnapshotRecord, frame: &[u8]) -> io::Result<SnapshotMeta> {
         let (meta, revision) = (record.meta(), record.state.revision());
         let file = name_parts(&meta);
-        let _alone = held(&self.writing);
+        let _alone = self.writing.lock();
         disk::write_whole(&self.dir, &file_name(file), frame)?;
-        let mut kept = held(&self.kept);
+        let mut kept = self.kept.lock();
         if !kept.files.contains(&file) {
             kept.files.push(file);
             kept.files.sort_unstable();
@@ -136,7 +136,7 @@ impl Snapshots {
 
     /// The newest snapshot, opened. Blocks.
     pub(super) fn newest(&self) -> io::Result<Option<Snapshot>> {
-        let kept = held(&self.kept);
+        let kept = self.kept.lock();
         let Some(meta) = kept.newest.clone() else { return Ok(None) };
         let file = SnapshotFile::open(&self.path(&meta))?;
         Ok(Some(Snapshot { meta, snapshot: Box::new(file) }))
@@ -144,7 +144,7 @@ impl Snapshots {
 
     /// Like `newest`, but verifies the file first and replaces a corrupt one with `now`. Blocks.
     pub(super) fn newest_sound(&self, now: &SnapshotRecord) -> io::Result<Option<Snapshot>> {
-        let Some(meta) = held(&self.kept).newest.clone() else { return Ok(None) };
+        let Some(meta) = self.kept.lock().newest.clone() else { return Ok(None) };
         let path = self.path(&meta);
         if let Err(error) = SnapshotFile::open(&path).and_then(|file| file.check()) {
             tracing::error!(
@@ -159,7 +159,7 @@ impl Snapshots {
     /// Writes `now` before setting the corrupt file aside, because the log may not reach back to the older snapshot.
     fn replace(&self, damaged: &SnapshotMeta, now: &SnapshotRecord) -> io::Result<()> {
         let file = name_parts(damaged);
-        held(&self.kept).files.retain(|kept| *kept != file);
+        self.kept.lock().files.retain(|kept| *kept != file);
         self.write(now)?;
         if file == name_parts(&now.meta()) {
             return Ok(());

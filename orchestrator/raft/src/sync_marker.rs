@@ -10,9 +10,9 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::Mutex;
 
-use super::fault::held;
+use proto::sync::Mutex;
+
 use super::record::{Position, VoteRecord};
 use crate::disk;
 
@@ -63,19 +63,19 @@ impl SyncMarker {
 
     /// Records that the log was synced up to `last`. Blocks.
     pub(super) fn set_last(&self, last: Position) -> io::Result<()> {
-        let reached = SyncedPosition { last: Some(last), ..*held(&self.reached) };
+        let reached = SyncedPosition { last: Some(last), ..*self.reached.lock() };
         self.write(reached)
     }
 
     /// Records that `vote` was synced. Blocks.
     pub(super) fn set_vote(&self, vote: VoteRecord) -> io::Result<()> {
-        let reached = SyncedPosition { vote: Some(vote), ..*held(&self.reached) };
+        let reached = SyncedPosition { vote: Some(vote), ..*self.reached.lock() };
         self.write(reached)
     }
 
     /// Call before truncating the log at `since`, so that the shorter log is not mistaken for data loss. Blocks.
     pub(super) fn lower(&self, since: u64) -> io::Result<()> {
-        let reached = *held(&self.reached);
+        let reached = *self.reached.lock();
         match reached.last {
             Some(last) if last.index >= since => {
                 self.write(SyncedPosition { last: None, ..reached })?;
@@ -87,7 +87,7 @@ impl SyncMarker {
 
     fn write(&self, reached: SyncedPosition) -> io::Result<()> {
         self.file.write_all_at(&encode(reached), 0)?;
-        *held(&self.reached) = reached;
+        *self.reached.lock() = reached;
         Ok(())
     }
 }

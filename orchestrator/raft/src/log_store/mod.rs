@@ -16,10 +16,11 @@ use std::fs::{self, File};
 use std::io;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use proto::id::ServerId;
+use proto::sync::Mutex;
 use redb::{Database, DatabaseError, ReadableDatabase, Table, TableDefinition};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -28,7 +29,7 @@ use tokio::sync::watch;
 use super::codec;
 use super::data_dir::DirectoryLock;
 use super::error::RaftError;
-use super::fault::{Fault, held};
+use super::fault::Fault;
 use super::meter::Meter;
 use super::recent::Recent;
 use super::record::{self, Position, VoteRecord};
@@ -110,7 +111,7 @@ impl LogStore {
         };
         let bounds = store.read_through(&meter)?;
         store.compare(reached, bounds)?;
-        *held(&store.bounds) = bounds;
+        *store.bounds.lock() = bounds;
         Ok(LogStore { store: Arc::new(store), fault, meter, snapshots_reach: None })
     }
 
@@ -136,7 +137,7 @@ impl LogStore {
 
     /// Index of the last entry removed by compaction.
     pub(super) fn purged_index(&self) -> Option<u64> {
-        held(&self.store.bounds).purged.map(|id| id.index)
+        self.store.bounds.lock().purged.map(|id| id.index)
     }
 
     /// Restricts purging to entries that a durable snapshot covers.
@@ -274,7 +275,7 @@ impl Store {
             }
             last = Some(entry.log_id);
             meter.count_bytes(bytes as u64);
-            held(&self.recent).push(entry, bytes);
+            self.recent.lock().push(entry, bytes);
         }
         let committed = self.get::<Position>(COMMITTED)?.map(LogId::from);
         // The commit index is past the log's end only after a crash during snapshot install; the snapshot then wins.
@@ -320,7 +321,7 @@ impl Store {
     /// Runs a write transaction that also persists the commit index, if it has changed.
     fn write_with_committed(&self, act: impl FnOnce(&mut WriteTables<'_>) -> io::Result<()>) -> io::Result<()> {
         let committed = {
-            let mut bounds = held(&self.bounds);
+            let mut bounds = self.bounds.lock();
             let moved = bounds.committed.filter(|_| !bounds.committed_is_written);
             bounds.committed_is_written = true;
             moved
@@ -353,7 +354,7 @@ pub(super) struct Reach(Weak<Store>);
 impl Reach {
     /// The last entry; `None` also when the log was closed.
     pub(super) fn last(&self) -> Option<LogId> {
-        held(&self.0.upgrade()?.bounds).last
+        self.0.upgrade()?.bounds.lock().last
     }
 }
 

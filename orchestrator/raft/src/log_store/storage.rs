@@ -10,7 +10,6 @@ use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{AnyError, LogState, OptionalSend, RaftLogReader};
 
 use super::{LogStore, PURGED, VOTE, WriteTables};
-use crate::fault::held;
 use crate::record::{self, Position, VoteRecord};
 use crate::sync_marker::SyncMarker;
 use crate::type_config::{Entry, LogId, StorageError, StorageIoError, TypeConfig, Vote};
@@ -54,7 +53,7 @@ impl LogStore {
         if from >= to {
             return Ok(Vec::new());
         }
-        if let Some(entries) = held(&self.store.recent).read(from, to, max_bytes) {
+        if let Some(entries) = self.store.recent.lock().read(from, to, max_bytes) {
             return Ok(entries);
         }
         let store = self.store.clone();
@@ -108,7 +107,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = LogStore;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
-        let bounds = *held(&self.store.bounds);
+        let bounds = *self.store.bounds.lock();
         Ok(LogState { last_purged_log_id: bounds.purged, last_log_id: bounds.last })
     }
 
@@ -131,14 +130,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
-        let mut bounds = held(&self.store.bounds);
+        let mut bounds = self.store.bounds.lock();
         bounds.committed = committed;
         bounds.committed_is_written = false;
         Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
-        Ok(held(&self.store.bounds).committed)
+        Ok(self.store.bounds.lock().committed)
     }
 
     async fn append<I>(&mut self, entries: I, flushed: LogFlushed<TypeConfig>) -> Result<(), StorageError>
@@ -165,8 +164,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             self.durably_then(move |tables| tables.append(&frames), move |mark| mark.set_last(last.into())).await;
         written.map_err(StorageIoError::write_logs)?;
         self.meter.count_bytes(sizes.iter().sum::<usize>() as u64);
-        held(&self.store.bounds).last = Some(last);
-        let mut recent = held(&self.store.recent);
+        self.store.bounds.lock().last = Some(last);
+        let mut recent = self.store.recent.lock();
         for (entry, size) in entries.into_iter().zip(sizes) {
             recent.push(entry, size);
         }
@@ -175,7 +174,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn truncate(&mut self, since: LogId) -> Result<(), StorageError> {
-        held(&self.store.recent).truncate(since.index);
+        self.store.recent.lock().truncate(since.index);
         let store = self.store.clone();
         let written = self
             .durably(move |tables| {
@@ -188,7 +187,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             Some(index) => self.read(index, index + 1, usize::MAX).await?.first().map(|entry| entry.log_id),
             None => None,
         };
-        let mut bounds = held(&self.store.bounds);
+        let mut bounds = self.store.bounds.lock();
         bounds.last = before.or(bounds.purged);
         Ok(())
     }
@@ -200,8 +199,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             tables.remove(..=upto.index)
         });
         written.await.map_err(StorageIoError::write_logs)?;
-        held(&self.store.recent).purge(upto.index);
-        let mut bounds = held(&self.store.bounds);
+        self.store.recent.lock().purge(upto.index);
+        let mut bounds = self.store.bounds.lock();
         bounds.purged = Some(upto);
         bounds.last = bounds.last.filter(|last| last.index > upto.index).or(Some(upto));
         Ok(())
