@@ -8,8 +8,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::{AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use sha2::{Digest, Sha256};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
@@ -21,6 +21,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::key::PrivateKey;
 use crate::id::ClusterId;
 use crate::identity::server_name;
+use crate::sync::Mutex;
 
 /// Time for one address to accept a connection and shake hands.
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
@@ -107,7 +108,7 @@ impl Remote {
 
     /// Replaces the addresses learned from the cluster; configured ones stay. Returns true if they changed.
     pub fn learn(&self, servers: Vec<String>) -> bool {
-        let mut addresses = self.dial.addresses.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut addresses = self.dial.addresses.lock();
         let is_news = addresses.learned != servers;
         addresses.learned = servers;
         is_news
@@ -115,7 +116,7 @@ impl Remote {
 
     /// Sets the credentials that new connections present.
     pub fn show(&self, mine: Credentials) {
-        *self.dial.mine.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(mine));
+        *self.dial.mine.lock() = Some(Arc::new(mine));
         self.shown.send_modify(|count| *count += 1);
     }
 
@@ -127,7 +128,7 @@ impl Remote {
     /// The shared, lazily connected channel. New credentials or a failover replace it; running calls keep the old one.
     pub fn channel(&self, endpoint: Endpoint) -> Channel {
         let now = (*self.shown.borrow(), self.turn());
-        let mut kept = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.channel.lock();
         match &*kept {
             Some((with, channel)) if *with == now => channel.clone(),
             _ => {
@@ -175,7 +176,7 @@ impl Remote {
 
 impl Dial {
     fn addresses(&self) -> Vec<String> {
-        self.addresses.lock().unwrap_or_else(PoisonError::into_inner).all()
+        self.addresses.lock().all()
     }
 
     async fn connect(&self) -> io::Result<TlsStream<TcpStream>> {
@@ -222,7 +223,7 @@ impl Dial {
             .map_err(io::Error::other)?
             .dangerous()
             .with_custom_certificate_verifier(verifier);
-        let mine = self.mine.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let mine = self.mine.lock().clone();
         let mut config = match mine {
             None => builder.with_no_client_auth(),
             Some(mine) => {

@@ -1,9 +1,9 @@
 //! Plain HTTP to a server with the client's identity, for the console. It retries nothing: the page knows what is safe.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use hyper::{Request, Response, StatusCode};
+use proto::sync::Mutex;
 use tonic::Status;
 use tonic::body::Body;
 use tower::ServiceExt;
@@ -44,7 +44,7 @@ impl RestConnection {
     fn channel(&self, turn: u64) -> Channel {
         let transport = &self.client.transport;
         let wanted = [turn, transport.shown().map_or(0, |certificate| *certificate.borrow())];
-        let mut kept = self.channel.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.channel.lock();
         kept.take_if(|(made_for, _)| *made_for != wanted);
         let connect = || {
             let endpoint = remote_endpoint().http2_keep_alive_interval(PING_EVERY).keep_alive_timeout(PONG_WITHIN);

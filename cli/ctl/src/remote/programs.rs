@@ -7,8 +7,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
+use proto::sync::Mutex;
 use sha2::{Digest, Sha256};
 
 use crate::args::ProgramSource;
@@ -64,7 +64,7 @@ impl Programs {
     }
 
     pub fn for_host(&self, destination: &str, arch: &str) -> Result<Program, Failure> {
-        let mut all = self.all.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.lock();
         let tarball = format!("wherry-{}-linux-{arch}.tar.gz", proto::hello::VERSION);
         let hint = format!("add --from with the path or URL of {tarball}, from a release or from `make dist`");
         // The host has told its architecture, so only known ones may become part of a URL.

@@ -1,7 +1,7 @@
 //! Answers the browser: signs it in, and passes its calls on with ctl's identity. The page's files come from the server,
 //! too, so they always fit its API.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::MutexGuard;
 use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HOST, HeaderName, HeaderValue, ORIGIN};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use proto::gateway::CONSOLE_PATH;
+use proto::sync::Mutex;
 use serde_json::{Value, json};
 use tonic::Code;
 use tonic::body::Body;
@@ -35,7 +36,7 @@ impl Proxy {
     }
 
     pub fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 
     pub async fn answer(&self, request: Request<Incoming>) -> Response<Body> {
