@@ -46,7 +46,6 @@ use super::model::{
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use history::History;
-use proto_model::compat::versions::FIRST_VERSION;
 pub use proto_model::compat::versions::{
     ALERTS, CONTENTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL,
     P256_KEYS, POOLS, PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
@@ -121,54 +120,7 @@ pub struct State {
 impl State {
     /// The State before the first command.
     pub fn empty() -> State {
-        State {
-            version: FIRST_VERSION,
-            cluster: None,
-            ranges: None,
-            epoch: Epoch(1),
-            revision: Revision(0),
-            clock: Time(0),
-            wall: Wall(0),
-            projects: OrdMap::new(),
-            services: OrdMap::new(),
-            tasks: OrdMap::new(),
-            nodes: OrdMap::new(),
-            volumes: OrdMap::new(),
-            blobs: OrdMap::new(),
-            address_cooldowns: OrdMap::new(),
-            clients: Clients::default(),
-            events: History::default(),
-            events_made: 0,
-            next_task: 1,
-            authority: None,
-            tokens: OrdMap::new(),
-            identities: OrdMap::new(),
-            revoked_nodes: OrdSet::new(),
-            audit: Audit::default(),
-            servers: OrdMap::new(),
-            removed_servers: Queue::default(),
-            removed_nodes: Queue::default(),
-            recovery: None,
-            sealing: Arc::default(),
-            gateway: Arc::default(),
-            settings: ClusterSettings::default(),
-            by_service: OrdMap::new(),
-            by_node: OrdMap::new(),
-            by_address: OrdMap::new(),
-            usage: OrdMap::new(),
-            by_data_name: OrdMap::new(),
-            inventories: OrdMap::new(),
-            volume_grants: OrdMap::new(),
-            artifacts: OrdMap::new(),
-            project_settings: OrdMap::new(),
-            alerts: Alerts::default(),
-            jobs: OrdMap::new(),
-            backup_targets: OrdMap::new(),
-            exports: OrdMap::new(),
-            sources: OrdMap::new(),
-            preview_policies: OrdMap::new(),
-            previews: OrdMap::new(),
-        }
+        stored::StoredState::empty().into()
     }
 
     /// The State version, which determines the commands that are allowed.

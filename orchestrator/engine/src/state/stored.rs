@@ -1,6 +1,7 @@
 //! The serialized form of State in snapshots. Indexes are left out and rebuilt on load.
 
 use imbl::{OrdMap, OrdSet};
+use proto_model::compat::versions::FIRST_VERSION;
 use proto_model::id::{BlobDigest, ClusterId, NodeId, ProjectName, ServerId, ServiceKey, TaskId};
 use proto_model::identity::Subject;
 use proto_model::inventory::Inventory;
@@ -25,7 +26,7 @@ use crate::model::{
     Token, Usage, Volume, VolumeGrants, VolumeKey, is_default,
 };
 
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct StoredState {
     version: u32,
@@ -45,7 +46,7 @@ pub(super) struct StoredState {
     address_cooldowns: OrdMap<IpAddr, Time>,
     clients: Clients,
     events: Vec<Arc<Event>>,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     events_made: u64,
     next_task: u64,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -101,58 +102,31 @@ pub(super) struct StoredState {
     previews: OrdMap<ProjectName, Arc<Preview>>,
 }
 
-/// Omits a zero event count, so that older encodings do not change.
-fn is_zero(count: &u64) -> bool {
-    *count == 0
+impl StoredState {
+    pub(super) fn empty() -> StoredState {
+        StoredState { version: FIRST_VERSION, epoch: Epoch(1), next_task: 1, ..StoredState::default() }
+    }
+}
+
+/// A struct literal with the given fields, and with those that State and its stored form share, taken from `$from`.
+macro_rules! with_shared_fields {
+    ($from:ident, $to:ident { $($own:ident),+ }) => {
+        with_shared_fields!($from, $to { $($own),+ },
+            version, cluster, ranges, epoch, revision, clock, wall, projects, services, tasks, nodes, volumes, blobs,
+            address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
+            servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
+            artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews)
+    };
+    ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
+        $to { $($own,)+ $($shared: $from.$shared),+ }
+    };
 }
 
 impl From<State> for StoredState {
     fn from(s: State) -> StoredState {
-        let (events, event_numbers) = events::to_stored(&s.events, s.events_made);
-        StoredState {
-            version: s.version,
-            cluster: s.cluster,
-            ranges: s.ranges,
-            epoch: s.epoch,
-            revision: s.revision,
-            clock: s.clock,
-            wall: s.wall,
-            projects: s.projects,
-            services: s.services,
-            tasks: s.tasks,
-            nodes: s.nodes,
-            volumes: s.volumes,
-            blobs: s.blobs,
-            address_cooldowns: s.address_cooldowns,
-            clients: s.clients,
-            events,
-            event_numbers,
-            events_made: s.events_made,
-            next_task: s.next_task,
-            authority: s.authority,
-            tokens: s.tokens,
-            identities: s.identities,
-            revoked_nodes: s.revoked_nodes,
-            recovery: s.recovery,
-            audit: s.audit,
-            servers: s.servers,
-            removed_servers: s.removed_servers,
-            sealing: s.sealing,
-            gateway: s.gateway,
-            settings: s.settings,
-            removed_nodes: s.removed_nodes,
-            inventories: s.inventories,
-            volume_grants: s.volume_grants,
-            artifacts: s.artifacts,
-            project_settings: s.project_settings,
-            alerts: s.alerts,
-            jobs: s.jobs,
-            backup_targets: s.backup_targets,
-            exports: s.exports,
-            sources: s.sources,
-            preview_policies: s.preview_policies,
-            previews: s.previews,
-        }
+        let events_made = s.events_made;
+        let (events, event_numbers) = events::to_stored(&s.events, events_made);
+        with_shared_fields!(s, StoredState { events, event_numbers, events_made })
     }
 }
 
@@ -174,53 +148,8 @@ impl From<StoredState> for State {
         for volume in s.volumes.values() {
             by_data_name.entry(volume.docker_name.clone()).or_default().insert(volume.key.clone());
         }
-        State {
-            version: s.version,
-            cluster: s.cluster,
-            ranges: s.ranges,
-            epoch: s.epoch,
-            revision: s.revision,
-            clock: s.clock,
-            wall: s.wall,
-            projects: s.projects,
-            services: s.services,
-            tasks: s.tasks,
-            nodes: s.nodes,
-            volumes: s.volumes,
-            blobs: s.blobs,
-            address_cooldowns: s.address_cooldowns,
-            clients: s.clients,
-            events_made: s.events_made.max(s.events.len() as u64),
-            events: events::from_stored(s.events, s.event_numbers, s.events_made),
-            next_task: s.next_task,
-            authority: s.authority,
-            tokens: s.tokens,
-            identities: s.identities,
-            revoked_nodes: s.revoked_nodes,
-            recovery: s.recovery,
-            audit: s.audit,
-            servers: s.servers,
-            removed_servers: s.removed_servers,
-            sealing: s.sealing,
-            gateway: s.gateway,
-            settings: s.settings,
-            removed_nodes: s.removed_nodes,
-            inventories: s.inventories,
-            volume_grants: s.volume_grants,
-            artifacts: s.artifacts,
-            project_settings: s.project_settings,
-            alerts: s.alerts,
-            jobs: s.jobs,
-            backup_targets: s.backup_targets,
-            exports: s.exports,
-            sources: s.sources,
-            preview_policies: s.preview_policies,
-            previews: s.previews,
-            by_service,
-            by_node,
-            by_address,
-            by_data_name,
-            usage,
-        }
+        let events_made = s.events_made.max(s.events.len() as u64);
+        let events = events::from_stored(s.events, s.event_numbers, s.events_made);
+        with_shared_fields!(s, State { events, events_made, by_service, by_node, by_address, by_data_name, usage })
     }
 }
