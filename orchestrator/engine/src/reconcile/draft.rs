@@ -78,6 +78,12 @@ impl<'a> Draft<'a> {
         requires
     }
 
+    pub(super) fn create_task(&mut self, service: &Service, slot: Slot, node: NodeId, reason: Reason) {
+        self.placer.take(node, service);
+        let requires = self.requires_node(service, node);
+        self.change(Change::CreateTask { service: service.key.clone(), slot, node }, requires, reason);
+    }
+
     /// Whether the plan has reached its size limit; further changes wait for the next one.
     pub(super) fn is_full(&self) -> bool {
         self.plan.changes.len() >= PLAN_MAX_CHANGES

@@ -14,7 +14,7 @@ use super::slots::{SlotTasks, Slots, done_at, is_on_live_node};
 use crate::liveness::failover;
 use crate::model::Service;
 use crate::placement::slot_set::SlotSet;
-use crate::plan::{Change, Unplaced};
+use crate::plan::Unplaced;
 use crate::reason::Reason;
 use crate::state::State;
 
@@ -64,9 +64,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             continue;
         }
         if let Ok(node) = draft.choose(service, &draft.slot_set(service), slot, None) {
-            draft.placer.take(node, service);
-            let requires = draft.requires_node(service, node);
-            draft.change(Change::CreateTask { service: key, slot, node }, requires, Reason::SpecChanged);
+            draft.create_task(service, slot, node, Reason::SpecChanged);
         }
     }
 }

@@ -139,11 +139,7 @@ fn create(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slot: Slot, a
     }
     match draft.choose(service, set, slot, avoid) {
         Ok(node) if draft.preempt_instead(service, slot, node) => {}
-        Ok(node) => {
-            draft.placer.take(node, service);
-            let requires = draft.requires_node(service, node);
-            draft.change(Change::CreateTask { service: service.key.clone(), slot, node }, requires, reason);
-        }
+        Ok(node) => draft.create_task(service, slot, node, reason),
         Err(why) => {
             draft.preempt(service, set, slot);
             draft.cannot_place(service, slot, why);

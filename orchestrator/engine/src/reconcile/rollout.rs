@@ -408,12 +408,7 @@ fn start_beside(draft: &mut Draft<'_>, service: &Service, (slot, set): (Slot, &S
         return;
     }
     match draft.choose(service, set, slot, None) {
-        Ok(node) => {
-            draft.placer.take(node, service);
-            let change = Change::CreateTask { service: service.key.clone(), slot, node };
-            let requires = draft.requires_node(service, node);
-            draft.change(change, requires, Reason::SpecChanged);
-        }
+        Ok(node) => draft.create_task(service, slot, node, Reason::SpecChanged),
         Err(why) => {
             draft.preempt(service, set, slot);
             hold(draft, service, slot, why, budget);
