@@ -4,7 +4,7 @@ use proto::assignment::Assignment;
 use proto::compat::causes::NOT_SHIPPED;
 use proto::id::ProjectName;
 use proto::needs::Grants;
-use proto::spec::{ContainerSpec, MountSource, PullPolicy};
+use proto::spec::{ContainerSpec, PullPolicy};
 use std::sync::Arc;
 
 use super::step_failure::step_failure;
@@ -108,8 +108,7 @@ impl ImageSource {
 
     /// Pulls missing images for `type: image` mounts, which Docker does not pull itself.
     async fn mounted_images(&self, request: ImageRequest<'_>) -> Result<(), RuntimeError> {
-        for mount in &request.spec.mounts {
-            let MountSource::Image { reference, .. } = &mount.source else { continue };
+        for reference in request.spec.mounted_images() {
             match self.runtime.image(reference).await? {
                 None => self.pull(request, reference, reference, None).await?,
                 Some(image) if proto::artifact::belongs_to_others(&image.names, request.project) => {

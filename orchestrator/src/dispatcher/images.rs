@@ -2,7 +2,6 @@
 
 use proto::convert::parsed;
 use proto::id::{NodeId, ProjectName};
-use proto::spec::MountSource;
 use proto::v1;
 use std::collections::BTreeMap;
 use tonic::Status;
@@ -70,8 +69,7 @@ impl Inner {
 }
 
 fn uses(task: &Task, image: &str) -> bool {
-    let is_it = |source: &MountSource| matches!(source, MountSource::Image { reference, .. } if reference == image);
-    task.container.image == image || task.container.mounts.iter().any(|mount| is_it(&mount.source))
+    task.container.image == image || task.container.mounted_images().any(|mounted| mounted == image)
 }
 
 fn own_node(call: &CallContext, text: &str) -> Result<NodeId, Status> {

@@ -5,7 +5,7 @@
 
 use proto_model::id::{NodeId, ServiceKey, TaskId};
 use proto_model::image_name::is_same_repository;
-use proto_model::spec::{ContainerSpec, MountSource, PullPolicy};
+use proto_model::spec::{ContainerSpec, PullPolicy};
 
 use crate::model::{Service, Task};
 use crate::state::{IMAGES, State};
@@ -136,13 +136,9 @@ pub fn unused(state: &State, images: Vec<(String, Vec<String>)>) -> Vec<String> 
 
 /// Whether the container might run or mount this image. Unpinned images are matched by repository name.
 fn may_be(container: &ContainerSpec, id: &str, digests: &[String]) -> bool {
-    let mounts = container.mounts.iter().any(|mount| match &mount.source {
-        MountSource::Image { reference, .. } => {
-            digests.is_empty() || digests.iter().any(|digest| is_same_repository(digest, reference))
-        }
-        _ => false,
-    });
-    if mounts {
+    let may_match =
+        |image: &String| digests.is_empty() || digests.iter().any(|digest| is_same_repository(digest, image));
+    if container.mounted_images().any(may_match) {
         return true;
     }
     let mut known = digests.iter().filter_map(|digest| digest.split_once('@'));

@@ -1,7 +1,6 @@
 //! Has the target of a move get the images of the running services, so that they are not stopped for a download.
 
 use proto::id::NodeId;
-use proto::spec::MountSource;
 use proto::streams::Action;
 use proto::task_state::Phase;
 use proto::{command, v1};
@@ -62,11 +61,7 @@ fn with_hint(status: Status, service: &Service, host: &str) -> Status {
 async fn get(api: &Api, call: &CallContext, service: &Service, node: NodeId) -> Result<(), Status> {
     let (state, project, spec) = (api.present(), &service.key.project, &*service.spec.container);
     let host = state.node_name(node);
-    let mounted = spec.mounts.iter().filter_map(|mount| match &mount.source {
-        MountSource::Image { reference, .. } => Some(reference),
-        _ => None,
-    });
-    let pulled = Vec::from_iter(mounted.chain(spec.image_id.is_empty().then_some(&spec.image)));
+    let pulled = Vec::from_iter(spec.mounted_images().chain(spec.image_id.is_empty().then_some(&spec.image)));
     let mut access = BTreeMap::new();
     for image in pulled {
         access.insert(image.clone(), api.logins(call, project).for_node(image, &host).await?);

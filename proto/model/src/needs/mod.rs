@@ -275,7 +275,7 @@ fn abilities(container: &ContainerSpec, volumes: &Volumes) -> Vec<Ability> {
     if container.mac_address.is_some() {
         abilities.push(Ability::MacAddress);
     }
-    if container.mounts.iter().any(|m| matches!(m.source, MountSource::Image { .. })) {
+    if container.mounted_images().next().is_some() {
         abilities.push(Ability::ImageMounts);
     }
     if container.mounts.iter().any(|m| matches!(&m.source, MountSource::Volume { subpath: Some(_), .. })) {

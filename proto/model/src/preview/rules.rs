@@ -6,7 +6,7 @@ use super::{PreviewTerms, hosts, volume_name};
 use crate::artifact::is_shipped_name;
 use crate::needs::{asks, asks_of_deployer};
 use crate::route::{Middleware, Route, RouteScheme, is_label_proxy};
-use crate::spec::{ContainerSpec, MountSource, NetworkAttachment, ProjectSpec, ServiceMode, ServiceSpec, VolumeSpec};
+use crate::spec::{ContainerSpec, NetworkAttachment, ProjectSpec, ServiceMode, ServiceSpec, VolumeSpec};
 
 /// It also overrules the labels of the image.
 pub(super) const NO_PROXY_LABEL: (&str, &str) = ("traefik.enable", "false");
@@ -46,10 +46,7 @@ fn of_service(service: &ServiceSpec, terms: &PreviewTerms) -> impl Iterator<Item
     let container = &service.container;
     let is_private =
         |on: &NetworkAttachment| *on == NetworkAttachment { internal: on.internal, ..NetworkAttachment::default() };
-    let mounts_shipped = container
-        .mounts
-        .iter()
-        .any(|mount| matches!(&mount.source, MountSource::Image { reference, .. } if is_shipped_name(reference)));
+    let mounts_shipped = container.mounted_images().any(|image| is_shipped_name(image));
     let mut labels = container.labels.iter().chain(&service.labels);
     let is_for_proxy = |(key, value): (&String, &String)| is_proxy_label(key) && (&**key, &**value) != NO_PROXY_LABEL;
     let has_other_host = |route: &Route| {

@@ -147,6 +147,14 @@ impl ContainerSpec {
     pub fn has_fixed_image(&self) -> bool {
         !self.image_id.is_empty() || !self.image_digest.is_empty() || self.image.contains('@')
     }
+
+    /// The images of its `type: image` mounts.
+    pub fn mounted_images(&self) -> impl Iterator<Item = &String> {
+        self.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Image { reference, .. } => Some(reference),
+            _ => None,
+        })
+    }
 }
 
 /// When an image is pulled.
