@@ -13,7 +13,7 @@ use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use crate::needs::Permission;
 use crate::ranges::{Cidr, only_v4};
 use crate::revision::{Epoch, Revision};
-use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec};
+use crate::spec::{ContainerSpec, ExposedPort, HealthSpec, PortSpec, RestartPolicy, VolumeSpec, is_default};
 
 /// Everything one node should run, whole. An older one (epoch, revision) than the accepted one is refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,7 +128,7 @@ pub struct Assignment {
     pub drain_ms: u64,
     /// The longest that this time may become while clients are connected through published ports, in milliseconds. Less than
     /// `drain_ms`, as from before it was there: it does not become longer.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub drain_max_ms: u64,
     /// Anonymous volumes that earlier tasks of its slot left on the node, path inside to name in Docker: its container
     /// gets the same ones.
@@ -167,10 +167,6 @@ impl Assignment {
             project: self.service.project.clone(),
         })
     }
-}
-
-fn is_zero(ms: &u64) -> bool {
-    *ms == 0
 }
 
 fn ready_within_default_ms() -> u64 {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::id::ServiceKey;
 use crate::route::{AcmeChallenge, GatewaySettings, Route};
+use crate::spec::is_default;
 use crate::zone::PublicZone;
 
 /// The published console's route is listed under this name. No such service exists.
@@ -22,7 +23,7 @@ pub struct GatewayTable {
     pub certificates: Vec<CertificateSource>,
     pub challenges: Vec<AcmeChallenge>,
     /// The port of each node's health URL; 0 if there is none. Not in `settings`: older agents refuse an unknown one.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub health_port: u16,
     /// The hosts that containers resolve to their own node: those of one project, or of all where that is empty.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -69,10 +70,6 @@ impl GatewayTable {
     pub fn is_unused(&self) -> bool {
         self.is_empty() && self.health_port == 0 && self.zone.is_none()
     }
-}
-
-fn is_zero(port: &u16) -> bool {
-    *port == 0
 }
 
 /// About how many bytes a route and its certificates add to the table.

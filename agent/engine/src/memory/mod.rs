@@ -15,7 +15,7 @@ use proto_model::compat::causes::CHECK_FAILED;
 use proto_model::id::TaskId;
 use proto_model::limits::{DEREGISTRATION_MAX_MS, RESTART_BACKOFF_RESET_MS};
 use proto_model::revision::{Epoch, Revision, Time, Wall};
-use proto_model::spec::{HealthCheck, RestartPolicy};
+use proto_model::spec::{HealthCheck, RestartPolicy, is_default};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +119,7 @@ pub struct TaskMemory {
     #[serde(skip)]
     pub confirmed: Option<(Epoch, Revision)>,
     /// Numbers to skip at the next incarnation. Persisted, so that the gaps of repeated agent crashes add up.
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub gap: u32,
     /// Set once a stop is requested. Not persisted: an agent restart begins the drain again instead of cutting it
     /// short.
@@ -457,10 +457,6 @@ fn is_past_start_deadline(assignment: &Assignment, check: &HealthCheck, age_ms: 
 /// Whether the policy leaves a container stopped after `failures` consecutive failures; 0 means that it completed.
 fn stays_stopped(policy: RestartPolicy, failures: u32) -> bool {
     failures == 0 && !policy.never_completes() || !policy.starts_again(failures)
-}
-
-fn is_zero(count: &u32) -> bool {
-    *count == 0
 }
 
 /// Converts a wall clock time to the agent's monotonic clock, capped at `now`.

@@ -47,6 +47,7 @@ pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
 pub use project_settings::{ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, VariablesChange};
+pub(crate) use proto_model::spec::is_default;
 pub use queue::Queue;
 pub use recovery::{FoundNode, FoundTask, Recovery, RecoveryStep};
 pub use rollout::{Back, Earlier, Rollout, RolloutState, SlotFailure};
@@ -58,8 +59,3 @@ pub use settings::ClusterSettings;
 pub use task::{Setback, Task};
 pub use usage::Usage;
 pub use volume::{Grantee, Volume, VolumeGrants, VolumeKey};
-
-/// For fields that are not written while they have their default, so that older servers can read the rest.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
-    *value == T::default()
-}

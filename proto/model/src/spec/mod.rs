@@ -489,7 +489,7 @@ impl Default for ServiceSpec {
 }
 
 /// What an earlier version wrote without a field has that field's default; writing it out would change hashes.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
