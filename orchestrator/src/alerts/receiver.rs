@@ -75,7 +75,7 @@ impl Receiver {
     ) -> Result<(), Undelivered> {
         let sent = match self.channel_type {
             ChannelType::Email => Box::pin(email::send(&self.url, cluster, batch, mailed)).await,
-            _ => self.post(cluster, batch).await.map_err(Undelivered::from).and_then(|answer| judge(&answer)),
+            _ => self.post(cluster, batch).await.map_err(Undelivered::from).and_then(|answer| check_response(&answer)),
         };
         sent.map_err(|failure| Undelivered { message: self.without_secrets(&failure.message), ..failure })
     }
@@ -128,7 +128,7 @@ fn recognise(url: &Url) -> ChannelType {
     }
 }
 
-fn judge(answer: &Response<Bytes>) -> Result<(), Undelivered> {
+fn check_response(answer: &Response<Bytes>) -> Result<(), Undelivered> {
     let status = answer.status();
     if status.is_success() {
         return Ok(());

@@ -25,7 +25,7 @@ pub(super) fn since(state: &State, projects: &ProjectSet, since_unix_ms: u64) ->
 }
 
 pub(super) fn during_update(errors: &UpdateErrors) -> v1::UpdateErrors {
-    let warnings = errors.risen.iter().map(|(key, figures)| {
+    let warnings = errors.regressed.iter().map(|(key, figures)| {
         let more = command!("ctl why {} --since 5m", key);
         format!("the errors of {key} rose during the update: {figures}; see `{more}`")
     });

@@ -14,7 +14,7 @@ impl World {
             // What `ctl apply` is told.
             ["during", project, release] => {
                 let found = self.observer.errors_during(&self.state, &parse(project)?, parse(release)?, self.now);
-                found.risen.iter().for_each(|(key, figures)| self.say(format!("{key}: {figures}")));
+                found.regressed.iter().for_each(|(key, figures)| self.say(format!("{key}: {figures}")));
                 self.say(if found.is_undecided { "undecided" } else { "decided" });
                 Ok(())
             }

@@ -44,13 +44,13 @@ impl CanaryWatch {
             CanaryPhase::Starting if state.tasks_of(&service.key).any(|task| may_not_listen(service, task, now)) => {
                 None
             }
-            CanaryPhase::Observing => self.judge(canary, may_advance, now),
-            CanaryPhase::Starting | CanaryPhase::AwaitsPromotion => self.judge(canary, false, now),
+            CanaryPhase::Observing => self.evaluate(canary, may_advance, now),
+            CanaryPhase::Starting | CanaryPhase::AwaitsPromotion => self.evaluate(canary, false, now),
             CanaryPhase::Promoted | CanaryPhase::Rejected | CanaryPhase::Superseded => None,
         }
     }
 
-    fn judge(&mut self, canary: &Canary, may_pass: bool, now: Time) -> Option<CanaryStep> {
+    fn evaluate(&mut self, canary: &Canary, may_pass: bool, now: Time) -> Option<CanaryStep> {
         let each_ms = canary.spec.each_ms;
         if self.round != canary.round {
             let old = if canary.percent == 100 { canary.baseline.clone() } else { Answers::default() };

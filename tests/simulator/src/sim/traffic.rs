@@ -95,10 +95,15 @@ impl Site {
             self.pass(seconds, episode);
             let calm_s = self.rng.range(900, 1_800);
             self.pass(calm_s, Episode::Calm);
-            let risen = self.observer.errors_during(&self.state, &self.key.project, self.deploys, self.now).risen;
-            if self.writes > 0 || !risen.is_empty() || !self.alerts().is_empty() {
+            let regressed =
+                self.observer.errors_during(&self.state, &self.key.project, self.deploys, self.now).regressed;
+            if self.writes > 0 || !regressed.is_empty() || !self.alerts().is_empty() {
                 let incidents = &self.state.alerts().incidents;
-                return Err(format!("{episode:?} before {:?}: {incidents:?} {risen:?} {:?}", self.now, self.alerts()));
+                return Err(format!(
+                    "{episode:?} before {:?}: {incidents:?} {regressed:?} {:?}",
+                    self.now,
+                    self.alerts()
+                ));
             }
         }
         Ok(())

@@ -47,7 +47,7 @@ struct ServiceWatch {
     open: Option<(Time, Time)>,
     update: Option<Update>,
     /// The latest release during which errors rose.
-    rise: Option<(u64, FailedRequests)>,
+    regression: Option<(u64, FailedRequests)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +60,7 @@ struct Update {
 /// How the requests of a project have fared during one release.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UpdateErrors {
-    pub risen: Vec<(ServiceKey, FailedRequests)>,
+    pub regressed: Vec<(ServiceKey, FailedRequests)>,
     /// The next reports may still show a rise.
     pub is_undecided: bool,
 }
@@ -82,7 +82,7 @@ impl ErrorWatch {
             let update = release.map(|release| Update { release, is_own: own.is_some() });
             let route = self.route(state, &service.key, &report.route, update, now);
             route.add(report, threshold, now);
-            let is_troubled = is_recent(route.last_trouble(), 2 * REPORT_MS, now);
+            let is_troubled = is_recent(route.last_failing_interval(), 2 * REPORT_MS, now);
             self.is_busy |= is_troubled;
         }
         self.is_busy && !was_busy
@@ -123,13 +123,13 @@ impl ErrorWatch {
             let Some(service) = state.service(key) else { return false };
             let open = state.alerts().open_incident(key);
             watch.catch_up(service, open.is_some(), now);
-            if open.is_some() || is_recent(watch.last_trouble(), 2 * REPORT_MS, now) {
+            if open.is_some() || is_recent(watch.last_failing_interval(), 2 * REPORT_MS, now) {
                 is_busy = true;
                 let of_incident = match open {
                     Some(open) => watch.end(service, open, now).or_else(|| watch.revise(open, now)),
                     None => watch.begin(now),
                 };
-                let of_update = watch.judge_update(state, service);
+                let of_update = watch.evaluate_update(state, service);
                 steps.extend(of_incident.into_iter().chain(of_update).map(|step| (key.clone(), step)));
             }
             open.is_some() || !watch.routes.is_empty()
@@ -147,8 +147,8 @@ impl ErrorWatch {
         let is_watched = state.services_of(project).any(|one| serving_release(state, one, now) == Some(release));
         for service in state.services_of(project) {
             let Some(watch) = self.services.get(&service.key) else { continue };
-            match &watch.rise {
-                Some((of, figures)) if *of == release => found.risen.push((service.key.clone(), figures.clone())),
+            match &watch.regression {
+                Some((of, figures)) if *of == release => found.regressed.push((service.key.clone(), figures.clone())),
                 _ => found.is_undecided |= is_watched && watch.is_undecided(state, service, release, now),
             }
         }
@@ -169,14 +169,15 @@ impl ServiceWatch {
         });
     }
 
-    fn last_trouble(&self) -> Option<Time> {
-        self.routes.values().filter_map(RouteWatch::last_trouble).max()
+    fn last_failing_interval(&self) -> Option<Time> {
+        self.routes.values().filter_map(RouteWatch::last_failing_interval).max()
     }
 
     /// Since when some routes fail, and their figures.
     fn failure(&self, now: Time) -> Option<(Time, FailedRequests)> {
         let failing = Vec::from_iter(self.routes.iter().filter_map(|(name, route)| {
-            let mut in_use = route.windows().filter(|window| is_recent(window.last_trouble(), SILENCE_MS, now));
+            let mut in_use =
+                route.windows().filter(|window| is_recent(window.last_failing_interval(), SILENCE_MS, now));
             Some((name, in_use.find_map(RouteWindow::failure)?))
         }));
         let since = failing.iter().map(|(_, (since, _))| *since).min()?;
@@ -204,27 +205,29 @@ impl ServiceWatch {
         let (seen, _) = self.open?;
         let share = open.latest.percent().min(100) * 10;
         let has_recovered = |route: &RouteWatch| {
-            route.all.has_recovered(share) && (route.pages.last_trouble().is_none() || route.pages.has_recovered(share))
+            route.all.has_recovered(share)
+                && (route.pages.last_failing_interval().is_none() || route.pages.has_recovered(share))
         };
         let is_over = |name: &String| {
             let route = self.routes.get(name);
             threshold(service, name).is_none()
                 || route.is_some_and(has_recovered)
-                || !is_recent(route.and_then(RouteWatch::last_trouble).or(Some(seen)), SILENCE_MS, now)
+                || !is_recent(route.and_then(RouteWatch::last_failing_interval).or(Some(seen)), SILENCE_MS, now)
         };
-        let ago_ms = self.last_trouble().map_or(0, |at| now.since_ms(at));
+        let ago_ms = self.last_failing_interval().map_or(0, |at| now.since_ms(at));
         (open.latest.routes.iter().all(is_over) && self.failure(now).is_none()).then_some(ErrorStep::End { ago_ms })
     }
 
-    fn judge_update(&mut self, state: &State, service: &Service) -> Option<ErrorStep> {
+    fn evaluate_update(&mut self, state: &State, service: &Service) -> Option<ErrorStep> {
         let update = self.update?;
         // A new leader has no responses from before the update, but State knows which routes failed then.
         let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
         let routes =
             self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
-        let risen = routes.filter_map(|(name, route)| Some((name, route.windows().find_map(RouteWindow::rise)?)));
-        let figures = figures(risen)?;
-        self.rise = Some((update.release, figures.clone()));
+        let regressed =
+            routes.filter_map(|(name, route)| Some((name, route.windows().find_map(RouteWindow::regression)?)));
+        let figures = figures(regressed)?;
+        self.regression = Some((update.release, figures.clone()));
         let rollout = service.guarded_rollout().filter(|rollout| update.is_own && rollout.release == update.release)?;
         Some(ErrorStep::RollBack { since: rollout.since, figures })
     }
@@ -236,7 +239,10 @@ impl ServiceWatch {
         let windows = self.routes.values().flat_map(RouteWatch::windows);
         let mut in_use = windows.filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
         in_use.any(|window| match update {
-            Some(update) => window.may_rise() || is_young && !(update.is_own && window.has_tried_update()),
+            Some(update) => {
+                window.may_show_regression()
+                    || is_young && !(update.is_own && window.has_enough_responses_since_update())
+            }
             None => is_young,
         })
     }

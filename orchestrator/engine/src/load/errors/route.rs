@@ -36,7 +36,7 @@ impl RouteWatch {
         [&mut self.all, &mut self.pages].into_iter()
     }
 
-    pub(super) fn last_trouble(&self) -> Option<Time> {
-        self.windows().filter_map(RouteWindow::last_trouble).max()
+    pub(super) fn last_failing_interval(&self) -> Option<Time> {
+        self.windows().filter_map(RouteWindow::last_failing_interval).max()
     }
 }

@@ -36,7 +36,7 @@ struct Evidence {
 const FOR_INCIDENT: Evidence = Evidence { failures: 10, intervals: 8 };
 /// On a quiet site, eight visits in a row sometimes go to the one URL that is broken.
 const FOR_ONE_PATH: Evidence = Evidence { failures: 10, intervals: INTERVALS };
-const FOR_RISE: Evidence = Evidence { failures: 5, intervals: 2 };
+const FOR_REGRESSION: Evidence = Evidence { failures: 5, intervals: 2 };
 const TO_GO_ON: Evidence = Evidence { failures: 1, intervals: 1 };
 
 #[derive(Debug, Clone)]
@@ -87,7 +87,7 @@ impl RouteWindow {
     }
 
     fn note_main_page(&mut self) {
-        let (all, is_working) = (outcomes(&self.intervals), self.last_trouble().is_none());
+        let (all, is_working) = (outcomes(&self.intervals), self.last_failing_interval().is_none());
         if !self.has_only_pages || all.total() < RESPONSES {
             return;
         }
@@ -136,7 +136,7 @@ impl RouteWindow {
     }
 
     /// The last interval in which a notable share failed.
-    pub(super) fn last_trouble(&self) -> Option<Time> {
+    pub(super) fn last_failing_interval(&self) -> Option<Time> {
         self.intervals.iter().rfind(|one| one.tally.all.share() >= self.threshold / 2).map(|one| one.at)
     }
 
@@ -155,7 +155,7 @@ impl RouteWindow {
         let first = self.intervals.first()?.at;
         let mut old = self.failing.iter().filter(|(_, since)| **since < first).map(|(path, _)| path);
         let path = old.next().filter(|_| old.next().is_none())?;
-        self.is_among_healthy(path, sum).then_some(path)
+        self.other_paths_work(path, sum).then_some(path)
     }
 
     fn without(&self, path: &str) -> RouteWindow {
@@ -167,9 +167,9 @@ impl RouteWindow {
 
     fn failure_of_all_paths(&self) -> Option<(Time, Tally)> {
         let since_onset = self.since_onset();
-        let tally = self.judge(since_onset, self.threshold, FOR_INCIDENT).filter(|_| self.fails_now())?;
+        let tally = self.tally_if_failing(since_onset, self.threshold, FOR_INCIDENT).filter(|_| self.fails_now())?;
         if self.may_be_one_of_several(&tally) {
-            self.judge(since_onset, self.threshold, FOR_ONE_PATH)?;
+            self.tally_if_failing(since_onset, self.threshold, FOR_ONE_PATH)?;
         }
         Some((since_onset.first()?.at, tally))
     }
@@ -184,7 +184,7 @@ impl RouteWindow {
     }
 
     fn fails_now(&self) -> bool {
-        self.last_trouble() == self.last_response()
+        self.last_failing_interval() == self.last_response()
     }
 
     /// The end of the window in which failures most exceed half their mean share. A stray earlier one is left out.
@@ -200,7 +200,8 @@ impl RouteWindow {
         let clean = self.intervals.rsplit(|one| one.tally.all.share() >= self.threshold / 4).next().unwrap_or_default();
         let expected_failures = outcomes(clean).total() * share / 1000;
         clean.len() >= 3 && expected_failures >= SPARED_FAILURES
-            || self.intervals.len() >= INTERVALS && self.judge(&self.intervals, self.threshold / 4, TO_GO_ON).is_none()
+            || self.intervals.len() >= INTERVALS
+                && self.tally_if_failing(&self.intervals, self.threshold / 4, TO_GO_ON).is_none()
     }
 
     pub(super) fn begin_update(&mut self, now: Time) {
@@ -215,19 +216,19 @@ impl RouteWindow {
         &self.intervals[self.intervals.partition_point(|interval| interval.at < self.update.0)..]
     }
 
-    fn rise_threshold(&self) -> u64 {
+    fn regression_threshold(&self) -> u64 {
         self.threshold + self.update.1 * 3 / 2
     }
 
     /// The responses since the update began, if far more of them fail than before.
-    pub(super) fn rise(&self) -> Option<Tally> {
-        self.judge(self.since_update(), self.rise_threshold(), FOR_RISE)
-            .filter(|_| self.fails_now() && !self.has_spared_known_paths())
+    pub(super) fn regression(&self) -> Option<Tally> {
+        self.tally_if_failing(self.since_update(), self.regression_threshold(), FOR_REGRESSION)
+            .filter(|_| self.fails_now() && !self.known_paths_still_work())
     }
 
     /// Whether the paths that are known to have worked still do since the update. Any visitor can ask for others, which
     /// may always have been broken.
-    fn has_spared_known_paths(&self) -> bool {
+    fn known_paths_still_work(&self) -> bool {
         let paths = self.since_update().iter().skip(1).flat_map(|interval| &interval.tally.paths);
         let known = paths.filter(|(path, own)| own.succeeded > 0 || self.worked.contains_key(*path));
         let known = Outcomes::sum(known.map(|(_, own)| *own));
@@ -235,17 +236,17 @@ impl RouteWindow {
     }
 
     /// Whether more responses may show a rise.
-    pub(super) fn may_rise(&self) -> bool {
+    pub(super) fn may_show_regression(&self) -> bool {
         outcomes(self.since_update()).share() >= self.update.1 + self.threshold / 4
     }
 
     /// Whether there are enough responses since the update began. The first interval also has earlier ones.
-    pub(super) fn has_tried_update(&self) -> bool {
+    pub(super) fn has_enough_responses_since_update(&self) -> bool {
         outcomes(self.since_update().get(1..).unwrap_or_default()).total() >= BASELINE_RESPONSES
     }
 
     /// The sum of the intervals, if it shows that the route fails.
-    fn judge(&self, intervals: &[Interval], threshold: u64, needed: Evidence) -> Option<Tally> {
+    fn tally_if_failing(&self, intervals: &[Interval], threshold: u64, needed: Evidence) -> Option<Tally> {
         let all = outcomes(intervals);
         // The share during the typical failure. Stray failures around a short outage are far below it.
         let typical =
@@ -256,11 +257,11 @@ impl RouteWindow {
         }
         let mut sum = Tally::default();
         intervals.iter().for_each(|interval| sum.add(&interval.tally));
-        (!self.is_confined(&sum, threshold, needed)).then_some(sum)
+        (!self.are_failures_isolated(&sum, threshold, needed)).then_some(sum)
     }
 
     /// Whether the route as a whole works although this path fails.
-    fn is_among_healthy(&self, path: &String, sum: &Tally) -> bool {
+    fn other_paths_work(&self, path: &String, sum: &Tally) -> bool {
         let own = sum.paths.get(path).copied().unwrap_or_default();
         // A path that last worked before the failures began may be broken too. A single one may be a health check's.
         let began = self.failing.get(path).map_or(Time(0), |since| since.after_ms(INTERVAL_MS));
@@ -272,9 +273,9 @@ impl RouteWindow {
     }
 
     /// Whether one broken path among healthy ones, or the paths that a scanner has made up, explain the failures.
-    fn is_confined(&self, sum: &Tally, threshold: u64, needed: Evidence) -> bool {
+    fn are_failures_isolated(&self, sum: &Tally, threshold: u64, needed: Evidence) -> bool {
         let Some((worst, _)) = sum.worst_path() else { return false };
-        let others_work = self.is_among_healthy(worst, sum);
+        let others_work = self.other_paths_work(worst, sum);
         let is_scanned = sum.client_errors > sum.all.failed;
         let is_real = |path: &String, own: &Outcomes| {
             // Folding makes one path of many that a scanner has made up.
