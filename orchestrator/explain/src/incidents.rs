@@ -87,14 +87,14 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
     }
 }
 
-/// Repeats the warning of `ctl apply` while it is too early for an incident. `risen` gives the services whose errors
+/// Repeats the warning of `ctl apply` while it is too early for an incident. `regressed` gives the services whose errors
 /// rose during a release.
-pub fn add_rise(
+pub fn add_regression_warning(
     told: &mut Explanation,
     state: &State,
     key: &ServiceKey,
     wall: Wall,
-    risen: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
+    regressed: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
 ) {
     let rollouts = state.services_of(&key.project).filter_map(|service| service.rollout.as_ref());
     let (Some(service), Some(latest)) = (state.service(key), rollouts.max_by_key(|one| one.release)) else { return };
@@ -104,7 +104,7 @@ pub fn add_rise(
     if told.next != NOTHING_TO_DO || latest.back.is_some() || is_old || is_recorded {
         return;
     }
-    if let Some((_, figures)) = risen(latest.release).into_iter().find(|(of, _)| of == key) {
+    if let Some((_, figures)) = regressed(latest.release).into_iter().find(|(of, _)| of == key) {
         let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
         told.cause = format!("errors rose during the update: {figures}");
         told.next = with_undo(look, service, Some(latest.release));

@@ -9,7 +9,7 @@ use proto_model::states::{ServiceState, SourceState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, NOTHING_TO_DO, source};
-use orchestrator_engine::git::previews::{is_held, listed_source, obstacle};
+use orchestrator_engine::git::previews::{is_held, obstacle, pull_request_source};
 use orchestrator_engine::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{first_few, span};
@@ -95,7 +95,7 @@ pub fn notices(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> V
          cluster's DNS zone as the domain, or the DNS challenge"
             .to_owned()
     }));
-    match (state.source(parent), listed_source(state, parent)) {
+    match (state.source(parent), pull_request_source(state, parent)) {
         (None, _) => {}
         (Some(_), None) => notices.push(
             "pull requests get no previews, because the source cannot ask its forge; repeat `ctl source add` with \

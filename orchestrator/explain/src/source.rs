@@ -6,7 +6,9 @@ use proto_model::revision::Wall;
 use proto_model::states::{AttemptState, ServiceState, SourceState};
 
 use super::{Explanation, NOTHING_TO_DO};
-use orchestrator_engine::git::sources::{NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_room_for, stopped_service};
+use orchestrator_engine::git::sources::{
+    NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_build_slot_for, stopped_service,
+};
 use orchestrator_engine::model::Origin;
 use orchestrator_engine::model::source::{Attempt, Head, Intent, Source};
 use orchestrator_engine::state::State;
@@ -67,7 +69,7 @@ fn delay(state: &State, project: &ProjectName, source: &Source, head: &Head) -> 
         (None, _) => NO_BUILD_NODE.to_owned(),
         _ if !head.awaited.is_empty() => head.awaited.clone(),
         (_, Some(last)) if head.interruptions > 0 => format!("attempt {} was interrupted: {}", last.number, last.cause),
-        (Some(node), _) if !has_room_for(state, project, *node) => {
+        (Some(node), _) if !has_build_slot_for(state, project, *node) => {
             format!("{} is busy with other builds", state.node_name(*node))
         }
         _ => "its attempt has not begun".to_owned(),

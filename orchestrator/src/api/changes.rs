@@ -126,8 +126,8 @@ impl Api {
                 let key: ServiceKey = required("service", request.service).map_err(invalid)?;
                 let mut answer = explain::why(&state, &key, request.slot.map(Slot), wall);
                 if let Some(answer) = &mut answer {
-                    let risen = |release| self.load.errors_during(&state, &key.project, release).risen;
-                    explain::incidents::add_rise(answer, &state, &key, wall, risen);
+                    let regressed = |release| self.load.errors_during(&state, &key.project, release).regressed;
+                    explain::incidents::add_regression_warning(answer, &state, &key, wall, regressed);
                 }
                 answer.iter_mut().for_each(|answer| answer.detail.extend(self.load.describe(&state, &key)));
                 answer

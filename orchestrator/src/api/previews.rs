@@ -19,7 +19,7 @@ use super::changes::{changed, invalid};
 use super::refusal::{check_project_filter, wrong_field};
 use super::{Answer, Api};
 use crate::access::{CallContext, admit_change};
-use crate::engine::git::previews::{listed_source, seed_volumes};
+use crate::engine::git::previews::{pull_request_source, seed_volumes};
 use crate::engine::model::preview::{Preview, PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::engine::{Command, State};
 use crate::explain;
@@ -193,7 +193,7 @@ fn policy_view(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> v
         project: parent.to_string(),
         settings: Some(v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed }),
         group: policy.group.to_string(),
-        follows_pull_requests: listed_source(state, parent).is_some(),
+        follows_pull_requests: pull_request_source(state, parent).is_some(),
         notices: explain::preview::notices(state, parent, policy),
     }
 }

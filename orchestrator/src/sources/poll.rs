@@ -17,7 +17,7 @@ use super::Driver;
 use super::forge::Forge;
 use crate::engine::State;
 use crate::engine::git::previews::{commit_of, poll_of_preview};
-use crate::engine::git::sources::{build_nodes, can_begin, is_news, poll_in_ms, retry_in_ms, says_more};
+use crate::engine::git::sources::{build_nodes, can_begin, differs_beyond_numbers, is_news, poll_in_ms, retry_in_ms};
 use crate::engine::model::source::{Source, SourceChange};
 
 /// Between the starts of two polls, however many webhooks arrive.
@@ -100,7 +100,7 @@ impl Driver {
             return None;
         }
         if let Some(awaited) = self.awaited_checks(source, &commit).await {
-            if source.due().is_some_and(|head| says_more(&awaited, &head.awaited)) {
+            if source.due().is_some_and(|head| differs_beyond_numbers(&awaited, &head.awaited)) {
                 self.commit(SourceChange::Await { commit, awaited }).await;
             }
             return None;

@@ -7,7 +7,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Driver;
 use super::forge::Forge;
-use crate::engine::git::previews::{commit_of, is_news, listed_source};
+use crate::engine::git::previews::{commit_of, is_news, pull_request_source};
 use crate::engine::git::sources::POLL_EVERY_MS;
 use crate::engine::model::preview::PreviewChange;
 use crate::engine::model::source::Source;
@@ -20,7 +20,7 @@ const PAUSE_MIN: Duration = Duration::from_secs(2);
 impl Driver {
     pub(super) async fn keep_listing(&self, waker: &Notify) {
         let is_listed = |state: &State, source: &Source| {
-            !state.is_paused() && !source.is_paused && listed_source(state, &self.project).is_some()
+            !state.is_paused() && !source.is_paused && pull_request_source(state, &self.project).is_some()
         };
         loop {
             self.until(is_listed).await;

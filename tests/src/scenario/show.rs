@@ -93,8 +93,8 @@ impl World {
     pub(super) fn why(&mut self, name: &str) -> Done {
         let (key, slot) = key(name)?;
         let mut answer = explain::why(&self.state, &key, slot, Wall(self.now.0)).ok_or("no such service")?;
-        let risen = |release| self.observer.errors_during(&self.state, &key.project, release, self.now).risen;
-        explain::incidents::add_rise(&mut answer, &self.state, &key, Wall(self.now.0), risen);
+        let regressed = |release| self.observer.errors_during(&self.state, &key.project, release, self.now).regressed;
+        explain::incidents::add_regression_warning(&mut answer, &self.state, &key, Wall(self.now.0), regressed);
         answer.detail.extend(self.observer.describe(&self.state, &key, self.now));
         self.explained(answer)
     }

@@ -19,7 +19,7 @@ pub(super) fn follow_status(state: &mut State, before: &Task) {
     let Some(task) = state.tasks.get(&before.id).filter(|task| task.is_complete() && !before.is_complete()) else {
         return;
     };
-    let Some((service, credited)) = credited(state, task) else { return };
+    let Some((service, credited)) = task_completed_by(state, task) else { return };
     let was_running = before.status.phase == Phase::Running && before.status.incarnation == task.status.incarnation;
     let running_at = if was_running { before.modified } else { state.revision };
     let record = record(state, service, running_at, state.revision);
@@ -53,7 +53,7 @@ pub(super) fn follow_copy(state: &mut State, from: &Volume, to: &VolumeKey, copi
 }
 
 /// The task whose work this one has done: itself, or the completed task that a `ctl run` has repeated.
-fn credited<'a>(state: &'a State, task: &Task) -> Option<(&'a Service, TaskId)> {
+fn task_completed_by<'a>(state: &'a State, task: &Task) -> Option<(&'a Service, TaskId)> {
     let service: &Service = state.service(&task.service)?;
     if !service.is_one_off() {
         return Some((service, task.id));
@@ -64,13 +64,13 @@ fn credited<'a>(state: &'a State, task: &Task) -> Option<(&'a Service, TaskId)> 
         own.is_complete()
             && own.id < task.id
             && own.volumes == task.volumes
-            && does_the_same(&own.container, &task.container)
+            && runs_same_command(&own.container, &task.container)
     };
     let repeated = state.tasks_of(&original.key).filter(is_repeated).last()?;
     has_one_task(original).then_some((original, repeated.id))
 }
 
-fn does_the_same(a: &ContainerSpec, b: &ContainerSpec) -> bool {
+fn runs_same_command(a: &ContainerSpec, b: &ContainerSpec) -> bool {
     (&a.image, &a.entrypoint, &a.command, &a.environment, &a.working_dir)
         == (&b.image, &b.entrypoint, &b.command, &b.environment, &b.working_dir)
 }

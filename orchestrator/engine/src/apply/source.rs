@@ -141,7 +141,7 @@ impl<'a> Edit<'a> {
     }
 
     /// For a sync that no poll can complete now. Its commit is deployed when polls succeed again.
-    fn repeat_head(&mut self) {
+    fn redeploy_head(&mut self) {
         if let Some(head) = self.source.head.clone().filter(|_| self.source.building().is_none()) {
             self.make_due(head.commit);
         }
@@ -156,7 +156,7 @@ impl<'a> Edit<'a> {
         (source.poll_problem, source.status_problem) = (None, String::new());
         source.sync = (!is_overridden && !source.is_paused).then_some(self.state.revision);
         if !is_overridden && source.is_paused {
-            self.repeat_head();
+            self.redeploy_head();
         }
     }
 
@@ -182,7 +182,7 @@ impl<'a> Edit<'a> {
                     self.state.record(self.project, "source-unreachable", bounded(text));
                 }
                 if is_sync {
-                    self.repeat_head();
+                    self.redeploy_head();
                 }
                 let since = earlier.map_or(self.state.wall, |earlier| earlier.since);
                 self.source.poll_problem = Some(PollProblem { text: bounded(text), since });

@@ -8,7 +8,7 @@ use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::copies::{backup, takes_copies};
-use crate::git::sources::{NO_BUILD_NODE, build_nodes, says_more, unreported};
+use crate::git::sources::{NO_BUILD_NODE, build_nodes, differs_beyond_numbers, unreported};
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use crate::model::source::Source;
 use crate::model::{Node, Volume, VolumeKey};
@@ -86,7 +86,7 @@ pub(crate) fn is_other_project(state: &State, project: &ProjectName, preview: &P
 
 /// Whether only a preview can have had this name, and nothing of it is left in State.
 pub fn was_preview(state: &State, name: &ProjectName) -> bool {
-    reserved_for(state, name).is_some() && holder_of(state, name).is_none()
+    reserved_for(state, name).is_some() && what_uses_name(state, name).is_none()
 }
 
 /// The parent for whose previews this name is kept free: that of their group, or of a pull request.
@@ -95,7 +95,7 @@ pub fn reserved_for(state: &State, name: &ProjectName) -> Option<ProjectName> {
 }
 
 /// What already has a name that a preview or a group is to get.
-pub(crate) fn holder_of(state: &State, name: &ProjectName) -> Option<&'static str> {
+pub(crate) fn what_uses_name(state: &State, name: &ProjectName) -> Option<&'static str> {
     let is_seed = |(_, policy): (_, &std::sync::Arc<PreviewPolicy>)| policy.settings.seed.as_ref() == Some(name);
     // Under a reserved name, these are late uploads for an earlier preview.
     let has_artifacts = reserved_for(state, name).is_none() && state.artifacts.keys().any(|key| key.project == *name);
@@ -119,7 +119,7 @@ pub fn obstacle(state: &State, parent: &ProjectName, policy: &PreviewPolicy, pro
     let is_for_other = || reserved_for(state, project).filter(|other| other != parent).map(|_| "other previews");
     Some(if removing.iter().any(|(name, _)| *name == project) {
         format!("the earlier preview {project} is still being removed; see `{}`", list())
-    } else if let Some(what) = holder_of(state, project).or_else(has_settings).or_else(is_for_other) {
+    } else if let Some(what) = what_uses_name(state, project).or_else(has_settings).or_else(is_for_other) {
         format!("the name {project} belongs to {what}")
     } else if live.len() >= max {
         format!("project {parent} may have at most {max} previews; remove one, or ask an admin to raise `--max`")
@@ -133,7 +133,7 @@ pub fn obstacle(state: &State, parent: &ProjectName, policy: &PreviewPolicy, pro
 }
 
 /// The source whose pull requests get previews. Only a forge's API tells a fork from a branch.
-pub fn listed_source<'a>(state: &'a State, parent: &ProjectName) -> Option<&'a Source> {
+pub fn pull_request_source<'a>(state: &'a State, parent: &ProjectName) -> Option<&'a Source> {
     state.preview_policy(parent)?;
     state.source(parent).filter(|source| source.settings.forge.is_some()).map(|source| &**source)
 }
@@ -145,7 +145,7 @@ pub fn is_news(policy: &PreviewPolicy, listed: &Result<BTreeMap<u64, String>, St
             let known = policy.pull_requests.iter().map(|(number, known)| (number, &known.commit));
             !policy.listing_problem.is_empty() || known.ne(open)
         }
-        Err(text) => says_more(text, &policy.listing_problem),
+        Err(text) => differs_beyond_numbers(text, &policy.listing_problem),
     }
 }
 

@@ -41,7 +41,7 @@ pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
         let last_here = last.filter(|last| last.node == id);
         (
             node.is_shutting_down() || last_here.is_some_and(|last| last.state == AttemptState::Interrupted),
-            !has_room(state, id),
+            !has_build_slot(state, id),
             !features.contains(Permission::Build.feature()),
             last_here.is_none(),
             with_data.contains(&id),
@@ -56,14 +56,14 @@ fn building_on(state: &State, node: NodeId) -> impl Iterator<Item = &ProjectName
     here.map(|(project, _)| project)
 }
 
-fn has_room(state: &State, node: NodeId) -> bool {
+fn has_build_slot(state: &State, node: NodeId) -> bool {
     building_on(state, node).count() < BUILDING_PER_NODE_MAX
 }
 
 /// Previews take only one of a node's places, so that they cannot keep other projects out.
-pub fn has_room_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
+pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
     let is_preview = |project| state.is_preview(project);
-    has_room(state, node) && !(is_preview(project) && building_on(state, node).any(is_preview))
+    has_build_slot(state, node) && !(is_preview(project) && building_on(state, node).any(is_preview))
 }
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
@@ -73,7 +73,7 @@ pub fn can_begin(state: &State, project: &ProjectName, source: &Source, node: No
         && source.due().is_some()
         && stopped_service(state, project).is_none()
         && state.is_node_up(node)
-        && has_room_for(state, project, node)
+        && has_build_slot_for(state, project, node)
 }
 
 /// An apply would start it, while the person who has stopped it may be working on its data. A preview that waits for its
@@ -110,13 +110,13 @@ pub fn is_news(source: &Source, polled: &Result<String, String>) -> bool {
     source.sync.is_some()
         || match (polled, &source.poll_problem) {
             (Ok(commit), None) => source.head.as_ref().is_none_or(|head| head.commit != *commit),
-            (Err(text), Some(known)) => says_more(text, &known.text),
+            (Err(text), Some(known)) => differs_beyond_numbers(text, &known.text),
             _ => true,
         }
 }
 
 /// Whether an error differs from the stored one in more than its words with digits, such as durations and request ids.
-pub fn says_more(text: &str, stored: &str) -> bool {
+pub fn differs_beyond_numbers(text: &str, stored: &str) -> bool {
     let is_plain = |word: &&str| !word.contains(|c: char| c.is_ascii_digit());
     bounded(text).split_whitespace().filter(is_plain).ne(stored.split_whitespace().filter(is_plain))
 }

@@ -34,7 +34,7 @@ fn first_phase(policy: &PreviewPolicy) -> PreviewPhase {
     if policy.settings.seed.is_some() { PreviewPhase::Seeding } else { PreviewPhase::Ready }
 }
 
-pub(super) fn keep_for(state: &mut State, project: &ProjectName, ms: u64) {
+pub(super) fn extend_expiry(state: &mut State, project: &ProjectName, ms: u64) {
     let until = Wall(state.wall.0.saturating_add(ms));
     edit(state, project, |preview| preview.expires_at = preview.expires_at.max(until));
 }
@@ -62,7 +62,7 @@ pub(super) fn open(
         state.previews.insert(project.clone(), Arc::new(preview));
         state.record(project, "preview-opened", format!("of project {parent}"));
     }
-    keep_for(state, project, policy.settings.expire_after_ms.min(APPLIED_WITHIN_MS));
+    extend_expiry(state, project, policy.settings.expire_after_ms.min(APPLIED_WITHIN_MS));
     Ok(())
 }
 

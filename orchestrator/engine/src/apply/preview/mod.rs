@@ -16,7 +16,7 @@ use proto_model::preview::{POLICIES_MAX, group_of, name_of};
 use std::sync::Arc;
 
 use super::{done, project};
-use crate::git::previews::{holder_of, is_other_project, reserved_for};
+use crate::git::previews::{is_other_project, reserved_for, what_uses_name};
 use crate::model::preview::{PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -50,7 +50,7 @@ fn make(state: &mut State, parent: &ProjectName, change: &PreviewChange) -> Resu
         }
         PreviewChange::Listed { configured, open } => pull_requests::listed(state, parent, *configured, open),
         PreviewChange::Reset(project)
-            if !state.is_preview(project) && pull_requests::bring_back(state, parent, project) =>
+            if !state.is_preview(project) && pull_requests::clear_dismissal(state, parent, project) =>
         {
             Ok(())
         }
@@ -99,7 +99,7 @@ fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, r
         );
     } else if settings.seed.is_some() && settings.login.is_none() {
         return Err("previews with a seed need a login; name a middleware with --login".to_owned());
-    } else if let Some(what) = holder_of(state, &group).filter(|_| earlier.is_none()) {
+    } else if let Some(what) = what_uses_name(state, &group).filter(|_| earlier.is_none()) {
         return Err(format!("the previews need the name {group}, but it belongs to {what}"));
     } else if earlier.is_none() && state.preview_policies.len() >= POLICIES_MAX {
         return Err(format!("at most {POLICIES_MAX} projects with previews are allowed; disable those of one first"));
@@ -146,7 +146,7 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expec
 pub(super) fn extend_after_restore(state: &mut State) {
     for project in Vec::from_iter(state.previews.keys().cloned()) {
         let lifetime_ms = state.policy_of_preview(&project).map_or(0, |policy| policy.settings.expire_after_ms);
-        life::keep_for(state, &project, lifetime_ms);
+        life::extend_expiry(state, &project, lifetime_ms);
     }
 }
 

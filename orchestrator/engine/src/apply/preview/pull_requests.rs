@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::life;
 use crate::apply::source;
-use crate::git::previews::listed_source;
+use crate::git::previews::pull_request_source;
 use crate::git::sources::bounded;
 use crate::model::preview::{PreviewPolicy, PullRequest};
 use crate::model::source::{Source, SourceChange, SourceSettings};
@@ -24,7 +24,7 @@ pub(super) fn listed(
     configured: Revision,
     open: &Result<BTreeMap<u64, String>, String>,
 ) -> Result<(), String> {
-    let is_current = listed_source(state, parent).is_some_and(|it| it.configured == configured && !it.is_paused);
+    let is_current = pull_request_source(state, parent).is_some_and(|it| it.configured == configured && !it.is_paused);
     let policy = policy(state, parent).filter(|_| is_current).ok_or("the source has changed in the meantime")?;
     match open {
         Err(why) => policy.listing_problem = bounded(why),
@@ -43,7 +43,7 @@ pub(super) fn listed(
 }
 
 /// Returns whether the project is that of an open pull request, which may now have a preview again.
-pub(super) fn bring_back(state: &mut State, parent: &ProjectName, project: &ProjectName) -> bool {
+pub(super) fn clear_dismissal(state: &mut State, parent: &ProjectName, project: &ProjectName) -> bool {
     let is_it = |number: u64| project_of(parent, &name_of_pull_request(number)).is_ok_and(|own| own == *project);
     let found = policy(state, parent).and_then(|it| it.pull_requests.iter_mut().find(|(number, _)| is_it(**number)));
     found.is_some_and(|(_, pull_request)| std::mem::take(&mut pull_request.is_dismissed))
@@ -51,7 +51,7 @@ pub(super) fn bring_back(state: &mut State, parent: &ProjectName, project: &Proj
 
 /// After a change of the parent's source, which was `before`.
 pub(in crate::apply) fn follow_source(state: &mut State, parent: &ProjectName, before: &Source) {
-    let now = listed_source(state, parent).filter(|now| now.settings.url == before.settings.url);
+    let now = pull_request_source(state, parent).filter(|now| now.settings.url == before.settings.url);
     match now.map(|now| now.is_paused) {
         None => detach(state, parent),
         Some(is_paused) if is_paused != before.is_paused => {
@@ -83,7 +83,7 @@ fn followed(state: &State, parent: &ProjectName) -> Vec<(ProjectName, u64)> {
 /// Closes the previews of closed pull requests, and opens those of the newest others while there is room.
 pub(super) fn settle(state: &mut State, parent: &ProjectName) {
     let Some(policy) = state.preview_policy(parent).cloned() else { return };
-    let of_parent = listed_source(state, parent).map(|source| (source.settings.clone(), source.is_paused));
+    let of_parent = pull_request_source(state, parent).map(|source| (source.settings.clone(), source.is_paused));
     for (project, number) in followed(state, parent) {
         if !policy.pull_requests.contains_key(&number) {
             life::close(state, &project, "its pull request is not open");
@@ -107,7 +107,7 @@ pub(super) fn settle(state: &mut State, parent: &ProjectName) {
 fn attach(state: &mut State, project: &ProjectName, number: u64, of_parent: &SourceSettings, lifetime_ms: u64) {
     if state.preview(project).is_some_and(|preview| preview.pull_request.is_none()) {
         life::edit(state, project, |preview| preview.pull_request = Some(number));
-        life::keep_for(state, project, lifetime_ms);
+        life::extend_expiry(state, project, lifetime_ms);
     }
     let mut settings = SourceSettings { branch: format!("pull/{number}"), ..of_parent.clone() };
     settings.forge.iter_mut().for_each(|forge| forge.checks.clear());
