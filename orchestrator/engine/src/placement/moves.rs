@@ -68,7 +68,7 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
         let names: Vec<String> = volumes.iter().map(|volume| format!(" `{}`", volume.key.name)).collect();
         return Some(format!("the task's volume{} is on this node; see `ctl volume move`", names.join(",")));
     }
-    if let Some(borrower) = bound_borrower(state, task) {
+    if let Some(borrower) = immovable_network_user(state, task) {
         let name = &borrower.key.service;
         return Some(format!("`{name}` uses the task's network and has its data on this node; see `ctl volume move`"));
     }
@@ -80,7 +80,7 @@ pub fn obstacle(state: &State, service: &Service, task: &Task) -> Option<String>
 }
 
 /// A service that would lose its network if the task left, because it cannot follow.
-fn bound_borrower<'a>(state: &'a State, owner: &'a Task) -> Option<&'a Service> {
+fn immovable_network_user<'a>(state: &'a State, owner: &'a Task) -> Option<&'a Service> {
     let key = &owner.service;
     let borrowers = state
         .services_of(&key.project)

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::worklist::Worklist;
 use crate::model::Service;
-use crate::placement::layout::{Chosen, Effort, Layout};
+use crate::placement::layout::{Chosen, Layout, SearchBudget};
 use crate::placement::slot_set::SlotSet;
 use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
@@ -33,7 +33,7 @@ pub(super) struct Draft<'a> {
     /// Slots whose update may begin before their turn.
     pub(super) overlapping: Vec<(ServiceKey, Slot)>,
     pub(super) chosen: Chosen,
-    searched: BTreeMap<ProjectName, Effort>,
+    searched: BTreeMap<ProjectName, SearchBudget>,
     preempted: BTreeSet<TaskId>,
     /// The last service for which no node could be freed.
     without_victims: Option<ServiceKey>,
@@ -144,7 +144,7 @@ impl<'a> Draft<'a> {
     }
 
     /// What this plan has spent on searches for the service's project.
-    pub(super) fn effort(&mut self, service: &Service) -> &mut Effort {
+    pub(super) fn effort(&mut self, service: &Service) -> &mut SearchBudget {
         self.searched.entry(service.key.project.clone()).or_default()
     }
 

@@ -27,7 +27,7 @@ pub(super) fn pass(draft: &mut Draft<'_>, services: &[&Service]) {
 fn begin_move(draft: &mut Draft<'_>, waiting: &Service) -> bool {
     let (state, now) = (draft.state, draft.now);
     let Some(layout) = draft.layout(waiting) else { return false };
-    for (service, task, nodes) in layout.in_the_way(draft.effort(waiting)) {
+    for (service, task, nodes) in layout.tasks_to_move(draft.effort(waiting)) {
         // The task's own layout has no one-offs, so after a stop it would return to its node.
         let would_return = waiting.is_one_off() && state.job_run(&waiting.key).is_none() && moves::stops_first(service);
         if would_return || !may_move(state, service, task, now) {

@@ -119,7 +119,7 @@ fn check_slot(
             draft.change(change, requires(service, &[task]), Reason::NewTaskFailed);
             return;
         }
-        if tasks.is_some_and(|tasks| tasks.has_quit(service, task)) {
+        if tasks.is_some_and(|tasks| tasks.has_exited_prematurely(service, task)) {
             let cause = "exit code 0, but a service with ports or routes must keep running; correct its command, or set \
                          `restart: \"no\"`, and apply again";
             draft.change(fail(Some(task), cause.to_owned()), requires(service, &[task]), Reason::NewTaskFailed);

@@ -86,12 +86,12 @@ impl<'a> SlotTasks<'a> {
     /// An up-to-date task that has been ready for the monitor period, or is complete.
     pub(super) fn done(&self, service: &Service, now: Time) -> Option<&'a Task> {
         let is_done = |task: &&Task| done_at(service, task, self.must_complete).is_some_and(|at| at <= now);
-        self.current.iter().rev().copied().filter(|task| !self.has_quit(service, task)).find(is_done)
+        self.current.iter().rev().copied().filter(|task| !self.has_exited_prematurely(service, task)).find(is_done)
     }
 
     /// Whether a new task has exited with 0 where its predecessor still serves clients. Without a `restart` policy that
     /// counts as complete, but the update would leave those clients with nothing.
-    pub(super) fn has_quit(&self, service: &Service, task: &Task) -> bool {
+    pub(super) fn has_exited_prematurely(&self, service: &Service, task: &Task) -> bool {
         let spec = &service.spec;
         task.is_complete()
             && !self.must_complete
@@ -139,7 +139,9 @@ pub fn progress(state: &State, service: &Service, now: Time) -> BTreeMap<Slot, S
     let far = |tasks: &SlotTasks<'_>| match (tasks.done(service, now), tasks.current.last()) {
         (Some(_), _) if service.open_canary().is_some() => SlotProgress::Ready,
         (Some(_), _) => SlotProgress::Done,
-        (None, Some(task)) if task.is_satisfied() && !tasks.has_quit(service, task) => SlotProgress::Ready,
+        (None, Some(task)) if task.is_satisfied() && !tasks.has_exited_prematurely(service, task) => {
+            SlotProgress::Ready
+        }
         (None, Some(_)) => SlotProgress::Begun,
         (None, None) => SlotProgress::Waits,
     };

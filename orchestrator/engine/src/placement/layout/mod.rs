@@ -17,7 +17,7 @@ use super::{FreeCapacity, preemption};
 use crate::model::data::copies_wanted;
 use crate::model::{Need, Node, Service, Task, Tie};
 use crate::state::State;
-pub use search::Effort;
+pub use search::SearchBudget;
 use search::{NodeSet, Problem, Shape};
 
 /// Of all services together. One that runs on every node counts once.
@@ -53,13 +53,13 @@ impl<'a> Layout<'a> {
         free: &FreeCapacity,
         chosen: &Chosen,
         service: &'a Service,
-        tries: &mut Effort,
+        tries: &mut SearchBudget,
     ) -> Option<Layout<'a>> {
         let members = members(state, service).filter(|_| state.nodes().nth(NodeSet::BITS as usize).is_none())?;
         let nodes =
             state.nodes().map(|node| &**node).filter(|node| usable(node).is_ok() && !free.is_lost(node.info.id));
         let mut layout = Layout { nodes: nodes.collect(), replicas: Vec::new(), problem: Problem::default() };
-        layout.problem.room = layout.nodes.iter().map(|node| room(state, free, &members, node)).collect();
+        layout.problem.room = layout.nodes.iter().map(|node| capacity_left(state, free, &members, node)).collect();
         for (a, one) in members.iter().enumerate() {
             layout.add(state, chosen, one);
             for (b, other) in members.iter().enumerate().filter(|(b, _)| a != *b) {
@@ -127,30 +127,30 @@ impl<'a> Layout<'a> {
 
     /// The first of these nodes for a slot of the service that leaves a node for all other replicas. One with which
     /// nothing else has to move is preferred.
-    pub fn first_good(&self, slot: Slot, nodes: &[NodeId], tries: &mut Effort) -> Option<NodeId> {
+    pub fn first_good(&self, slot: Slot, nodes: &[NodeId], tries: &mut SearchBudget) -> Option<NodeId> {
         let own = self.problem.shapes[0].replicas.clone().find(|at| self.replicas[*at].slot == slot)?;
-        let first = |choices: Vec<NodeSet>, tries: &mut Effort| {
-            nodes.iter().copied().find(|node| self.works(&choices, own, self.only(*node), tries))
+        let first = |choices: Vec<NodeSet>, tries: &mut SearchBudget| {
+            nodes.iter().copied().find(|node| self.is_solvable_with(&choices, own, self.only(*node), tries))
         };
         first(self.replicas.iter().map(|replica| replica.present).collect(), tries)
             .or_else(|| first(self.with_fewest_moves(Some(own), tries), tries))
             .or_else(|| first(self.replicas.iter().map(|replica| replica.possible).collect(), tries))
     }
 
-    fn works(&self, choices: &[NodeSet], at: usize, set: NodeSet, tries: &mut Effort) -> bool {
+    fn is_solvable_with(&self, choices: &[NodeSet], at: usize, set: NodeSet, tries: &mut SearchBudget) -> bool {
         self.problem.solve([&choices[..at], &[set], &choices[at + 1..]].concat(), tries).is_some()
     }
 
     /// Keeps one replica after another where it is, as long as a layout remains; first those whose move is an outage.
     /// The order is the same whichever service asks, or a task that was stopped to make way could return to its node.
-    fn with_fewest_moves(&self, except: Option<usize>, tries: &mut Effort) -> Vec<NodeSet> {
+    fn with_fewest_moves(&self, except: Option<usize>, tries: &mut SearchBudget) -> Vec<NodeSet> {
         let mut choices = Vec::from_iter(self.replicas.iter().map(|replica| replica.possible));
         let mut order = Vec::from_iter(self.replicas.iter().enumerate().filter(|(at, _)| Some(*at) != except));
         order.sort_by_cached_key(|&(_, Replica { service, slot, .. })| {
             (service.spec.restart != RestartPolicy::No, service.stop_first().is_none(), service.key.clone(), *slot)
         });
         for (at, replica) in order {
-            if replica.present != replica.possible && self.works(&choices, at, replica.present, tries) {
+            if replica.present != replica.possible && self.is_solvable_with(&choices, at, replica.present, tries) {
                 choices[at] = replica.present;
             }
         }
@@ -158,11 +158,12 @@ impl<'a> Layout<'a> {
     }
 
     /// The tasks that must move so that every replica has a node, each with the nodes that it could go to.
-    pub fn in_the_way(&self, tries: &mut Effort) -> Vec<(&'a Service, &'a Task, Vec<NodeId>)> {
+    pub fn tasks_to_move(&self, tries: &mut SearchBudget) -> Vec<(&'a Service, &'a Task, Vec<NodeId>)> {
         let choices = self.with_fewest_moves(None, tries);
         let moving = self.replicas.iter().enumerate().filter(|(at, replica)| choices[*at] != replica.present);
         let found = moving.filter_map(|(at, replica)| {
-            let nodes = search::each(replica.possible).filter(|node| self.works(&choices, at, 1 << node, tries));
+            let nodes =
+                search::each(replica.possible).filter(|node| self.is_solvable_with(&choices, at, 1 << node, tries));
             Some((replica.service, replica.task?, nodes.map(|node| self.nodes[node].info.id).collect()))
         });
         found.collect()
@@ -219,7 +220,7 @@ fn is_on_every_node(spec: &ServiceSpec) -> bool {
 }
 
 /// What other services leave of a node for good.
-fn room(state: &State, free: &FreeCapacity, members: &[Member<'_>], node: &Node) -> Reservations {
+fn capacity_left(state: &State, free: &FreeCapacity, members: &[Member<'_>], node: &Node) -> Reservations {
     let (id, priority) = (node.info.id, state.quota(&members[0].0.key.project).priority);
     let gives_way = |task: &Task| {
         !task.is_wanted()

@@ -7,7 +7,7 @@ use std::ops::Range;
 const TRIES: u32 = 5_000;
 
 /// How many tries have been used.
-pub type Effort = u32;
+pub type SearchBudget = u32;
 
 /// One bit for each node.
 pub type NodeSet = u128;
@@ -38,7 +38,7 @@ pub struct Problem {
 
 impl Problem {
     /// Narrows each replica's choices to one node. `None` if that is impossible, or the search has given up.
-    pub fn solve(&self, mut choices: Vec<NodeSet>, tries: &mut Effort) -> Option<Vec<NodeSet>> {
+    pub fn solve(&self, mut choices: Vec<NodeSet>, tries: &mut SearchBudget) -> Option<Vec<NodeSet>> {
         *tries += 1;
         let mut before = Vec::new();
         while before != choices {
