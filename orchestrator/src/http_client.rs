@@ -42,11 +42,11 @@ pub async fn send(
     request: Request<Bytes>,
     within: Duration,
 ) -> Result<Response<Bytes>, Failure> {
-    send_for_up_to(ANSWER_MAX_BYTES, tls, request, within).await
+    send_with_response_limit(ANSWER_MAX_BYTES, tls, request, within).await
 }
 
 /// The same for a response that may be larger.
-pub async fn send_for_up_to(
+pub async fn send_with_response_limit(
     max_bytes: usize,
     tls: Option<TlsConnector>,
     request: Request<Bytes>,

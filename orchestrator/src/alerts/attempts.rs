@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use proto::states::{AlertKind, ChannelType, Severity};
 
-use super::email::Mailed;
+use super::email::RecipientProgress;
 use super::formats::batch_max;
 use super::receiver::Receiver;
 use super::undelivered::{Fault, Undelivered};
@@ -22,7 +22,7 @@ pub struct Attempts {
     refusals: u32,
     /// The notifications up to this number are sent one by one.
     singly_through: u64,
-    mailed: Mailed,
+    mailed: RecipientProgress,
 }
 
 impl Attempts {
@@ -84,10 +84,10 @@ impl Attempts {
 
 /// Sends a notice to whoever takes it. Nothing would end its incident later.
 async fn send_notice(receiver: &Receiver, cluster: &str, notice: Notification) -> Result<(), Undelivered> {
-    match receiver.send(cluster, std::slice::from_ref(&notice), &mut Mailed::default()).await {
+    match receiver.send(cluster, std::slice::from_ref(&notice), &mut RecipientProgress::default()).await {
         Ok(()) if receiver.channel_type == ChannelType::PagerDuty => {
             let end = Notification { ended: Some(notice.began), ..notice };
-            let _ = receiver.send(cluster, &[end], &mut Mailed::default()).await;
+            let _ = receiver.send(cluster, &[end], &mut RecipientProgress::default()).await;
             Ok(())
         }
         Err(failure) if failure.fault != Fault::Recipient => Err(failure),

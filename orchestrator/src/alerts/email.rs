@@ -24,7 +24,7 @@ pub const DEFERRALS_MAX: u32 = 30;
 
 /// How far each recipient has got in a channel's queue. A new leader does not know, and repeats what is queued.
 #[derive(Debug, Default)]
-pub struct Mailed {
+pub struct RecipientProgress {
     /// The number of the last notification, by the recipient's place in the URL.
     through: [Option<u64>; RECIPIENTS_MAX],
     deferrals: u32,
@@ -79,7 +79,12 @@ fn envelope(url: &Url) -> Result<Envelope, String> {
     Ok(Envelope { from: from.ok_or(format!("needs a sender; {FORM}"))?, to, is_plain })
 }
 
-pub async fn send(url: &Url, cluster: &str, batch: &[Notification], mailed: &mut Mailed) -> Result<(), Undelivered> {
+pub async fn send(
+    url: &Url,
+    cluster: &str,
+    batch: &[Notification],
+    mailed: &mut RecipientProgress,
+) -> Result<(), Undelivered> {
     let all = envelope(url).map_err(Undelivered::from)?.to;
     let (first, last) = (batch.first().map(|it| it.number), batch.last().map(|it| it.number));
     if all.len() > 1 && mailed.through.iter().all(|through| *through < first) {
@@ -104,7 +109,7 @@ pub async fn send(url: &Url, cluster: &str, batch: &[Notification], mailed: &mut
     mailed.conclude(&failures, all.len())
 }
 
-impl Mailed {
+impl RecipientProgress {
     /// A message that nobody has got stays queued.
     fn conclude(&mut self, failures: &[(Option<Refusal>, String)], recipients: usize) -> Result<(), Undelivered> {
         let permanent = failures.iter().filter(|(refusal, _)| *refusal == Some(Refusal::Permanent)).count();

@@ -14,7 +14,7 @@ use proto::limits::CHANNEL_URL_MAX_BYTES;
 use proto::states::ChannelType;
 use url::{Position, Url};
 
-use super::email::{self, Mailed};
+use super::email::{self, RecipientProgress};
 use super::formats::{self, parameter};
 use super::undelivered::{Fault, Undelivered};
 use crate::engine::model::Notification;
@@ -71,7 +71,7 @@ impl Receiver {
         &self,
         cluster: &str,
         batch: &[Notification],
-        mailed: &mut Mailed,
+        mailed: &mut RecipientProgress,
     ) -> Result<(), Undelivered> {
         let sent = match self.channel_type {
             ChannelType::Email => Box::pin(email::send(&self.url, cluster, batch, mailed)).await,

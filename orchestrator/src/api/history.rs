@@ -46,7 +46,7 @@ impl History for Api {
             let problems = match answer {
                 Ok(Output::Usage(mut usage)) => {
                     keep_projects(&mut usage, &shown);
-                    keep_what_is_asked(&mut usage, &request, &state);
+                    retain_requested(&mut usage, &request, &state);
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
                     all.series.extend(usage.series.into_iter().map(named));
                     let named = |series| v1::TrafficSeries { node: node.info.id.to_string(), ..series };
@@ -125,7 +125,7 @@ fn keep_projects(usage: &mut v1::GetUsageResponse, shown: &ProjectSet) {
 }
 
 /// Leaves out earlier projects of the same name, and other services, which the agents of version 0.2.0 also send.
-fn keep_what_is_asked(usage: &mut v1::GetUsageResponse, request: &v1::GetUsageRequest, state: &State) {
+fn retain_requested(usage: &mut v1::GetUsageResponse, request: &v1::GetUsageRequest, state: &State) {
     let project_of = |key: &v1::ServiceKey| state.project(&key.project.parse().ok()?);
     usage.series.retain(|series| {
         series.service.as_ref().is_none_or(|key| {

@@ -134,11 +134,11 @@ fn changes(step: &Step, number: u32, project: &ProjectName, is_restricted: bool)
     };
     let is_foreign = |planned: &Planned| project_of(&step.from, &planned.change).is_some_and(|p| p != *project);
     let visible = step.plan.changes.iter().filter(|planned| !(is_restricted && is_foreign(planned)));
-    visible.filter(|planned| !is_brief_hold(&step.from, planned)).map(change).collect()
+    visible.filter(|planned| !awaits_volume_lookup(&step.from, planned)).map(change).collect()
 }
 
 /// An update that adds a volume is held until the nodes have looked for it. That is no lack of nodes.
-fn is_brief_hold(state: &State, planned: &Planned) -> bool {
+fn awaits_volume_lookup(state: &State, planned: &Planned) -> bool {
     let Change::HoldSlot { service, .. } = &planned.change else { return false };
     state.service(service).is_some_and(|service| DataRules::of(state, service).brief_wait(state).is_some())
 }

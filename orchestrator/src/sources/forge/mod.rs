@@ -157,7 +157,8 @@ impl Forge {
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/json");
         let answer =
-            http_client::send_for_up_to(PAGE_MAX_BYTES, self.tls.clone(), request.body(body)?, ANSWER_WITHIN).await;
+            http_client::send_with_response_limit(PAGE_MAX_BYTES, self.tls.clone(), request.body(body)?, ANSWER_WITHIN)
+                .await;
         let answer = answer.map_err(|error| format!("cannot reach {}: {error}", self.repository))?;
         let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
         let said = json["message"].as_str().unwrap_or_default().replace(&*self.token, "(token)").replace('`', "'");
