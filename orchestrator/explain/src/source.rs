@@ -10,7 +10,7 @@ use orchestrator_engine::git::sources::{
     NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_build_slot_for, stopped_service,
 };
 use orchestrator_engine::model::Origin;
-use orchestrator_engine::model::source::{Attempt, Head, Intent, Source};
+use orchestrator_engine::model::source::{Attempt, BranchHead, DeployStatus, Source};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{ago, span};
 
@@ -27,8 +27,8 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
         (_, Some(last)) if source.running().is_some() => of_attempt(state, project, last),
         _ if source.is_paused => (
             SourceState::Paused,
-            match source.head.as_ref().map(|head| &head.intent) {
-                Some(Intent::Overridden(how)) => format!("{how}, and the source is paused"),
+            match source.head.as_ref().map(|head| &head.status) {
+                Some(DeployStatus::Overridden(how)) => format!("{how}, and the source is paused"),
                 _ => format!("the source is paused, so new commits on {branch} are not deployed"),
             },
             format!("to deploy them again, run `{}`", command!("ctl source resume {}", project)),
@@ -38,7 +38,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
             format!("branch {branch} cannot be read (first failure {}): {}", ago(problem.since, wall), problem.text),
             format!("polling continues; to try now, run `{}`", command!("ctl source sync {}", project)),
         ),
-        (Some(Head { commit, intent: Intent::Overridden(how), .. }), _) if source.sync.is_none() => (
+        (Some(BranchHead { commit, status: DeployStatus::Overridden(how), .. }), _) if source.sync.is_none() => (
             SourceState::Overridden,
             format!("{how} since commit {commit:.7} was seen on {branch}"),
             format!(
@@ -46,7 +46,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
                 command!("ctl source sync {}", project)
             ),
         ),
-        (Some(head @ Head { intent: Intent::Due, .. }), _) => {
+        (Some(head @ BranchHead { status: DeployStatus::Due, .. }), _) => {
             let (why, next) = match stopped_service(state, project) {
                 Some(key) => (
                     format!("{key} is stopped, and an apply would start it"),
@@ -64,7 +64,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
     SourceStatus { state: word, cause, next }
 }
 
-fn delay(state: &State, project: &ProjectName, source: &Source, head: &Head) -> String {
+fn delay(state: &State, project: &ProjectName, source: &Source, head: &BranchHead) -> String {
     match (build_nodes(state, Some(source)).first(), source.attempts.last()) {
         (None, _) => NO_BUILD_NODE.to_owned(),
         _ if !head.awaited.is_empty() => head.awaited.clone(),

@@ -68,7 +68,7 @@ impl Driver {
         let nodes = build_nodes(&self.control.state(), Some(source));
         let node = *nodes.iter().find(|node| **node == attempt.node).or(nodes.first())?;
         let (token, text) = self.new_token().ok()?;
-        self.commit(SourceChange::Continue { attempt: attempt.id, token }).await.then_some(())?;
+        self.commit(SourceChange::RenewToken { attempt: attempt.id, token }).await.then_some(())?;
         Some(self.deploy(source, attempt, node, text).await)
     }
 

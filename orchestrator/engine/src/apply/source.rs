@@ -18,8 +18,8 @@ use crate::admission::data::other_data;
 use crate::command::{Command, Omitted, Stamped, Steer};
 use crate::git::sources::{INTERRUPTIONS_MAX, bounded, can_begin};
 use crate::model::source::{
-    Attempt, AttemptToken, CALLER_PREFIX, Ending, Head, Intent, PollProblem, Source, SourceChange, SourceSettings,
-    caller_name,
+    Attempt, AttemptToken, BranchHead, CALLER_PREFIX, DeployStatus, Ending, PollProblem, Source, SourceChange,
+    SourceSettings, caller_name,
 };
 use crate::model::{Asker, LifecycleAction, Origin};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
@@ -64,7 +64,7 @@ fn changed(state: &mut State, project: &ProjectName, change: &SourceChange) -> R
         SourceChange::Polled { sync, commit, .. } => edit.polled(*sync, commit),
         SourceChange::Await { commit, awaited } => edit.due(commit)?.awaited = bounded(awaited),
         SourceChange::Begin { commit, node, token, .. } => edit.begin(commit, *node, token)?,
-        SourceChange::Continue { attempt, token } => {
+        SourceChange::RenewToken { attempt, token } => {
             let released = Some(edit.running(*attempt)?).filter(|attempt| attempt.release.is_some());
             released.ok_or(OUTDATED)?.token = Some(token.clone());
         }
@@ -127,8 +127,12 @@ impl<'a> Edit<'a> {
         is_changed
     }
 
-    fn due(&mut self, commit: &str) -> Result<&mut Head, &'static str> {
-        self.source.head.as_mut().filter(|head| head.intent == Intent::Due && head.commit == commit).ok_or(OUTDATED)
+    fn due(&mut self, commit: &str) -> Result<&mut BranchHead, &'static str> {
+        self.source
+            .head
+            .as_mut()
+            .filter(|head| head.status == DeployStatus::Due && head.commit == commit)
+            .ok_or(OUTDATED)
     }
 
     fn running(&mut self, id: Revision) -> Result<&mut Attempt, &'static str> {
@@ -137,7 +141,8 @@ impl<'a> Edit<'a> {
 
     fn make_due(&mut self, commit: String) {
         let since = self.state.wall;
-        self.source.head = Some(Head { commit, since, intent: Intent::Due, interruptions: 0, awaited: String::new() });
+        self.source.head =
+            Some(BranchHead { commit, since, status: DeployStatus::Due, interruptions: 0, awaited: String::new() });
     }
 
     /// For a sync that no poll can complete now. Its commit is deployed when polls succeed again.
@@ -151,7 +156,7 @@ impl<'a> Edit<'a> {
     fn configure(&mut self, settings: &Arc<SourceSettings>) {
         self.cancel_build("the source's settings were changed");
         let source = &mut self.source;
-        let is_overridden = source.head.as_ref().is_some_and(|head| matches!(head.intent, Intent::Overridden(_)));
+        let is_overridden = source.head.as_ref().is_some_and(|head| matches!(head.status, DeployStatus::Overridden(_)));
         (source.settings, source.configured) = (settings.clone(), self.state.revision);
         (source.poll_problem, source.status_problem) = (None, String::new());
         source.sync = (!is_overridden && !source.is_paused).then_some(self.state.revision);
@@ -205,7 +210,7 @@ impl<'a> Edit<'a> {
             return Err(OUTDATED);
         }
         let head = self.due(commit)?;
-        (head.intent, head.awaited) = (Intent::Attempted, String::new());
+        (head.status, head.awaited) = (DeployStatus::Attempted, String::new());
         let attempts = &mut self.source.attempts;
         let number = attempts.last().map_or(1, |last| last.number + 1);
         attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_KEPT - 1));
@@ -256,7 +261,7 @@ impl<'a> Edit<'a> {
         if head.interruptions >= INTERRUPTIONS_MAX {
             return AttemptState::Failed;
         }
-        head.intent = Intent::Due;
+        head.status = DeployStatus::Due;
         AttemptState::Interrupted
     }
 
@@ -276,7 +281,7 @@ impl<'a> Edit<'a> {
     fn override_head(&mut self, how: String) {
         self.end(AttemptState::Cancelled, &how);
         self.source.sync = None;
-        self.source.head.iter_mut().for_each(|head| head.intent = Intent::Overridden(bounded(&how)));
+        self.source.head.iter_mut().for_each(|head| head.status = DeployStatus::Overridden(bounded(&how)));
     }
 }
 

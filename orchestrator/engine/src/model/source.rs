@@ -6,7 +6,7 @@ use proto_model::states::{AttemptState, ForgeKind};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// How the name of a caller begins that is an attempt of a source.
+/// An attempt calls the API under a name with this prefix.
 pub const CALLER_PREFIX: &str = "source/";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct Source {
     pub is_paused: bool,
     /// When a person asked for the newest commit to be deployed, until a later poll has found it.
     pub sync: Option<Revision>,
-    pub head: Option<Head>,
+    pub head: Option<BranchHead>,
     /// Why the latest poll failed.
     pub poll_problem: Option<PollProblem>,
     /// Why the latest commit status could not be posted.
@@ -62,23 +62,24 @@ pub struct ForgeSettings {
 /// The newest commit that was seen on the branch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Head {
+pub struct BranchHead {
     pub commit: String,
     /// When it last became due.
     pub since: Wall,
-    pub intent: Intent,
-    /// Its attempts in a row that were interrupted.
+    #[serde(rename = "intent")]
+    pub status: DeployStatus,
+    /// How many attempts in a row to deploy it were interrupted.
     pub interruptions: u32,
-    /// What its checks lack, while it is due.
+    /// While it is due, which of the forge's checks have not passed.
     pub awaited: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Intent {
+pub enum DeployStatus {
     /// It is yet to be deployed.
     Due,
-    /// The last attempt is its own.
+    /// The source's latest attempt is for this commit.
     Attempted,
     /// A person has changed the project since. The text says who and how.
     Overridden(String),
@@ -127,7 +128,7 @@ pub struct AttemptToken {
 pub enum Ending {
     Deployed,
     Failed,
-    /// By something that says nothing about the commit.
+    /// The cause, such as a lost node, is unrelated to the commit.
     Interrupted,
 }
 
@@ -161,7 +162,8 @@ pub enum SourceChange {
         token: AttemptToken,
     },
     /// Gives an attempt that has made its release a new token, with which a node watches the rollout again.
-    Continue {
+    #[serde(rename = "continue")]
+    RenewToken {
         attempt: Revision,
         token: AttemptToken,
     },
@@ -189,8 +191,8 @@ impl Source {
     }
 
     /// The commit that is yet to be deployed.
-    pub fn due(&self) -> Option<&Head> {
-        self.head.as_ref().filter(|head| head.intent == Intent::Due)
+    pub fn due(&self) -> Option<&BranchHead> {
+        self.head.as_ref().filter(|head| head.status == DeployStatus::Due)
     }
 }
 

@@ -10,7 +10,7 @@ use std::net::IpAddr;
 
 use super::State;
 use crate::model::Usage;
-use crate::model::source::{Attempt, Intent};
+use crate::model::source::{Attempt, DeployStatus};
 
 /// Describes each violated invariant.
 pub fn violations(state: &State) -> Vec<String> {
@@ -46,7 +46,7 @@ fn attempts_are_sound(state: &State, found: &mut Vec<String>) {
         check(attempts.iter().rev().skip(1).all(|one| one.token.is_none()), "an earlier attempt runs");
         check(attempts.iter().all(|one| one.token.is_some() != one.ended_at.is_some()), "an ended attempt has a token");
         let is_wanted = |attempt: &Attempt| {
-            let head = source.head.as_ref().filter(|head| head.intent == Intent::Attempted && !source.is_paused);
+            let head = source.head.as_ref().filter(|head| head.status == DeployStatus::Attempted && !source.is_paused);
             head.is_some_and(|head| head.commit == attempt.commit)
         };
         check(source.building().is_none_or(is_wanted), "a commit is built that is not the newest, or not wanted");

@@ -46,7 +46,7 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
         ("source-sync-12", SourceChange::Sync),
     ];
     let others = [
-        ("source-continue-12", SourceChange::Continue { attempt, token: token() }),
+        ("source-continue-12", SourceChange::RenewToken { attempt, token: token() }),
         ("source-pause-12", SourceChange::Pause),
         ("source-resume-12", SourceChange::Resume),
         ("remove-source-12", SourceChange::Remove),

@@ -54,7 +54,7 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
         (2, _) => SourceChange::Sync,
         (3, _) => SourceChange::Reported { attempt, problem: draw.text() },
         (4, _) => SourceChange::Await { commit, awaited: draw.text() },
-        (5..9, Some(running)) if running.release.is_some() => SourceChange::Continue { attempt, token },
+        (5..9, Some(running)) if running.release.is_some() => SourceChange::RenewToken { attempt, token },
         (5..14, Some(running)) if running.release.is_none() => return release(draw, project),
         (5..18, Some(_)) => {
             let ending = draw.one(&[Ending::Deployed, Ending::Failed, Ending::Interrupted]);
