@@ -27,17 +27,17 @@ const WATCHES_MAX: u32 = 10;
 
 impl Driver {
     /// Without a `token`, the attempt was begun by an earlier leader.
-    pub(super) fn carry_out(&self, id: Revision, token: Option<String>) -> AbortOnDropHandle<()> {
+    pub(super) fn spawn_attempt(&self, id: Revision, token: Option<String>) -> AbortOnDropHandle<()> {
         let driver = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             tokio::select! {
-                () = Box::pin(driver.drive(id, token)) => {}
+                () = Box::pin(driver.run_attempt(id, token)) => {}
                 () = driver.until(|_, source| source.running().is_none_or(|attempt| attempt.id != id)) => {}
             }
         }))
     }
 
-    async fn drive(&self, id: Revision, mut token: Option<String>) {
+    async fn run_attempt(&self, id: Revision, mut token: Option<String>) {
         let (mut result, mut watches) = (interrupted("the cluster's leader has changed"), 0);
         while let Some(source) = self.source()
             && let Some(attempt) = source.running().filter(|attempt| attempt.id == id)

@@ -36,7 +36,7 @@ pub use forge::status_name;
 
 /// Above the node's own limit for a poll, so that its message arrives.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
-/// Nodes that are asked one after the other. One may lack `git`, or the way to the forge.
+/// How many nodes are tried in turn. One may lack `git`, or be unable to reach the forge.
 const NODES_ASKED: usize = 3;
 /// Otherwise a new leader would poll all sources at once, and again each minute.
 const STARTS_APART: Duration = Duration::from_millis(200);
@@ -48,14 +48,14 @@ pub struct SourceControl {
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
-    wakers: Arc<Mutex<BTreeMap<ProjectName, Arc<Wakers>>>>,
+    triggers: Arc<Mutex<BTreeMap<ProjectName, Arc<PollTriggers>>>>,
 }
 
-/// They wake a source's task.
+/// Each makes a source's task poll now, instead of at its next interval.
 #[derive(Debug, Default)]
-struct Wakers {
-    poll: Notify,
-    list: Notify,
+struct PollTriggers {
+    branch: Notify,
+    pull_requests: Notify,
 }
 
 /// What the task of one source works with.
@@ -73,7 +73,7 @@ impl SourceControl {
         authority: AuthorityWatch,
         clock: Arc<dyn Clock>,
     ) -> SourceControl {
-        SourceControl { raft, switchboard, sealer, authority, clock, wakers: Arc::default() }
+        SourceControl { raft, switchboard, sealer, authority, clock, triggers: Arc::default() }
     }
 
     pub async fn run(self, stop: CancellationToken) {
@@ -85,7 +85,7 @@ impl SourceControl {
         loop {
             let state = states.borrow_and_update().clone();
             tasks.retain(|project, task| state.source(project).is_some() && !task.is_finished());
-            self.wakers().retain(|project, _| tasks.contains_key(project));
+            self.triggers().retain(|project, _| tasks.contains_key(project));
             let new =
                 Vec::from_iter(state.sources().map(|(project, _)| project).filter(|name| !tasks.contains_key(*name)));
             tasks.extend((0..).zip(new).map(|(earlier, project)| (project.clone(), self.start(project, earlier))));
@@ -97,31 +97,32 @@ impl SourceControl {
     }
 
     fn start(&self, project: &ProjectName, earlier: u32) -> AbortOnDropHandle<()> {
-        let (driver, waker) = (Driver { control: self.clone(), project: project.clone() }, Arc::<Wakers>::default());
-        self.wakers().insert(project.clone(), waker.clone());
+        let (driver, trigger) =
+            (Driver { control: self.clone(), project: project.clone() }, Arc::<PollTriggers>::default());
+        self.triggers().insert(project.clone(), trigger.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             tokio::time::sleep(STARTS_APART * earlier).await;
             tokio::select! {
-                () = Box::pin(driver.keep_polling(&waker.poll)) => {}
-                () = Box::pin(driver.keep_listing(&waker.list)) => {}
-                () = Box::pin(driver.keep_reporting()) => {}
+                () = Box::pin(driver.poll_branch(&trigger.branch)) => {}
+                () = Box::pin(driver.poll_pull_requests(&trigger.pull_requests)) => {}
+                () = Box::pin(driver.post_statuses()) => {}
             }
         }))
     }
 
-    fn wakers(&self) -> MutexGuard<'_, BTreeMap<ProjectName, Arc<Wakers>>> {
-        self.wakers.lock().unwrap_or_else(PoisonError::into_inner)
+    fn triggers(&self) -> MutexGuard<'_, BTreeMap<ProjectName, Arc<PollTriggers>>> {
+        self.triggers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Any number of calls during a poll lead to one more poll.
     pub fn poll_soon(&self, project: &ProjectName) {
-        self.wakers().get(project).into_iter().for_each(|waker| waker.poll.notify_one());
+        self.triggers().get(project).into_iter().for_each(|trigger| trigger.branch.notify_one());
         self.list_soon(project);
     }
 
     /// The same for the list of its pull requests.
     pub fn list_soon(&self, project: &ProjectName) {
-        self.wakers().get(project).into_iter().for_each(|waker| waker.list.notify_one());
+        self.triggers().get(project).into_iter().for_each(|trigger| trigger.pull_requests.notify_one());
     }
 
     fn state(&self) -> Arc<State> {
@@ -161,7 +162,7 @@ impl SourceControl {
         }
     }
 
-    /// Has the first of the nodes that can do so take a short step. The error is ABORTED if none of them has answered.
+    /// Runs a short step on the first node on which it succeeds. The error is ABORTED if none of them has answered.
     pub async fn ask_any(
         &self,
         nodes: &[NodeId],

@@ -27,9 +27,9 @@ const SESSIONS_BACK_WITHIN: Duration = Duration::from_secs(8);
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 impl Driver {
-    pub(super) async fn keep_polling(&self, waker: &Notify) {
+    pub(super) async fn poll_branch(&self, trigger: &Notify) {
         let inherited = self.source().and_then(|source| Some(source.running()?.id));
-        let mut _attempt = inherited.map(|id| self.carry_out(id, None));
+        let mut _attempt = inherited.map(|id| self.spawn_attempt(id, None));
         loop {
             let (state, began) = (self.control.state(), Instant::now());
             let Some(before) = state.source(&self.project).cloned() else { return };
@@ -61,7 +61,7 @@ impl Driver {
             let needs_retry = |source: &Source| was_running && source.running().is_none() && source.due().is_some();
             tokio::select! {
                 () = sleep(Duration::from_millis(pause_ms)), if !was_paused => {}
-                () = waker.notified() => {}
+                () = trigger.notified() => {}
                 () = self.until(|state, source| is_changed(state, source) || needs_retry(source)) => {}
             }
             sleep_until(began + PAUSE_MIN).await;
@@ -107,7 +107,7 @@ impl Driver {
         }
         let (token, text) = self.new_token().ok()?;
         self.commit(SourceChange::Begin { configured: source.configured, commit, node, token }).await.then_some(())?;
-        Some(self.carry_out(self.source()?.running()?.id, Some(text)))
+        Some(self.spawn_attempt(self.source()?.running()?.id, Some(text)))
     }
 
     /// `None` if all checks have passed.

@@ -19,7 +19,7 @@ use crate::http_client::Failure;
 const PAUSES_S: [u64; 5] = [2, 5, 10, 20, 20];
 
 impl Driver {
-    pub(super) async fn keep_reporting(&self) {
+    pub(super) async fn post_statuses(&self) {
         let mut announced = None;
         loop {
             let unannounced = |source: &Source| {
