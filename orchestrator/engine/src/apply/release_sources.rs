@@ -1,6 +1,7 @@
 //! Keeps track of the commit that each service comes from, through applies, partial applies and rollbacks.
 //!
-//! A source is no part of a spec, so a new commit alone makes no release and replaces no container.
+//! A "source" here is such a commit (`ReleaseSource`). It is not part of the spec,
+//! so a new commit alone makes no release and replaces no container.
 
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::release_source::ReleaseSource;
@@ -12,28 +13,36 @@ use crate::model::project::{SOURCES_MAX, ServiceSources};
 use crate::model::{Origin, Project, Release};
 use crate::state::State;
 
-/// The sources of a release that is about to follow the present one. After an apply, `record` completes them.
+/// The commit of the next release and those of its services, as far as earlier releases tell them. An apply brings a
+/// commit of its own, which `record` adds afterwards.
 pub(super) fn inherited(
     present: &Project,
     spec: &ProjectSpec,
     origin: &Origin,
 ) -> (Option<ReleaseSource>, ServiceSources) {
-    let (to, only) = match origin {
+    let (based_on, only_service) = match origin {
         Origin::RolledBack { to, .. } | Origin::ProjectUndone { to } => (*to, None),
         Origin::Undone { service, to } => (*to, Some(service)),
         Origin::Scaled { service, .. } => (present.release, Some(service)),
         _ => (present.release, None),
     };
-    let restored = present.numbered(to);
+    let base = present.numbered(based_on);
+    // A service takes its commit from a release that has the same container: from the base, or else from the newest.
     let source_of = |name: &ServiceName| {
         let container = &spec.services.get(name)?.container;
-        let has_it = |release: &&Release| release.spec.services.get(name).is_some_and(|s| s.container == *container);
-        let preferred = restored.filter(|_| only.is_none_or(|only| only == name));
-        preferred.into_iter().chain(present.releases.iter().rev()).find(has_it)?.source_of(name)
+        let has_same_container =
+            |release: &&Release| release.spec.services.get(name).is_some_and(|s| s.container == *container);
+        let is_affected = only_service.is_none_or(|only| only == name);
+        let preferred = if is_affected { base } else { None };
+        preferred.into_iter().chain(present.releases.iter().rev()).find(has_same_container)?.source_of(name)
     };
-    let main = only.map_or(restored.and_then(Release::main_source), source_of);
-    let sources = grouped(main, spec, source_of);
-    (sources.first().filter(|_| *origin != Origin::Applied).map(|(source, _)| source.clone()), sources)
+    let main = match only_service {
+        Some(service) => source_of(service),
+        None => base.and_then(Release::main_source),
+    };
+    let sources = group_by_source(main, spec, source_of);
+    let of_release = if *origin == Origin::Applied { None } else { sources.first() };
+    (of_release.map(|(source, _)| source.clone()), sources)
 }
 
 /// Notes that the `applied` services come from `source`. `before` is the project's release before the apply.
@@ -46,12 +55,16 @@ pub(super) fn record(
 ) {
     let Some(release) = state.project(name).and_then(|project| project.releases.last()) else { return };
     let is_new = release.number != before;
-    // The same files from outside a checkout are still those of the known commit.
+    // An apply from outside a checkout has no commit. If it changes nothing, the known commits still hold.
     if source.is_none() && (!is_new || release.service_sources.is_empty()) {
         return;
     }
     let sources =
-        grouped(source, &release.spec, |name| if applied.contains(name) { source } else { release.source_of(name) });
+        group_by_source(
+            source,
+            &release.spec,
+            |name| if applied.contains(name) { source } else { release.source_of(name) },
+        );
     if let Some(release) = state.projects.get_mut(name).and_then(|project| Arc::make_mut(project).releases.last_mut()) {
         release.service_sources = sources;
         if is_new {
@@ -60,7 +73,8 @@ pub(super) fn record(
     }
 }
 
-fn grouped<'a>(
+/// The services of each commit, with `main` first.
+fn group_by_source<'a>(
     main: Option<&ReleaseSource>,
     spec: &ProjectSpec,
     source_of: impl Fn(&ServiceName) -> Option<&'a ReleaseSource>,
