@@ -14,7 +14,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::discriminant;
 
 use super::readings::{Load, Readings, ready};
-use super::wakefulness;
+use super::sleep::{IdleTimer, reason_to_be_awake};
 use crate::model::{Brake, LoadStep, ScaleLimit, Service};
 use crate::placement::{self, FreeCapacity, preemption};
 use crate::state::State;
@@ -42,7 +42,7 @@ pub(super) struct Autoscaler {
     next_sample: Time,
     /// Since when fewer replicas would do, and the highest load since.
     low: Option<(Time, Load)>,
-    last_used: Time,
+    idle: IdleTimer,
     /// When the metric was last read, or could not be expected.
     metric_read: Time,
 }
@@ -50,12 +50,13 @@ pub(super) struct Autoscaler {
 impl Autoscaler {
     pub(super) fn new(now: Time) -> Autoscaler {
         let (readings, samples) = Default::default();
-        Autoscaler { readings, replicas: 0, samples, next_sample: now, low: None, last_used: now, metric_read: now }
+        let idle = IdleTimer { last_used: now };
+        Autoscaler { readings, replicas: 0, samples, next_sample: now, low: None, idle, metric_read: now }
     }
 
     pub(super) fn report(&mut self, node: NodeId, load: ServiceLoad, now: Time) {
         if load.is_used || !load.wake_problem.is_empty() {
-            self.last_used = now;
+            self.idle.last_used = now;
         }
         self.readings.put(node, load, now);
     }
@@ -73,12 +74,9 @@ impl Autoscaler {
         self.samples.truncate(SLOW - 1);
         self.samples.push_front(self.readings.load(state, service, scale, now));
         if self.hold(state, service, scale, now).is_some() {
-            (self.low, self.last_used) = (None, now);
+            (self.low, self.idle.last_used) = (None, now);
         }
-        if scale.min == 0 && wakefulness::cause(state, service).is_some() {
-            self.last_used = now;
-        }
-        if scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms() {
+        if self.idle.should_sleep(state, service, scale, now) {
             return Some(self.scale_to(0, format!("the service was idle for {}", age(scale.idle_ms()))));
         }
         if let Some(step) = self.watch_metric(state, service, scale, now) {
@@ -207,12 +205,12 @@ impl Autoscaler {
                 left(since, self.patience_ms(scale, peak))
             )
         }));
-        let reason_to_stay = || self.readings.wake_problem(state, now).or_else(|| wakefulness::cause(state, service));
+        let reason_to_stay = || self.readings.wake_problem(state, now).or_else(|| reason_to_be_awake(state, service));
         lines.extend((scale.min == 0).then(|| match reason_to_stay() {
             Some(why) => format!("the service stays awake, because {why}"),
             None => format!(
                 "the service scales to zero in {} if it has no request or open connection",
-                left(self.last_used, scale.idle_ms())
+                left(self.idle.last_used, scale.idle_ms())
             ),
         }));
         lines

@@ -14,7 +14,7 @@ mod canary;
 pub mod comparison;
 mod errors;
 mod readings;
-mod wakefulness;
+mod sleep;
 
 use proto_model::compat::versions::{CLIENT_ERRORS, INCIDENTS};
 use proto_model::id::{NodeId, ProjectName, ServiceKey};
@@ -75,7 +75,7 @@ impl Observer {
         for service in state.services().filter(|service| !state.is_paused() && service.is_active()) {
             let key = &service.key;
             if service.is_asleep() {
-                steps.extend(wakefulness::cause(state, service).map(|cause| wake(key.clone(), cause)));
+                steps.extend(sleep::reason_to_be_awake(state, service).map(|cause| wake(key.clone(), cause)));
                 continue;
             }
             if let Some(scale) = &service.spec.scale {

@@ -1,9 +1,28 @@
-//! What wakes a service that scales to zero, and keeps it awake, apart from its clients.
+//! When a service that scales to zero sleeps: after `scale.idle` without use, unless a job or its data keeps it awake.
+
+use proto_model::revision::Time;
+use proto_model::spec::ScaleSpec;
 
 use crate::model::Service;
 use crate::state::State;
 
-pub(super) fn cause(state: &State, service: &Service) -> Option<String> {
+#[derive(Debug)]
+pub(super) struct IdleTimer {
+    /// The autoscaler resets this at each report of use, and while it holds the replica count.
+    pub(super) last_used: Time,
+}
+
+impl IdleTimer {
+    pub(super) fn should_sleep(&mut self, state: &State, service: &Service, scale: &ScaleSpec, now: Time) -> bool {
+        if scale.min == 0 && reason_to_be_awake(state, service).is_some() {
+            self.last_used = now;
+        }
+        scale.min == 0 && now.since_ms(self.last_used) >= scale.idle_ms()
+    }
+}
+
+/// What wakes the service and keeps it awake, apart from its clients.
+pub(super) fn reason_to_be_awake(state: &State, service: &Service) -> Option<String> {
     of_job(state, service).or_else(|| of_data(state, service))
 }
 
