@@ -7,7 +7,10 @@ use proto::compat::versions::PREVIEWS;
 use proto::convert::parsed;
 use proto::duration::span;
 use proto::id::ProjectName;
-use proto::preview::{PREVIEWS_PER_PROJECT_MAX, PULL_REQUEST, name_of, project_of, urls};
+use proto::preview::{
+    EXPIRE_AFTER_DEFAULT_MS, PREVIEWS_PER_PROJECT_DEFAULT, PREVIEWS_PER_PROJECT_MAX, PULL_REQUEST,
+    SLEEP_AFTER_DEFAULT_MS, name_of, project_of, urls,
+};
 use proto::revision::Wall;
 use proto::route::rule::{host_name, is_one_host};
 use proto::route::{IMPORT_MIDDLEWARES, Middleware, middleware_name};
@@ -26,10 +29,7 @@ use crate::explain;
 use crate::explain::preview::PreviewStatus;
 
 const DAY_MS: u64 = 86_400_000;
-const MAX_DEFAULT: u32 = 5;
-const EXPIRE_AFTER_DEFAULT_MS: u64 = 7 * DAY_MS;
 const EXPIRE_AFTER_MS: RangeInclusive<u64> = 10_000..=365 * DAY_MS;
-const IDLE_DEFAULT_MS: u64 = 900_000;
 /// As for `x-wherry.scale.idle`.
 const IDLE_MS: RangeInclusive<u64> = 10_000..=7 * DAY_MS;
 /// A host name has at most 253 bytes, and a preview's own label at most 63.
@@ -139,9 +139,9 @@ fn settings(
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
     Ok(PreviewSettings {
         domain: domain(given(&wire.domain).or_else(|| super::spec::zone(state, is_dev).map(str::to_owned)))?,
-        max: if wire.max == 0 { MAX_DEFAULT } else { wire.max },
+        max: if wire.max == 0 { PREVIEWS_PER_PROJECT_DEFAULT } else { wire.max },
         expire_after_ms: time("expire_after_ms", wire.expire_after_ms, EXPIRE_AFTER_DEFAULT_MS, EXPIRE_AFTER_MS)?,
-        idle_ms: time("idle_ms", wire.idle_ms, IDLE_DEFAULT_MS, IDLE_MS)?,
+        idle_ms: time("idle_ms", wire.idle_ms, SLEEP_AFTER_DEFAULT_MS, IDLE_MS)?,
         login: given(&wire.login).map(|name| login(state, &name)).transpose()?,
         seed: given(&wire.seed).map(|name| seed(state, parent, &name)).transpose()?,
     })

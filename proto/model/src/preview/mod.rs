@@ -1,4 +1,4 @@
-//! Previews: their names, what a project's spec becomes in one, and what it may never have there.
+//! Previews: their names, defaults and limits, what a project's spec becomes in one, and what it may never have there.
 //!
 //! A preview is a project with a parent. ctl and the API call `adapt`, and the engine enforces `violations`.
 
@@ -19,6 +19,12 @@ pub use adapt::{Adaptation, adapt};
 pub use hosts::RenamedHosts;
 pub use rules::{Violation, is_adapted, violations};
 
+/// The default of `--expire-after`: a week.
+pub const EXPIRE_AFTER_DEFAULT_MS: u64 = 7 * 86_400_000;
+/// The default of `--sleep-after`.
+pub const SLEEP_AFTER_DEFAULT_MS: u64 = 15 * 60_000;
+/// The default of `--max`.
+pub const PREVIEWS_PER_PROJECT_DEFAULT: u32 = 5;
 /// The highest `--max`. As many more may wait for their removal, such as for a lost node.
 pub const PREVIEWS_PER_PROJECT_MAX: u32 = 100;
 /// In one cluster.
