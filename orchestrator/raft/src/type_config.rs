@@ -7,10 +7,11 @@ use std::fmt;
 
 use bytes::Bytes;
 use orchestrator_engine::model::Asker;
+use orchestrator_engine::model::blob::as_bytes;
 use orchestrator_engine::{Command, Outcome};
 use proto::id::RequestId;
 use proto::revision::{Revision, Time, Wall};
-use serde::de::{Error as _, IgnoredAny, SeqAccess, Visitor};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::snapshot_file::SnapshotFile;
@@ -105,27 +106,6 @@ impl Serialize for Encoded {
 
 impl<'de> Deserialize<'de> for Encoded {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct BytesVisitor;
-        impl<'de> Visitor<'de> for BytesVisitor {
-            type Value = Encoded;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("bytes")
-            }
-            fn visit_bytes<E: serde::de::Error>(self, bytes: &[u8]) -> Result<Encoded, E> {
-                Ok(Encoded(Bytes::copy_from_slice(bytes)))
-            }
-            fn visit_byte_buf<E: serde::de::Error>(self, bytes: Vec<u8>) -> Result<Encoded, E> {
-                Ok(Encoded(bytes.into()))
-            }
-            // Formats without a byte type (JSON in a debugging aid) write a list.
-            fn visit_seq<A: SeqAccess<'de>>(self, mut list: A) -> Result<Encoded, A::Error> {
-                let mut bytes = Vec::new();
-                while let Some(byte) = list.next_element::<u64>()? {
-                    bytes.push(u8::try_from(byte).map_err(A::Error::custom)?);
-                }
-                Ok(Encoded(bytes.into()))
-            }
-        }
-        deserializer.deserialize_byte_buf(BytesVisitor)
+        as_bytes::deserialize(deserializer).map(|bytes| Encoded(bytes.into()))
     }
 }

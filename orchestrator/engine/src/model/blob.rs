@@ -79,7 +79,7 @@ impl std::fmt::Debug for Content {
 }
 
 /// Serializes as a byte string; serde's default list of numbers would be 50 % larger.
-pub(crate) mod as_bytes {
+pub mod as_bytes {
     use serde::de::{Deserializer, SeqAccess, Visitor};
     use serde::ser::Serializer;
     use std::fmt;
@@ -88,7 +88,7 @@ pub(crate) mod as_bytes {
         serializer.serialize_bytes(bytes)
     }
 
-    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<u8>, D::Error> {
         struct Bytes;
         impl<'de> Visitor<'de> for Bytes {
             type Value = Vec<u8>;
