@@ -6,12 +6,12 @@ pub(super) mod routes;
 
 use proto::{command, v1};
 
-use crate::args::{Format, GetArgs, Kind, Output, PsArgs};
+use crate::args::{DataFormat, Format, GetArgs, Kind, Output, PsArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::name::{self, Scope, runs};
-use crate::output::json::{self, List, to_json, to_yaml};
+use crate::output::json::{self, List};
 use crate::output::style::{DIM, paint};
 use crate::output::table::Table;
 use crate::output::{jobs, views, volumes};
@@ -295,8 +295,8 @@ fn narrow_to_project(project: &str, snapshot: &mut v1::Snapshot) -> Result<(), F
 pub(super) fn render(kind: Kind, snapshot: &v1::Snapshot, output: Output, width: Option<usize>) -> String {
     let wide = output.format == Format::Wide;
     match output.format {
-        Format::Json => structured(kind, snapshot, Form::Json),
-        Format::Yaml => structured(kind, snapshot, Form::Yaml),
+        Format::Json => structured(kind, snapshot, DataFormat::Json),
+        Format::Yaml => structured(kind, snapshot, DataFormat::Yaml),
         Format::Name => names(kind, snapshot).iter().map(|name| format!("{name}\n")).collect(),
         Format::Table | Format::Wide => {
             let width = if wide { None } else { width };
@@ -346,21 +346,11 @@ fn names(kind: Kind, s: &v1::Snapshot) -> Vec<String> {
     }
 }
 
-#[derive(Clone, Copy)]
-enum Form {
-    Json,
-    Yaml,
+fn write<T: serde::Serialize>(form: DataFormat, kind: &'static str, revision: u64, items: Vec<T>) -> String {
+    form.render(&List { kind, revision, items })
 }
 
-fn write<T: serde::Serialize>(form: Form, kind: &'static str, revision: u64, items: Vec<T>) -> String {
-    let list = List { kind, revision, items };
-    match form {
-        Form::Json => to_json(&list),
-        Form::Yaml => to_yaml(&list),
-    }
-}
-
-fn structured(kind: Kind, s: &v1::Snapshot, form: Form) -> String {
+fn structured(kind: Kind, s: &v1::Snapshot, form: DataFormat) -> String {
     let at = s.revision;
     match kind {
         Kind::Projects => write(form, "ProjectList", at, s.projects.iter().map(json::Project::from).collect()),
