@@ -8,12 +8,13 @@ use proto::calls::agents;
 use proto::id::{BlobDigest, NodeId, ProjectName};
 use proto::login::RegistryAccess;
 use proto::peer::Remote;
+use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::agents_client::AgentsClient;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -96,12 +97,12 @@ impl Host {
 
     /// The remote servers, once this node has a certificate for them.
     pub fn others(&self) -> Option<Arc<Remote>> {
-        self.others.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.others.lock().clone()
     }
 
     /// Enables failover to the remote servers, now that this node has a certificate.
     pub fn joined(&self, others: Arc<Remote>) {
-        *self.others.lock().unwrap_or_else(PoisonError::into_inner) = Some(others);
+        *self.others.lock() = Some(others);
     }
 
     /// Publishes a join token received from the local server.

@@ -6,12 +6,13 @@ use proto::command;
 use proto::convert::required;
 use proto::id::ServiceKey;
 use proto::streams::{Action, Input, Output};
+use proto::sync::Mutex;
 use proto::task_state::Phase;
 use proto::v1;
 use proto::v1::tasks_server::Tasks;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -137,7 +138,7 @@ impl Api {
         action: &Action,
         detail: String,
     ) -> Result<(), Status> {
-        let audited = || self.audited_forwards.lock().unwrap_or_else(PoisonError::into_inner);
+        let audited = || self.audited_forwards.lock();
         let forward =
             matches!(action, Action::PortForward(_)).then(|| format!("{} {} {detail}", call.caller(), task.id));
         audited().retain(|_, at| at.elapsed() < AUDIT_FORWARDS_EVERY);

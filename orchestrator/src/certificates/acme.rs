@@ -1,7 +1,7 @@
 //! One ACME order (RFC 8555), from wherever an earlier leader left it, and renewal hints (RFC 9773).
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
@@ -13,6 +13,7 @@ use proto::id::BlobDigest;
 use proto::revision::Wall;
 use proto::route::{AcmeChallenge, AcmeSettings, ChallengeKind};
 use proto::spec::BlobKind;
+use proto::sync::Mutex;
 use rcgen::{CertificateParams, DistinguishedName};
 use tokio::time::{Instant, sleep};
 
@@ -51,13 +52,9 @@ impl AcmeClient {
         AcmeClient { store, settings, account: Default::default(), next_hints: Mutex::default() }
     }
 
-    fn next_hints(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
-        self.next_hints.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Whether it is time for `follow_hint`. If so, it is not again for a while.
     pub(super) fn take_hint_turn(&self, name: &str) -> bool {
-        let (mut next, now) = (self.next_hints(), Instant::now());
+        let (mut next, now) = (self.next_hints.lock(), Instant::now());
         let is_due = next.get(name).is_none_or(|at| *at <= now);
         if is_due {
             next.retain(|_, at| *at > now);
@@ -260,7 +257,7 @@ impl AcmeClient {
             let id = x509::identifier(&self.store.blob(&current.content.chain)?)
                 .ok_or("the certificate does not identify its certificate authority")?;
             let (hint, wait) = self.account().await?.renewal_info(&id).await?;
-            self.next_hints().insert(name.clone(), Instant::now() + wait.clamp(HINTS_EVERY_MIN, HINTS_EVERY_MAX));
+            self.next_hints.lock().insert(name.clone(), Instant::now() + wait.clamp(HINTS_EVERY_MIN, HINTS_EVERY_MAX));
             let window = hint.suggested_window;
             let (start, end) = (x509::wall(window.start), x509::wall(window.end).min(current.expires_at));
             if start >= end || (start..end).contains(&current.renew_at) {

@@ -9,11 +9,12 @@ use proto::inventory::Inventory;
 use proto::limits::{LEASE_MS, NODE_ADDRESSES_MAX, NODE_ROUTES_MAX};
 use proto::node::{NodeConditions, NodeInfo};
 use proto::revision::Revision;
+use proto::sync::Mutex;
 use proto::task_state::TaskStatus;
 use proto::v1;
 use proto::v1::agent_message::Message as FromAgent;
 use proto::v1::server_message::Message as ToAgent;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::StreamExt;
@@ -191,7 +192,7 @@ impl Session {
 
     fn delivery(&self) -> std::sync::MutexGuard<'_, DeliveryState> {
         // Poisoning is harmless: every method leaves the value consistent.
-        self.delivery.lock().unwrap_or_else(PoisonError::into_inner)
+        self.delivery.lock()
     }
 
     /// Sends the assignment set and the endpoint table when they change, skipping intermediate versions.

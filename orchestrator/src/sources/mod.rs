@@ -10,11 +10,12 @@ mod pull_requests;
 mod statuses;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use proto::id::{BlobDigest, NodeId, ProjectName};
 use proto::streams::{Action, Output};
+use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::source_action::Step;
 use tokio::sync::Notify;
@@ -85,7 +86,7 @@ impl SourceControl {
         loop {
             let state = states.borrow_and_update().clone();
             tasks.retain(|project, task| state.source(project).is_some() && !task.is_finished());
-            self.triggers().retain(|project, _| tasks.contains_key(project));
+            self.triggers.lock().retain(|project, _| tasks.contains_key(project));
             let new =
                 Vec::from_iter(state.sources().map(|(project, _)| project).filter(|name| !tasks.contains_key(*name)));
             tasks.extend((0..).zip(new).map(|(earlier, project)| (project.clone(), self.start(project, earlier))));
@@ -99,7 +100,7 @@ impl SourceControl {
     fn start(&self, project: &ProjectName, earlier: u32) -> AbortOnDropHandle<()> {
         let (driver, trigger) =
             (Driver { control: self.clone(), project: project.clone() }, Arc::<PollTriggers>::default());
-        self.triggers().insert(project.clone(), trigger.clone());
+        self.triggers.lock().insert(project.clone(), trigger.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             tokio::time::sleep(STARTS_APART * earlier).await;
             tokio::select! {
@@ -110,19 +111,15 @@ impl SourceControl {
         }))
     }
 
-    fn triggers(&self) -> MutexGuard<'_, BTreeMap<ProjectName, Arc<PollTriggers>>> {
-        self.triggers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Any number of calls during a poll lead to one more poll.
     pub fn poll_soon(&self, project: &ProjectName) {
-        self.triggers().get(project).into_iter().for_each(|trigger| trigger.branch.notify_one());
+        self.triggers.lock().get(project).into_iter().for_each(|trigger| trigger.branch.notify_one());
         self.list_soon(project);
     }
 
     /// The same for the list of its pull requests.
     pub fn list_soon(&self, project: &ProjectName) {
-        self.triggers().get(project).into_iter().for_each(|trigger| trigger.pull_requests.notify_one());
+        self.triggers.lock().get(project).into_iter().for_each(|trigger| trigger.pull_requests.notify_one());
     }
 
     fn state(&self) -> Arc<State> {
