@@ -81,7 +81,7 @@ async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender
                             return;
                         }
                     }
-                    Ok(None) => break stream_ended(&client),
+                    Ok(None) => break client.stream_ended(),
                     Err(status) => break client.stream_error(WATCHING, &status),
                 }
             },
@@ -97,58 +97,67 @@ async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender
     }
 }
 
-fn stream_ended(client: &Client) -> CallError {
-    client.stream_ended()
-}
-
 pub async fn until(
     terminal: &mut Terminal,
     client: &Client,
     goal: WaitGoal,
     timeout: Duration,
 ) -> Result<WaitOutcome, Failure> {
+    let (project, since_revision) = (goal.project.clone(), goal.revision);
+    let mut readiness = Judge::new(goal);
+    let (ended, latest) = follow(terminal, client, &project, timeout, |snapshot, now_ms| {
+        let outcome = match readiness.assess(snapshot, now_ms) {
+            Verdict::Wait => None,
+            Verdict::Done => Some(WaitOutcome::Done(Box::new(snapshot.clone()))),
+            Verdict::Failed(troubles) => Some(WaitOutcome::Failed(troubles)),
+            Verdict::RolledBack(rollback) => Some(WaitOutcome::RolledBack(rollback)),
+            Verdict::Superseded(words) => Some(WaitOutcome::Superseded(words)),
+        };
+        (readiness.lines(snapshot, now_ms), outcome)
+    })
+    .await?;
+    latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
+    if let WaitOutcome::Done(snapshot) = &ended {
+        say_canaries(terminal, snapshot, since_revision);
+    }
+    Ok(ended)
+}
+
+/// Shows the lines that `evaluate` makes of the latest snapshot, until it has an outcome. Also returns that snapshot.
+async fn follow(
+    terminal: &mut Terminal,
+    client: &Client,
+    project: &str,
+    timeout: Duration,
+    mut evaluate: impl FnMut(&v1::Snapshot, u64) -> (Vec<Line>, Option<WaitOutcome>),
+) -> Result<(WaitOutcome, Option<v1::Snapshot>), Failure> {
     let started = Instant::now();
-    let mut watch = Watch::new(client, &goal.project, EVENTS_READ);
-    let since_revision = goal.revision;
-    let mut assess = Judge::new(goal);
+    let mut watch = Watch::new(client, project, EVENTS_READ);
     let mut progress = Progress::default();
     let mut latest: Option<v1::Snapshot> = None;
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-    let interrupt = tokio::signal::ctrl_c();
-    tokio::pin!(interrupt);
+    let mut interrupt = std::pin::pin!(tokio::signal::ctrl_c());
     let ended = loop {
         tokio::select! {
-            snapshot = watch.next() => match snapshot {
-                Ok(snapshot) => latest = Some(snapshot),
-                Err(error) => { progress.clear(terminal); return Err(error.into()); }
-            },
+            snapshot = watch.next() => latest = Some(snapshot.inspect_err(|_| progress.clear(terminal))?),
             _ = ticks.tick() => {}
             _ = sleep_until(started + timeout) => {
-                let now_ms = elapsed_ms(started);
-                let lines = latest.as_ref().map(|s| assess.lines(s, now_ms)).unwrap_or_default();
+                let (lines, _) = latest.as_ref().map(|s| evaluate(s, elapsed_ms(started))).unwrap_or_default();
                 break WaitOutcome::TimedOut(lines.into_iter().filter(|line| !line.settled).collect());
             }
             _ = &mut interrupt => break WaitOutcome::Interrupted,
         }
         let Some(snapshot) = &latest else { continue };
         let now_ms = elapsed_ms(started);
-        let verdict = assess.assess(snapshot, now_ms);
-        progress.show(terminal, &assess.lines(snapshot, now_ms), now_ms);
-        match verdict {
-            Verdict::Wait => {}
-            Verdict::Done => break WaitOutcome::Done(Box::new(snapshot.clone())),
-            Verdict::Failed(troubles) => break WaitOutcome::Failed(troubles),
-            Verdict::RolledBack(taken) => break WaitOutcome::RolledBack(taken),
-            Verdict::Superseded(words) => break WaitOutcome::Superseded(words),
+        let (lines, outcome) = evaluate(snapshot, now_ms);
+        progress.show(terminal, &lines, now_ms);
+        if let Some(outcome) = outcome {
+            break outcome;
         }
     };
     progress.clear(terminal);
-    latest.iter().for_each(|snapshot| say_network_problems(terminal, snapshot));
-    if let WaitOutcome::Done(snapshot) = &ended {
-        say_canaries(terminal, snapshot, since_revision);
-    }
-    Ok(ended)
+    Ok((ended, latest))
 }
 
 /// Says how the canary steps of this change were judged, and which of them wait for an operator.
@@ -215,36 +224,13 @@ pub async fn until_gone(
     service: Option<&str>,
     timeout: Duration,
 ) -> Result<WaitOutcome, Failure> {
-    let started = Instant::now();
-    let mut watch = Watch::new(client, project, EVENTS_READ);
-    let mut progress = Progress::default();
-    let mut latest: Option<v1::Snapshot> = None;
-    let mut ticks = interval(TICK);
-    let interrupt = tokio::signal::ctrl_c();
-    tokio::pin!(interrupt);
-    let ended = loop {
-        tokio::select! {
-            snapshot = watch.next() => match snapshot {
-                Ok(snapshot) => latest = Some(snapshot),
-                Err(error) => { progress.clear(terminal); return Err(error.into()); }
-            },
-            _ = ticks.tick() => {}
-            _ = sleep_until(started + timeout) => {
-                let lines = latest.as_ref().map(|s| leftovers(s, project, service)).unwrap_or_default();
-                break WaitOutcome::TimedOut(lines);
-            }
-            _ = &mut interrupt => break WaitOutcome::Interrupted,
-        }
-        let Some(snapshot) = &latest else { continue };
+    let evaluate = |snapshot: &v1::Snapshot, _| {
         let lines = leftovers(snapshot, project, service);
-        let project_there = service.is_none() && snapshot.projects.iter().any(|p| p.name == project);
-        if lines.is_empty() && !project_there {
-            break WaitOutcome::Done(Box::new(snapshot.clone()));
-        }
-        progress.show(terminal, &lines, elapsed_ms(started));
+        let project_remains = service.is_none() && snapshot.projects.iter().any(|p| p.name == project);
+        let is_gone = lines.is_empty() && !project_remains;
+        (lines, is_gone.then(|| WaitOutcome::Done(Box::new(snapshot.clone()))))
     };
-    progress.clear(terminal);
-    Ok(ended)
+    Ok(follow(terminal, client, project, timeout, evaluate).await?.0)
 }
 
 /// One progress line per service that is not fully removed yet.
