@@ -25,7 +25,7 @@ pub struct Stored {
 
 impl Stored {
     /// The names of the variables that stand in for an `env_file`.
-    pub(crate) fn standing_in(&self, key: &str) -> Vec<&String> {
+    pub(crate) fn replacing_env_file(&self, key: &str) -> Vec<&String> {
         self.variables.iter().filter(|(_, variable)| variable.env_files.contains(key)).map(|(name, _)| name).collect()
     }
 

@@ -126,7 +126,7 @@ impl Assembly<'_, '_> {
             self.cx.variables.env_files.insert(path.clone(), EnvFileUse { key: key.clone(), is_raw: false });
             let is_local = key == ".env" || self.cx.ignores(&path);
             // `outer` has the stored variables.
-            if self.cx.sources.stored().is_some_and(|stored| is_local || !stored.standing_in(&key).is_empty()) {
+            if self.cx.sources.stored().is_some_and(|stored| is_local || !stored.replacing_env_file(&key).is_empty()) {
                 self.ignore_dotenv(&key, &path);
                 continue;
             }

@@ -160,7 +160,7 @@ impl<'c, 's> Assembly<'c, 's> {
             return Some(over(&shell, self.of_files(options, dir, dotenv, &shell, BTreeMap::new())?));
         };
         let shell = stored::of_shell(stored, &options.env);
-        let (above, below) = stored::around_files(stored, &shell);
+        let (above, below) = stored::overrides_and_fallbacks(stored, &shell);
         let mut local = self.of_files(options, dir, dotenv, &Arc::new(above), below)?;
         self.cx.variables.sources.extend(shell.keys().map(|name| (name.clone(), VariableSource::Shell)));
         local.extend(shell);

@@ -25,7 +25,7 @@ pub(super) fn of_shell(stored: &Stored, env: &Values) -> Values {
 
 /// What an env file sees above its own variables, and below them. It sees even its own value of a sealed variable as
 /// a reference, or `URL=postgres://app:${PASSWORD}@db` would put that value into the spec.
-pub(super) fn around_files(stored: &Stored, shell: &Values) -> (Values, Values) {
+pub(super) fn overrides_and_fallbacks(stored: &Stored, shell: &Values) -> (Values, Values) {
     let (mut above, mut below) = (shell.clone(), Values::new());
     for (name, variable) in &stored.variables {
         match variable.value.plain() {
@@ -45,7 +45,7 @@ pub(super) fn combined(cx: &mut Context<'_>, stored: &Stored, mut local: Values)
         let value = match (local.get(name), &variable.value) {
             (Some(text), StoredValue::Plain(_)) => StoredValue::Plain(text.clone()),
             (Some(text), StoredValue::Sealed { digest, .. }) => {
-                let text = spelled_out(cx, name, text, &local);
+                let text = expand_references(cx, name, text, &local);
                 let value = StoredValue::sealed(digest.clone(), &text);
                 cx.variables.overrides.insert(name.clone(), text);
                 value
@@ -64,7 +64,7 @@ pub(super) fn combined(cx: &mut Context<'_>, stored: &Stored, mut local: Values)
 }
 
 /// A value that is to be sealed cannot refer to another.
-fn spelled_out(cx: &mut Context<'_>, name: &str, text: &str, local: &Values) -> Zeroizing<String> {
+fn expand_references(cx: &mut Context<'_>, name: &str, text: &str, local: &Values) -> Zeroizing<String> {
     let mut text = Zeroizing::new(text.to_owned());
     if fill([&mut *text], local).is_err() || references(&text).next().is_some() {
         let message = format!("the local value of `{name}` is made of another sealed variable, which ctl cannot read");

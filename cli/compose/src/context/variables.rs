@@ -50,25 +50,25 @@ impl Context<'_> {
     /// Checks every value of a document.
     pub fn check_sealed(&mut self, root: &Node) {
         if !self.variables.sealed.is_empty() {
-            self.check_below(root, &mut Vec::new());
+            self.check_sealed_in_tree(root, &mut Vec::new());
         }
     }
 
-    fn check_below<'n>(&mut self, node: &'n Node, path: &mut Vec<&'n str>) {
+    fn check_sealed_in_tree<'n>(&mut self, node: &'n Node, path: &mut Vec<&'n str>) {
         let children: Vec<(&str, &Node)> = match &node.value {
             Value::Null => return,
-            Value::Scalar(scalar) => return self.check_text(node.at, &scalar.text, path),
+            Value::Scalar(scalar) => return self.check_sealed_in_text(node.at, &scalar.text, path),
             Value::List(items) => items.iter().map(|item| (ITEM, item)).collect(),
             Value::Map(entries) => entries.iter().map(|entry| (entry.key.as_str(), &entry.value)).collect(),
         };
         for (key, child) in children {
             path.push(key);
-            self.check_below(child, path);
+            self.check_sealed_in_tree(child, path);
             path.pop();
         }
     }
 
-    fn check_text(&mut self, at: Mark, text: &str, path: &[&str]) {
+    fn check_sealed_in_text(&mut self, at: Mark, text: &str, path: &[&str]) {
         let shown = Vec::from_iter(path.iter().copied().filter(|key| *key != ITEM)).join(".");
         match place(path) {
             None => self.refuse_sealed(at, text, &shown),

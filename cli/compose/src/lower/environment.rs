@@ -183,7 +183,7 @@ fn stored_or_read(
     let key = env_file_key(cx.dir(Mark::default()), &file.path, &file.written);
     cx.variables.env_files.insert(file.path.clone(), EnvFileUse { key: key.clone(), is_raw: file.raw });
     let Some(stored) = cx.sources.stored() else { return read(cx, "env_file", file, own, earlier) };
-    let (names, hint) = (stored.standing_in(&key), stored.hint_to_import(&key));
+    let (names, hint) = (stored.replacing_env_file(&key), stored.hint_to_import(&key));
     let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
     // The `.env` beside a Compose file has a developer's own values, even if a service names it.
     if names.is_empty() && !is_missing && !cx.ignores(&file.path) && file.path != cx.dir(file.at).join(".env") {

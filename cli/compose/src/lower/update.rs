@@ -130,7 +130,7 @@ fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
 }
 
 /// Only the gateway counts errors.
-pub fn say_unwatched(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
+pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
     if spec.update.rollback_on_errors && spec.routes.iter().all(|route| route.error_threshold().is_none()) {
         let text = "`on_errors: rollback` has no effect, because the service has no route whose errors are watched";
         cx.notice(NoticeKind::ErrorsNotWatched, at, text);
