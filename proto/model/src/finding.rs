@@ -1,8 +1,9 @@
 //! The result of one check of a host or a cluster, as `ctl doctor` prints it.
 
 use serde::{Deserialize, Serialize};
-use std::fmt;
 use std::str::FromStr;
+
+use crate::states::states;
 
 /// A clock that is off by more than this confuses logs and schedules.
 const CLOCK_WARNING_MS: u64 = 5_000;
@@ -10,14 +11,14 @@ const CLOCK_WARNING_MS: u64 = 5_000;
 const CLOCK_ERROR_MS: u64 = 1_800_000;
 pub const SYSTEM_CHECK: &str = "system";
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Level {
-    Ok,
-    /// Wherry works, but something that users may rely on does not.
-    Warning,
-    /// Wherry does not work here.
-    Error,
+states! {
+    Level {
+        Ok = "ok",
+        /// Wherry works, but something that users may rely on does not.
+        Warning = "warning",
+        /// Wherry does not work here.
+        Error = "error",
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,24 +79,11 @@ pub fn clock_offset_ms(theirs: u64, before: u64, after: u64) -> i64 {
     theirs.checked_signed_diff(theirs.min(after).max(before)).unwrap_or(i64::MAX)
 }
 
-impl fmt::Display for Level {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            Level::Ok => "ok",
-            Level::Warning => "warning",
-            Level::Error => "error",
-        })
-    }
-}
-
 impl FromStr for Level {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Level, Self::Err> {
-        [Level::Ok, Level::Warning, Level::Error]
-            .into_iter()
-            .find(|level| level.to_string() == text)
-            .ok_or("no such level")
+        Level::parse(text).ok_or("no such level")
     }
 }
 

@@ -8,6 +8,7 @@ use std::str::FromStr;
 
 use crate::id::{ClusterId, IdError, NodeId, ProjectName, ServerId};
 use crate::revision::{Epoch, Wall};
+use crate::states::states;
 
 const SCHEME: &str = "wherry://";
 
@@ -27,15 +28,15 @@ pub enum Subject {
 #[serde(transparent)]
 pub struct OperatorName(ProjectName);
 
-/// What an operator may do. The strongest role sorts first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum OperatorRole {
-    Admin,
-    /// Change and see projects.
-    Deployer,
-    /// See projects.
-    Viewer,
+states! {
+    /// What an operator may do. The strongest role sorts first.
+    OperatorRole {
+        Admin = "admin",
+        /// Change and see projects.
+        Deployer = "deployer",
+        /// See projects.
+        Viewer = "viewer",
+    }
 }
 
 /// The identity encoded in a certificate's URI subject alternative name.
@@ -94,24 +95,11 @@ impl fmt::Display for OperatorName {
     }
 }
 
-// === impl OperatorRole ===
-
-impl OperatorRole {
-    /// The role's name in the API and in output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            OperatorRole::Admin => "admin",
-            OperatorRole::Deployer => "deployer",
-            OperatorRole::Viewer => "viewer",
-        }
-    }
-}
 impl FromStr for OperatorRole {
     type Err = NotAName;
     fn from_str(text: &str) -> Result<OperatorRole, NotAName> {
-        let all = [OperatorRole::Admin, OperatorRole::Deployer, OperatorRole::Viewer];
         let wrong = || NotAName { kind: "role; use admin, deployer or viewer", text: text.to_owned() };
-        all.into_iter().find(|role| role.as_str() == text).ok_or_else(wrong)
+        OperatorRole::parse(text).ok_or_else(wrong)
     }
 }
 

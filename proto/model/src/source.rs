@@ -6,6 +6,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::spec::DirectoryMode;
+use crate::states::states;
 
 /// In one cluster. Each costs a poll every minute.
 pub const SOURCES_MAX: usize = 100;
@@ -20,21 +21,8 @@ pub const WEBHOOK_PATH: &str = "/hooks/";
 /// Of a webhook's body. Polling finds a push whose webhook is larger.
 pub const WEBHOOK_MAX_BYTES: usize = 512 << 10;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Scheme {
-    Https,
-    Http,
-    Ssh,
-}
-
-impl Scheme {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Scheme::Https => "https",
-            Scheme::Http => "http",
-            Scheme::Ssh => "ssh",
-        }
-    }
+states! {
+    Scheme { Https = "https", Http = "http", Ssh = "ssh" }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

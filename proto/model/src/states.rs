@@ -2,14 +2,12 @@
 //!
 //! The words are released: add, never rename. `convert/states` reads them from messages.
 
-use serde::{Deserialize, Serialize};
-use std::fmt;
-
+/// Declares enums with a word for each variant. The word is also what serde stores.
 macro_rules! states {
-    ($($(#[$doc:meta])* $name:ident { $($variant:ident = $word:literal),+ })+) => {$(
+    ($($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $variant:ident = $word:literal),+ $(,)? })+) => {$(
         $(#[$doc])*
-        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-        pub enum $name { $(#[serde(rename = $word)] $variant),+ }
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
+        pub enum $name { $($(#[$attribute])* #[serde(rename = $word)] $variant),+ }
 
         impl $name {
             pub fn as_str(self) -> &'static str {
@@ -22,13 +20,14 @@ macro_rules! states {
             }
         }
 
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        impl std::fmt::Display for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.pad(self.as_str())
             }
         }
     )+};
 }
+pub(crate) use states;
 
 states! {
     /// What an alert is about.

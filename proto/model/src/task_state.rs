@@ -2,32 +2,33 @@
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-use std::fmt;
 
 use crate::compat::causes::{self, Cause};
 use crate::revision::Wall;
+use crate::states::states;
 
-/// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
-#[serde(rename_all = "snake_case")]
-pub enum Phase {
-    /// Assigned; the agent has not begun.
-    #[default]
-    Pending,
-    /// The image is pulled, files are written, the container is created.
-    Preparing,
-    /// Image and files are there; it waits for its turn to be created and started.
-    Prepared,
-    /// Docker was asked to start it.
-    Starting,
-    /// Its process runs.
-    Running,
-    /// Its process ended; `exit_code` says how.
-    Exited,
-    /// It could not be prepared or started; `message` says why.
-    Failed,
-    /// Stopped on request and removed. Final for the task, in any incarnation.
-    Stopped,
+states! {
+    /// The lifecycle phase of a task's container. Only moves forward within one incarnation (start attempt).
+    #[derive(Hash, Default)]
+    Phase {
+        /// Assigned; the agent has not begun.
+        #[default]
+        Pending = "pending",
+        /// The image is pulled, files are written, the container is created.
+        Preparing = "preparing",
+        /// Image and files are there; it waits for its turn to be created and started.
+        Prepared = "prepared",
+        /// Docker was asked to start it.
+        Starting = "starting",
+        /// Its process runs.
+        Running = "running",
+        /// Its process ended; `exit_code` says how.
+        Exited = "exited",
+        /// It could not be prepared or started; `message` says why.
+        Failed = "failed",
+        /// Stopped on request and removed. Final for the task, in any incarnation.
+        Stopped = "stopped",
+    }
 }
 
 impl Phase {
@@ -35,52 +36,21 @@ impl Phase {
     pub fn can_follow(self, next: Phase) -> bool {
         next >= self && !(self == Phase::Exited && next == Phase::Failed)
     }
-
-    /// The word shown to people and in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Phase::Pending => "pending",
-            Phase::Preparing => "preparing",
-            Phase::Prepared => "prepared",
-            Phase::Starting => "starting",
-            Phase::Running => "running",
-            Phase::Exited => "exited",
-            Phase::Failed => "failed",
-            Phase::Stopped => "stopped",
-        }
-    }
 }
 
-impl fmt::Display for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(self.as_str())
-    }
-}
-
-/// The result of a running container's health checks.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Default)]
-#[serde(rename_all = "snake_case")]
-pub enum Health {
-    /// There is no health check, so a running container is ready.
-    #[default]
-    None,
-    /// No check succeeded yet.
-    Starting,
-    /// The last check succeeded.
-    Healthy,
-    /// `retries` checks in a row failed.
-    Unhealthy,
-}
-
-impl Health {
-    /// The word shown to people and in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Health::None => "none",
-            Health::Starting => "starting",
-            Health::Healthy => "healthy",
-            Health::Unhealthy => "unhealthy",
-        }
+states! {
+    /// The result of a running container's health checks.
+    #[derive(Hash, Default)]
+    Health {
+        /// There is no health check, so a running container is ready.
+        #[default]
+        None = "none",
+        /// No check succeeded yet.
+        Starting = "starting",
+        /// The last check succeeded.
+        Healthy = "healthy",
+        /// `retries` checks in a row failed.
+        Unhealthy = "unhealthy",
     }
 }
 

@@ -32,6 +32,7 @@ use crate::discovery::DiscoveryApi;
 use crate::id::{BlobDigest, ProjectName, ServiceName};
 use crate::limits::DRAIN_DEFAULT_MS;
 use crate::route::Route;
+use crate::states::states;
 pub use connectivity::{Connectivity, EndpointMode, NetworkAttachment};
 pub use container::{
     BlobKind, ContainerSpec, FileMount, HostEntry, Limits, Logging, Mount, MountSource, Naming, PullPolicy, Relabel,
@@ -413,16 +414,16 @@ pub struct Dependency {
     pub restart: bool,
 }
 
-/// What must be so of a dependency.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DependencyCondition {
-    /// Every replica's process runs.
-    Started,
-    /// Every replica is healthy.
-    Healthy,
-    /// It ran and exited 0.
-    Completed,
+states! {
+    /// What must be so of a dependency.
+    DependencyCondition {
+        /// Every replica's process runs.
+        Started = "started",
+        /// Every replica is healthy.
+        Healthy = "healthy",
+        /// It ran and exited 0.
+        Completed = "completed",
+    }
 }
 
 /// A named volume.

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::is_default;
 use crate::digest::short_hash;
 use crate::id::BlobDigest;
+use crate::states::states;
 
 /// A file or directory as a compressed tar archive, whose one top-level entry is `content`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -53,17 +54,17 @@ pub struct Directory {
     pub node: String,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum DirectoryMode {
-    /// It is uploaded with every release.
-    Send,
-    /// It is a volume that begins with the directory's content.
-    Fill,
-    /// It is a volume that begins empty.
-    Empty,
-    /// It is a path of a node.
-    Host,
+states! {
+    DirectoryMode {
+        /// It is uploaded with every release.
+        Send = "send",
+        /// It is a volume that begins with the directory's content.
+        Fill = "fill",
+        /// It is a volume that begins empty.
+        Empty = "empty",
+        /// It is a path of a node.
+        Host = "host",
+    }
 }
 
 impl Directory {
@@ -91,23 +92,11 @@ impl Directory {
 impl std::str::FromStr for DirectoryMode {
     type Err = String;
     fn from_str(text: &str) -> Result<DirectoryMode, String> {
-        let all = [DirectoryMode::Send, DirectoryMode::Fill, DirectoryMode::Empty, DirectoryMode::Host];
-        all.into_iter()
-            .find(|mode| mode.as_str() == text)
-            .ok_or_else(|| "use `send`, `fill`, `empty` or `host`".to_owned())
+        DirectoryMode::parse(text).ok_or_else(|| "use `send`, `fill`, `empty` or `host`".to_owned())
     }
 }
 
 impl DirectoryMode {
-    pub fn as_str(self) -> &'static str {
-        match self {
-            DirectoryMode::Send => "send",
-            DirectoryMode::Fill => "fill",
-            DirectoryMode::Empty => "empty",
-            DirectoryMode::Host => "host",
-        }
-    }
-
     pub fn is_volume(self) -> bool {
         matches!(self, DirectoryMode::Fill | DirectoryMode::Empty)
     }
