@@ -1,6 +1,7 @@
 //! Explains the steps of a canary update.
 
 use proto_model::command;
+use proto_model::compat::causes::CANARY;
 use proto_model::duration::age;
 use proto_model::id::ServiceKey;
 
@@ -16,7 +17,7 @@ pub fn summary(canary: &Canary) -> String {
         CanaryPhase::Rejected => "was rejected",
         CanaryPhase::Superseded => "was superseded",
     };
-    format!("canary {} {what}", canary.title())
+    format!("{CANARY}{} {what}", canary.title())
 }
 
 pub(super) fn next(key: &ServiceKey, canary: &Canary) -> String {

@@ -5,6 +5,7 @@ use proto_model::compat::causes::GatewaySubject;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, wildcard_of};
+use proto_model::states::RouteState;
 use proto_model::zone::is_in_zone;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +19,7 @@ use orchestrator_engine::words::span;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RouteVerdict {
-    pub state: &'static str,
+    pub state: RouteState,
     pub cause: String,
     pub next: String,
 }
@@ -57,7 +58,11 @@ impl<'a> AllRoutes<'a> {
             }
             Obstacle::SettingOff(_) => "an admin must change that setting; see `ctl gateway settings`",
         };
-        verdict("inactive", &obstacle.describe(project), &format!("to let the gateway serve the route, {remedy}"))
+        verdict(
+            RouteState::Inactive,
+            &obstacle.describe(project),
+            &format!("to let the gateway serve the route, {remedy}"),
+        )
     }
 
     fn challenge_port(&self, state: &State, key: &ServiceKey, names: &[String]) -> Option<RouteVerdict> {
@@ -69,7 +74,7 @@ impl<'a> AllRoutes<'a> {
             "{remedy}, wait 15 seconds, then run `ctl gateway retry`. If the service must keep the port, an admin \
              can instead run `ctl gateway settings acme-challenge=tls-alpn-01`"
         );
-        Some(verdict("degraded", &cause, &next))
+        Some(verdict(RouteState::Degraded, &cause, &next))
     }
 
     fn conflict(&self, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
@@ -77,7 +82,7 @@ impl<'a> AllRoutes<'a> {
             let other = self.by_host.get(host)?.iter().find(|other| other.project != key.project)?;
             let cause = format!("{other} has a route for {host} too, and a host name can belong to only one project");
             Some(verdict(
-                "degraded",
+                RouteState::Degraded,
                 &cause,
                 "nothing changes until both services are in the same project, or one of them uses another host name",
             ))
@@ -85,7 +90,7 @@ impl<'a> AllRoutes<'a> {
     }
 }
 
-fn verdict(state: &'static str, cause: &str, next: &str) -> RouteVerdict {
+fn verdict(state: RouteState, cause: &str, next: &str) -> RouteVerdict {
     RouteVerdict { state, cause: cause.to_owned(), next: next.to_owned() }
 }
 
@@ -108,7 +113,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         return all.inactive(key, obstacle);
     } else if let Some(why) = &route.refused {
         return verdict(
-            "refused",
+            RouteState::Refused,
             why,
             "requests get 503 until the service's routing labels are corrected and applied",
         );
@@ -120,12 +125,12 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             "requests get 503 until this is fixed. If the route has a mistake, correct it and apply. Otherwise, an \
              admin must run {remedy}"
         );
-        return verdict("refused", why, &next);
+        return verdict(RouteState::Refused, why, &next);
     }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `{}`", command!("ctl why {}", key));
         (ready_tasks(state, key) == 0 && !is_asleep(state, key))
-            .then(|| verdict("unavailable", &format!("no task of {key} is ready"), &next))
+            .then(|| verdict(RouteState::Unavailable, &format!("no task of {key} is ready"), &next))
     };
     let of_auth = |auth: &ForwardAuth| {
         let unready = |service| unready(service).or_else(|| of_auth_port(state, service, auth.port()?));
@@ -138,7 +143,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             return if state.service(service).is_some() {
                 unready(service)
             } else {
-                Some(verdict("unavailable", &cause, next))
+                Some(verdict(RouteState::Unavailable, &cause, next))
             };
         }
         let (cause, next) = match orchestrator_engine::projection::gateway::auth_candidates(state, key, auth)[..] {
@@ -153,7 +158,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             ),
             [service, ..] => return unready(service),
         };
-        Some(verdict("unavailable", &cause, next))
+        Some(verdict(RouteState::Unavailable, &cause, next))
     };
     let found = unready(key)
         .filter(|_| route.port != 0 || route.port_from_image)
@@ -165,20 +170,21 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         .or_else(|| of_port(state, key, route))
         .or_else(|| of_nodes(state, key, route))
         .or_else(|| {
-            super::incidents::of_route(state, key, route).map(|(cause, next)| verdict("degraded", &cause, &next))
+            super::incidents::of_route(state, key, route)
+                .map(|(cause, next)| verdict(RouteState::Degraded, &cause, &next))
         })
         .or_else(|| all.challenge_port(state, key, &names))
         .or_else(|| names.iter().find_map(|name| of_certificate(state, name, now)))
         .or_else(|| {
             is_asleep(state, key).then(|| {
                 verdict(
-                    "ready",
+                    RouteState::Ready,
                     "the route's service is sleeping (scaled to zero)",
                     "the next request wakes the service",
                 )
             })
         })
-        .unwrap_or_else(|| verdict("ready", "", "nothing; it is in the desired state"))
+        .unwrap_or_else(|| verdict(RouteState::Ready, "", "nothing; it is in the desired state"))
 }
 
 fn is_asleep(state: &State, key: &ServiceKey) -> bool {
@@ -188,7 +194,7 @@ fn is_asleep(state: &State, key: &ServiceKey) -> bool {
 fn of_port(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdict> {
     let closed =
         super::ports::closed_in(state, key, Some(orchestrator_engine::projection::gateway::port(state, key, route)));
-    let word = if closed.len() < ready_tasks(state, key) { "degraded" } else { "unavailable" };
+    let word = if closed.len() < ready_tasks(state, key) { RouteState::Degraded } else { RouteState::Unavailable };
     Some(verdict(word, closed.first()?, super::ports::REMEDY))
 }
 
@@ -197,7 +203,7 @@ fn of_auth_port(state: &State, service: &ServiceKey, port: u16) -> Option<RouteV
     let cause = format!("forward auth connects to port {port} of {service}, but nothing listens on that port");
     is_closed.then(|| {
         verdict(
-            "unavailable",
+            RouteState::Unavailable,
             &cause,
             "requests get 502 until the forward-auth service listens on that port, or the address is corrected",
         )
@@ -207,13 +213,13 @@ fn of_auth_port(state: &State, service: &ServiceKey, port: u16) -> Option<RouteV
 fn of_image(state: &State, key: &ServiceKey) -> Option<RouteVerdict> {
     let Some(known) = state.gateway().image_ports.get(key) else {
         return Some(verdict(
-            "pending",
+            RouteState::Pending,
             "the image's port is not known yet",
             "the port will be read from the image automatically",
         ));
     };
     let cause = "the image exposes no TCP port; set the port in the route, or under `expose:`";
-    (known.port == 0).then(|| verdict("unavailable", cause, "requests get 503"))
+    (known.port == 0).then(|| verdict(RouteState::Unavailable, cause, "requests get 503"))
 }
 
 /// A node reports one problem a line. One about a certificate concerns only the routes that use it, and one about a
@@ -229,14 +235,14 @@ fn of_nodes(state: &State, key: &ServiceKey, route: &Route) -> Option<RouteVerdi
     state.nodes().filter(|node| node.is_up()).find_map(|node| {
         let cause =
             format!("on node {}, {}", node.info.hostname, node.conditions.gateway_problem.lines().find(concerns)?);
-        Some(verdict("degraded", &cause, "the node serves the route as soon as the problem is fixed"))
+        Some(verdict(RouteState::Degraded, &cause, "the node serves the route as soon as the problem is fixed"))
     })
 }
 
 fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> {
     let Some(current) = certificate(state, name) else {
         return Some(verdict(
-            "pending",
+            RouteState::Pending,
             &format!("{name} has no certificate yet"),
             "a certificate will be issued automatically",
         ));
@@ -245,7 +251,7 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
     if is_kept_from_staging(wanted, current) {
         let cause = format!("the certificate for {name} is kept, but not renewed, while `acme` is letsencrypt-staging");
         return Some(verdict(
-            "degraded",
+            RouteState::Degraded,
             &cause,
             "nothing changes until you run `ctl gateway settings acme=letsencrypt`",
         ));
@@ -253,7 +259,8 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
     let is_renewal = current.directory.as_ref() == Some(wanted);
     let Some(failure) = &current.failure else {
         let cause = format!("the certificate for {name} is being ordered from {wanted}");
-        return (!is_renewal).then(|| verdict("pending", &cause, "the certificate is served as soon as it is issued"));
+        return (!is_renewal)
+            .then(|| verdict(RouteState::Pending, &cause, "the certificate is served as soon as it is issued"));
     };
     let cause = format!("ordering the certificate for {name} failed: {}", failure.message);
     let wait = span(failure.retry_at.0.saturating_sub(now.0));
@@ -261,5 +268,5 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
     if state.gateway().settings.zone.as_ref().is_some_and(|zone| is_in_zone(name, zone)) && is_undelegated(state) {
         next = format!("the zone is not delegated yet, so {}. Otherwise, {next}", super::zone::CREATE_RECORDS);
     }
-    Some(verdict(if is_renewal { "degraded" } else { "pending" }, &cause, &next))
+    Some(verdict(if is_renewal { RouteState::Degraded } else { RouteState::Pending }, &cause, &next))
 }

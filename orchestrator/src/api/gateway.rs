@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use proto::id::{BlobDigest, ServiceKey};
 use proto::route::rule::{Rule, host_name};
 use proto::route::{EAB_KEY, GatewaySettings, HIDDEN, Middleware, Route, RouteScheme, SECRET_SETTINGS, wildcard_of};
+use proto::states::{CertificateIssuer, RouteState};
 use proto::v1;
 use tonic::Status;
 
@@ -79,11 +80,11 @@ impl Api {
         let pem = secret.and_then(|secret| self.sealer.unseal(state.blob(&BlobDigest(secret.digest.clone()))?).ok());
         let own = secret.map(|secret| v1::CertificateStatus {
             name: secret.name.clone(),
-            issuer: "secret".to_owned(),
+            issuer: CertificateIssuer::Secret.to_string(),
             expires_at_unix_ms: pem.as_ref().and_then(|pem| expiry(pem)).unwrap_or_default().0,
         });
         let mut verdict = route_verdict(state, all, key, route, now);
-        if let (Some(own), "ready") = (&own, verdict.state)
+        if let (Some(own), RouteState::Ready) = (&own, verdict.state)
             && let Some(flaw) = ((1..now.0).contains(&own.expires_at_unix_ms).then(|| "has expired".to_owned()))
                 .or_else(|| {
                     uncovered_name(pem.as_ref()?, route.claims()).map(|host| format!("is not valid for {host}"))
@@ -91,7 +92,7 @@ impl Api {
         {
             let cause = format!("the certificate in secret `{}` {flaw}", own.name);
             verdict = RouteVerdict {
-                state: "degraded",
+                state: RouteState::Degraded,
                 cause,
                 next: "replace the certificate file, then run `ctl apply`".to_owned(),
             };
@@ -99,8 +100,13 @@ impl Api {
         let resolved = state.gateway().resolve(route);
         let managed = all.managed_names(&resolved).into_iter().map(|name| {
             let current = certificate(state, &name);
-            let issuer = current.map_or("none", |c| if c.directory.is_some() { "acme" } else { "local" }).to_owned();
-            v1::CertificateStatus { name, issuer, expires_at_unix_ms: current.map_or(0, |c| c.expires_at.0) }
+            let issuer = match current {
+                None => CertificateIssuer::NotYet,
+                Some(one) if one.directory.is_some() => CertificateIssuer::Acme,
+                Some(_) => CertificateIssuer::Local,
+            };
+            let expires_at_unix_ms = current.map_or(0, |c| c.expires_at.0);
+            v1::CertificateStatus { name, issuer: issuer.to_string(), expires_at_unix_ms }
         });
         v1::RouteStatus {
             name: route.name.clone(),
@@ -109,7 +115,7 @@ impl Api {
             rule: route.rule.clone(),
             urls: urls(&state.gateway().settings, &resolved, rule),
             middlewares: kinds(&resolved.middlewares),
-            state: verdict.state.to_owned(),
+            state: verdict.state.to_string(),
             cause: verdict.cause,
             next: verdict.next,
             ready_tasks: ready_tasks(state, key) as u32,

@@ -16,6 +16,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use proto::calls::{CallRoute, control, route};
+use proto::compat::causes::ASK_AGAIN;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
@@ -76,7 +77,7 @@ impl Forward {
             .leadership
             .wait_for(|l| l.leading().is_some() || l.leader().is_some_and(|p| p.address != address))
             .await;
-        Status::unavailable("another server is now the leader; ask again")
+        Status::unavailable(format!("another server is now the leader{ASK_AGAIN}"))
     }
 
     /// Asks the leader at `address`, for as long as it leads.
@@ -91,7 +92,7 @@ impl Forward {
     async fn no_longer(self, term: RaftTerm) -> Status {
         let mut leadership = self.leadership.clone();
         let _ = leadership.wait_for(|l| l.leading().is_none_or(|t| t.term != term.term)).await;
-        Status::unavailable("this server is no longer the leader; ask again")
+        Status::unavailable(format!("this server is no longer the leader{ASK_AGAIN}"))
     }
 }
 

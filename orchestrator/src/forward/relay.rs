@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use http_body::{Body as _, Frame};
 use proto::calls::request_max_bytes;
+use proto::compat::causes::ASK_AGAIN;
 use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -176,7 +177,7 @@ impl http_body::Body for RelayedStream {
                 self.is_over = true;
                 let mut trailers = HeaderMap::new();
                 let status = Status::unavailable(format!(
-                    "the connection to the leader was lost ({}); ask again",
+                    "the connection to the leader was lost ({}){ASK_AGAIN}",
                     error.message()
                 ));
                 Poll::Ready(Some(status.add_header(&mut trailers).map(|()| Frame::trailers(trailers))))

@@ -96,9 +96,10 @@ states! {
         InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked",
         Missing = "missing", Unmanaged = "unmanaged"
     }
-    /// Of a route of the gateway. `Inactive`: the gateway may not serve it.
+    /// Of a route of the gateway. `Inactive`: the gateway may not serve it. `Refused`: it rejects all requests.
     RouteState {
-        Ready = "ready", Pending = "pending", Degraded = "degraded", Unavailable = "unavailable", Inactive = "inactive"
+        Ready = "ready", Pending = "pending", Degraded = "degraded", Unavailable = "unavailable", Inactive = "inactive",
+        Refused = "refused"
     }
     /// Where a route's certificate comes from.
     CertificateIssuer { Acme = "acme", Local = "local", Secret = "secret", NotYet = "none" }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use proto::calls::tasks;
+use proto::compat::causes::without_retry_advice;
 use proto::streams::{Action, Input, Output};
 use proto::v1;
 use tokio::sync::mpsc;
@@ -114,10 +115,7 @@ impl TaskOutput {
     pub async fn next(&mut self) -> Result<Output, Failure> {
         // The server's advice is for calls that are safe to repeat.
         let cut = |cause: &str| {
-            Failure::new(
-                Exit::TimedOut,
-                format!("the stream was interrupted: {}", cause.trim_end_matches("; ask again")),
-            )
+            Failure::new(Exit::TimedOut, format!("the stream was interrupted: {}", without_retry_advice(cause)))
         };
         let message = wire::next::<v1::StreamOutput>(&mut self.0).await;
         let message = message.map_err(|status| cut(&proto::peer::explain_status(&status)))?;

@@ -55,7 +55,7 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     if !args.waiting.no_wait {
         let ended = wait::until_gone(&mut session.terminal, &client, project, None, args.waiting.timeout).await?;
         let WaitOutcome::Done(last) = &ended else {
-            return wait::conclude(session, ended, args.waiting.timeout, Awaited::Deletion(&project));
+            return wait::conclude(session, ended, args.waiting.timeout, Awaited::Deletion(project));
         };
         wait::say_killed(&mut session.terminal, last, asked.revision);
     }

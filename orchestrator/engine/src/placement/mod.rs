@@ -24,7 +24,7 @@ pub mod shutdown;
 pub mod slot_set;
 
 use proto_model::id::NodeId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::{Node, Service, Task};
 use super::plan::Unplaceable;
@@ -45,6 +45,7 @@ pub fn place(
     avoid: Option<NodeId>,
 ) -> Result<NodeId, Unplaceable> {
     let mut why = Unplaceable::default();
+    let mut marked = BTreeSet::<String>::new();
     let wanted = filter::TaskRequirements::of(state, service);
     let spread = score::Spread::of(state, free_capacity, service);
     let companions = Companions::of(state, service);
@@ -66,7 +67,8 @@ pub fn place(
             Err(refusal) => {
                 let entry = why.refusals.entry(refusal.kind().into_owned()).or_insert((0, refusal.to_string()));
                 entry.0 += 1;
-                if !entry.1.starts_with(EXAMPLE) && entry.0 > 1 && entry.1 != refusal.to_string() {
+                if entry.0 > 1 && !marked.contains(&*refusal.kind()) && entry.1 != refusal.to_string() {
+                    marked.insert(refusal.kind().into_owned());
                     entry.1.insert_str(0, EXAMPLE);
                 }
             }

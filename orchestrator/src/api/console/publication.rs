@@ -30,7 +30,7 @@ impl Api {
             url: console::url(&state).unwrap_or_default(),
             host: published.host.clone(),
             provider: published.provider.clone().map(provider_view),
-            state: verdict.state.to_owned(),
+            state: verdict.state.to_string(),
             cause: verdict.cause,
             next: verdict.next,
         }
