@@ -98,8 +98,4 @@ impl Client {
     pub async fn sources(&self, project: &str) -> Result<v1::GetSourcesResponse, CallError> {
         self.call(v1::GetSourcesRequest { project: project.to_owned() }).await
     }
-
-    pub async fn usage(&self, request: v1::GetUsageRequest) -> Result<v1::GetUsageResponse, CallError> {
-        self.call(request).await
-    }
 }

@@ -120,7 +120,7 @@ async fn nodes_with_usage(client: &Client, snapshot: &v1::Snapshot, format: Form
     let mut table =
         matches!(format, Format::Table | Format::Wide).then(|| views::nodes(snapshot, format == Format::Wide))?;
     let request = v1::GetUsageRequest { nodes_only: true, span_ms: 30_000, ..v1::GetUsageRequest::default() };
-    let usage = tokio::time::timeout(USAGE_WITHIN, Box::pin(client.usage(request))).await.ok()?.ok()?;
+    let usage = tokio::time::timeout(USAGE_WITHIN, Box::pin(client.call(request))).await.ok()?.ok()?;
     crate::output::usage::add_to_nodes(&mut table, snapshot, &usage);
     (!usage.series.is_empty()).then_some(table)
 }
