@@ -131,7 +131,7 @@ pub fn request(state: &State, events: &[(u64, &Event)]) -> Vec<u8> {
     let cluster = state.cluster().map(|id| id.to_string()).unwrap_or_default();
     let record = |(number, event): &(u64, &Event)| {
         let attributes = vec![
-            KeyValue::text("event.name", &event.kind),
+            KeyValue::text("event.name", event.kind.to_string()),
             KeyValue::text("wherry.subject", &event.subject),
             // Numbers repeat after a restore from a backup, and times do not.
             KeyValue::text("log.record.uid", format!("{cluster}-{}-{number}", event.at.0)),
@@ -141,7 +141,7 @@ pub fn request(state: &State, events: &[(u64, &Event)]) -> Vec<u8> {
             format!("{} {} {}", event.subject, event.kind, event.message).trim_end(),
             attributes,
         );
-        LogRecord { event_name: event.kind.clone(), severity_number: SEVERITY_INFO, ..record }
+        LogRecord { event_name: event.kind.to_string(), severity_number: SEVERITY_INFO, ..record }
     };
     let of_project = |run: &[(u64, &Event)]| {
         let own = [KeyValue::text("service.name", "wherry"), KeyValue::text("service.instance.id", &cluster)];

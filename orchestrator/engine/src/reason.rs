@@ -1,5 +1,6 @@
 //! Why a change is planned: the event users see and part of the answer of `ctl why`.
 
+use proto_model::compat::causes::MAKES_ROOM_FOR;
 use proto_model::id::{NodeId, ServiceKey, ServiceName, TaskId};
 use proto_model::limits::LEASE_MS;
 use proto_model::spec::DependencyCondition;
@@ -205,7 +206,7 @@ impl Reason {
         }
     }
 
-    /// A stable word, used as an event's kind and in counts.
+    /// A stable word, which the API gives for each change of a plan.
     pub fn kind(&self) -> &'static str {
         match self {
             Reason::SlotEmpty => "slot-empty",
@@ -363,7 +364,7 @@ impl fmt::Display for Reason {
             ),
             Reason::ContainerGone => write!(f, "the container no longer exists"),
             // The task's own project reads this, so it does not name the other.
-            Reason::Preempted { .. } => write!(f, "the task makes room for a project with a higher priority"),
+            Reason::Preempted { .. } => write!(f, "{MAKES_ROOM_FOR}a project with a higher priority"),
             Reason::AffinityBroken { because } => {
                 write!(f, "moving off a node that breaks a placement rule ({because})")
             }

@@ -10,7 +10,7 @@ use proto_model::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, NOTHING_TO_DO, Summary, global, port_problem_of};
-use orchestrator_engine::model::{Brake, Node, Reachability, Service, Task};
+use orchestrator_engine::model::{Brake, EventKind, Node, Reachability, Service, Task};
 use orchestrator_engine::placement::FreeCapacity;
 use orchestrator_engine::placement::filter::{self, Bytes, Cpus};
 use orchestrator_engine::placement::moves;
@@ -153,7 +153,7 @@ fn since(state: &State, node: &Node, wall: Wall) -> String {
         return String::new();
     }
     let of_node = state.events().rev().take_while(|e| e.at >= node.registered_at);
-    let back = of_node.filter(|e| e.subject == node.info.hostname).find(|e| e.kind == "node-up");
+    let back = of_node.filter(|e| e.subject == node.info.hostname).find(|e| e.kind == EventKind::NodeUp);
     match back {
         Some(event) => format!(", reconnected {}", ago(event.at, wall)),
         None => format!(", joined {}", ago(node.registered_at, wall)),

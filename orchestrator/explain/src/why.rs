@@ -17,7 +17,7 @@ use super::{
     Explanation, NOTHING_TO_DO, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
     service as summarize_service, span,
 };
-use orchestrator_engine::model::{Event, Rollout, Service, Task};
+use orchestrator_engine::model::{Event, EventKind, Rollout, Service, Task};
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::placement::{self, FreeCapacity};
 use orchestrator_engine::state::State;
@@ -299,7 +299,7 @@ pub fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     }
     let subject = format!("{}.{}", of.service, of.slot);
     let since_it_was_made = state.events().rev().take_while(|e| e.revision >= of.uid.created);
-    let mut ends = since_it_was_made.filter(|e| matches!(e.kind.as_str(), "task-exited" | "task-failed"));
+    let mut ends = since_it_was_made.filter(|e| matches!(e.kind, EventKind::TaskExited | EventKind::TaskFailed));
     ends.find(|e| e.subject == subject).map(|e| &**e)
 }
 

@@ -157,7 +157,7 @@ pub(super) fn view(state: &State, number: u64, event: &Event) -> v1::Event {
         revision: event.revision.0,
         at_unix_ms: event.at.0,
         subject: event.subject.clone(),
-        kind: event.kind.clone(),
+        kind: event.kind.to_string(),
         message: event.message.clone(),
         number,
         project: state.project_of_event(event).unwrap_or_default().to_owned(),

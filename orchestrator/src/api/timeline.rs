@@ -9,7 +9,7 @@ use std::ops::Range;
 
 use crate::access::ProjectSet;
 use crate::engine::State;
-use crate::engine::model::Event;
+use crate::engine::model::{Event, EventKind};
 
 const STEP_MIN_MS: u64 = 60_000;
 /// Of each kind. Marks that are closer together are joined.
@@ -129,16 +129,16 @@ pub(super) fn marks(
     // An incident is marked when it begins, also without a channel. The alert that follows is the same one.
     let mut awaits_alert = false;
     let events = state.events().filter(|event| is_about_it(event)).filter_map(|event| {
-        if matches!(event.kind.as_str(), "errors-began" | "errors-ended") {
-            awaits_alert = event.kind == "errors-began";
+        if matches!(event.kind, EventKind::ErrorsBegan | EventKind::ErrorsEnded) {
+            awaits_alert = event.kind == EventKind::ErrorsBegan;
         }
-        let (kind, text) = match event.kind.as_str() {
-            "project-applied" if releases.first().is_none_or(|kept| event.at < kept.at) => {
+        let (kind, text) = match event.kind {
+            EventKind::ProjectApplied if releases.first().is_none_or(|kept| event.at < kept.at) => {
                 ("release", event.message.clone())
             }
-            "task-restarted" => ("restart", format!("{}: {}", event.subject, event.message)),
-            "alert-fired" if event.subject == service && std::mem::take(&mut awaits_alert) => return None,
-            "alert-fired" | "errors-began" => ("alert", event.message.clone()),
+            EventKind::TaskRestarted => ("restart", format!("{}: {}", event.subject, event.message)),
+            EventKind::AlertFired if event.subject == service && std::mem::take(&mut awaits_alert) => return None,
+            EventKind::AlertFired | EventKind::ErrorsBegan => ("alert", event.message.clone()),
             _ => return None,
         };
         Some((event.at.0, kind, text))

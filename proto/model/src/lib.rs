@@ -12,6 +12,7 @@ pub mod digest;
 pub mod discovery;
 pub mod duration;
 pub mod endpoint;
+pub mod event;
 pub mod export;
 pub mod finding;
 pub mod gateway;

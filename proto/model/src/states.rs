@@ -105,6 +105,10 @@ states! {
     CertificateIssuer { Acme = "acme", Local = "local", Secret = "secret", NotYet = "none" }
     /// The states that only a preview has. Otherwise it reports a `SourceState` or a `ServiceState`.
     PreviewState { Seeding = "seeding", Resetting = "resetting", Removing = "removing" }
+    /// What an event says of a standby copy, a backup or a restore test.
+    CopyEvent {
+        Ready = "ready", Saved = "saved", Passed = "passed", Warned = "warned", Failed = "failed", Missing = "missing"
+    }
     /// A server's role in Raft.
     ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
     /// As the leader sees it. Other servers answer `Unknown`.

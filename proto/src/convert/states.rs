@@ -1,5 +1,6 @@
 //! Typed access to the states that messages carry as text. Decide by the method; print the field, which keeps unknown words.
 
+use crate::event::EventKind;
 use crate::{states, v1};
 
 macro_rules! accessors {
@@ -28,6 +29,12 @@ accessors! {
     Volume.state: VolumeState,
     RotateSealingKeyResponse.phase: RotationState,
     ServiceChange.change: ServiceChange,
+}
+
+impl v1::Event {
+    pub fn kind(&self) -> EventKind {
+        self.kind.clone().into()
+    }
 }
 
 impl v1::Service {

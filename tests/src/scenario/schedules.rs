@@ -90,7 +90,7 @@ impl World {
         for (_, event) in self.state.clone().events_after(seen) {
             if ["job-", "standby-", "backup-", "restore-test-", "volume-"]
                 .iter()
-                .any(|kind| event.kind.starts_with(kind))
+                .any(|kind| event.kind.to_string().starts_with(kind))
             {
                 self.say(format!("{} {}: {}", event.subject, event.kind, event.message));
             }

@@ -8,7 +8,7 @@ use compose::{Disk, Input, LoadOptions};
 use hickory_proto::op::Query;
 use hickory_proto::rr::{Name, RecordType};
 use orchestrator::engine::model::gateway::GatewayChange;
-use orchestrator::engine::model::{Asker, LifecycleAction, Ranges, ServerInfo, SettingsChange};
+use orchestrator::engine::model::{Asker, EventKind, LifecycleAction, Ranges, ServerInfo, SettingsChange};
 use orchestrator::engine::plan::{Change, Planned};
 use orchestrator::engine::{Command, Outcome, Plan, Reason, STATE_VERSION, Stamped, State, apply, endpoints};
 use proto::endpoint::EndpointTable;
@@ -327,7 +327,9 @@ fn an_automatic_rollback_cannot_make_the_name_of_a_login_ambiguous() {
     }
     plan(&mut state, Change::RollBack { service });
     assert!(
-        state.events().any(|event| event.kind == "rollout-paused" && event.message.contains("`wiki/web` already uses"))
+        state
+            .events()
+            .any(|event| event.kind == EventKind::RolloutPaused && event.message.contains("`wiki/web` already uses"))
     );
 }
 

@@ -5,7 +5,7 @@ use proto_model::states::{AlertKind, ChannelType, Severity};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::model::{Alert, EventSubject, Notification, Queue};
+use crate::model::{Alert, EventKind, EventSubject, Notification, Queue};
 use crate::state::{POOLS, State};
 
 /// Beyond this many notifications, a channel that cannot be reached loses some.
@@ -29,7 +29,7 @@ pub(super) fn enqueue(state: &mut State, name: &str, notification: Notification)
     *dropped += 1;
     if *dropped == 1 {
         let message = format!("more than {QUEUE_MAX} notifications are waiting, so some are dropped");
-        state.record(EventSubject::cluster(format!("channel/{name}")), "alerts-dropped", message);
+        state.record(EventSubject::cluster(format!("channel/{name}")), EventKind::AlertsDropped, message);
     }
 }
 

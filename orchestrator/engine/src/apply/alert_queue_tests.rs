@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::alert_queue::QUEUE_MAX;
 use super::world::World;
-use crate::model::{Alert, AlertChange, AlertChannel, AlertStep, Content, Notification};
+use crate::model::{Alert, AlertChange, AlertChannel, AlertStep, Content, EventKind, Notification};
 use crate::{Command, POOLS};
 
 fn change(world: &mut World, change: AlertChange) {
@@ -52,7 +52,7 @@ fn deliver(world: &mut World) -> Vec<Notification> {
 #[test]
 fn a_flood_pushes_out_only_its_own_alerts_and_the_receiver_is_told() {
     let mut world = flooded(POOLS, ChannelType::Slack);
-    assert_eq!(world.0.events().filter(|event| event.kind == "alerts-dropped").count(), 1);
+    assert_eq!(world.0.events().filter(|event| event.kind == EventKind::AlertsDropped).count(), 1);
     let got = deliver(&mut world);
     let subjects = Vec::from_iter(got.iter().map(|one| one.alert.subject.as_str()));
     assert_eq!((&subjects[..4], got.len()), (&["shop/v0", "shop/v1", "shop/v2", "noisy/v53"][..], QUEUE_MAX + 1));

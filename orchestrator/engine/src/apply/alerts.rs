@@ -14,7 +14,7 @@ use super::alert_queue::{enqueue, report_dropped};
 use super::done;
 use crate::model::alert::{FAILURES_COUNTED, RecentFailures};
 use crate::model::{
-    Alert, AlertChange, AlertChannel, AlertStep, Alerts, EventSubject, Notification, Origin, Release, Task,
+    Alert, AlertChange, AlertChannel, AlertStep, Alerts, EventKind, EventSubject, Notification, Origin, Release, Task,
     TrackedAlert,
 };
 use crate::outcome::{Outcome, Rejection};
@@ -111,7 +111,7 @@ fn track(state: &mut State, key: &str, step: &AlertStep) {
         }
         AlertStep::End => {
             if let Some(alert) = &earlier.fired {
-                state.record(&**alert, "alert-resolved", alert.summary.clone());
+                state.record(&**alert, EventKind::AlertResolved, alert.summary.clone());
                 let ended = Some(state.wall);
                 notify(state, key, &earlier, ended, |channel| alert.for_project(channel.project.as_ref()));
             }
@@ -133,7 +133,7 @@ fn fire(state: &mut State, key: &str, tracked: &TrackedAlert, alert: &Arc<Alert>
     let mut told = match earlier {
         Some(earlier) if !is_worse => (**earlier).clone(),
         _ => {
-            state.record(&**alert, "alert-fired", alert.summary.clone());
+            state.record(&**alert, EventKind::AlertFired, alert.summary.clone());
             (**alert).clone()
         }
     };
@@ -170,7 +170,7 @@ fn delivered(state: &mut State, name: &str, through: u64, error: &str) {
         channel.delivered_at = Some(state.wall);
     }
     if is_news {
-        state.record(EventSubject::cluster(format!("channel/{name}")), "alert-undelivered", error.to_owned());
+        state.record(EventSubject::cluster(format!("channel/{name}")), EventKind::AlertUndelivered, error.to_owned());
     }
     if error.is_empty() {
         report_dropped(state, name);

@@ -6,7 +6,7 @@ use proto_model::revision::Revision;
 use std::sync::Arc;
 
 use super::{done, rollout};
-use crate::model::{Canary, CanaryPhase, CanaryStep, Rollout, Service};
+use crate::model::{Canary, CanaryPhase, CanaryStep, EventKind, Rollout, Service};
 use crate::outcome::Outcome;
 use crate::reason::Reason;
 use crate::state::State;
@@ -22,12 +22,12 @@ pub(super) fn step(state: &mut State, service: &Service, round: Revision, step: 
             if baseline.total > 0 {
                 canary.baseline = baseline.clone();
             }
-            state.record(key, "canary-step", format!("{} begins", canary.title()));
+            state.record(key, EventKind::CanaryStep, format!("{} begins", canary.title()));
             put(state, key, canary);
         }
         (CanaryStep::Pass { result, baseline }, CanaryPhase::Observing) if runs => {
             canary.baseline = baseline.clone();
-            note_result(state, key, &mut canary, "canary-passed", result);
+            note_result(state, key, &mut canary, EventKind::CanaryPassed, result);
             if canary.spec.manual && canary.percent < 100 {
                 put(state, key, Canary { phase: CanaryPhase::AwaitsPromotion, ..canary });
             } else {
@@ -60,7 +60,7 @@ pub(super) fn promote(state: &mut State, service: &Service, full: bool) -> Outco
             format!("{} has not begun, because its new tasks are not ready; try again when they are", canary.title()),
         );
     } else if canary.phase != CanaryPhase::AwaitsPromotion {
-        note_result(state, key, &mut canary, "canary-passed", "was ended early by an operator");
+        note_result(state, key, &mut canary, EventKind::CanaryPassed, "was ended early by an operator");
     }
     advance(state, key, canary, full);
     done(state, true)
@@ -82,7 +82,7 @@ pub(super) fn abort(state: &mut State, service: &Service) -> Outcome {
 fn advance(state: &mut State, key: &ServiceKey, canary: Canary, full: bool) {
     let step = canary.step + 1;
     if full || step as usize >= canary.spec.steps.len() {
-        state.record(key, "canary-promoted", "the new version replaces the old version".to_owned());
+        state.record(key, EventKind::CanaryPromoted, "the new version replaces the old version".to_owned());
         put(state, key, Canary { phase: CanaryPhase::Promoted, ..canary });
     } else {
         put(state, key, Canary { phase: CanaryPhase::Starting, step, ..canary });
@@ -92,14 +92,14 @@ fn advance(state: &mut State, key: &ServiceKey, canary: Canary, full: bool) {
 /// The traffic returns to the old version in this same command, even if the rollback has to pause.
 fn reject(state: &mut State, service: &Service, mut canary: Canary, cause: &str) {
     let key = &service.key;
-    let cause = format!("canary {}", note_result(state, key, &mut canary, "canary-rejected", cause));
+    let cause = format!("canary {}", note_result(state, key, &mut canary, EventKind::CanaryRejected, cause));
     put(state, key, Canary { phase: CanaryPhase::Rejected, percent: 0, ..canary });
     // Neither can be refused: an open canary has a service, and a release to go back to.
     let _ = rollout::fail_slot(state, key, Slot(1), None, &cause);
     let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
 }
 
-fn note_result(state: &mut State, key: &ServiceKey, canary: &mut Canary, kind: &str, result: &str) -> String {
+fn note_result(state: &mut State, key: &ServiceKey, canary: &mut Canary, kind: EventKind, result: &str) -> String {
     let line = format!("{} {result}", canary.title());
     state.record(key, kind, line.clone());
     if canary.phase != CanaryPhase::Rejected {

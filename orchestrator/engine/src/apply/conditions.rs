@@ -6,7 +6,7 @@ use proto_model::pool::Pool;
 use std::sync::Arc;
 
 use super::done;
-use crate::model::{EventSubject, SettingsChange};
+use crate::model::{EventKind, EventSubject, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use proto_model::compat::versions::ENGINE_LOSS;
@@ -25,43 +25,51 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         match conditions.engine_problem.as_str() {
             "" => state.record(
                 subject.clone(),
-                "engine-usable",
+                EventKind::EngineUsable,
                 "the node's Docker Engine is responding again".to_owned(),
             ),
-            problem => state.record(subject.clone(), "engine-problem", problem.to_owned()),
+            problem => state.record(subject.clone(), EventKind::EngineProblem, problem.to_owned()),
         }
     }
     if known.conditions.disk_problem != conditions.disk_problem {
         match conditions.disk_problem.as_str() {
-            "" => state.record(subject.clone(), "disk-usable", "the node's disk has free space again".to_owned()),
-            problem => state.record(subject.clone(), "disk-problem", problem.to_owned()),
+            "" => {
+                state.record(subject.clone(), EventKind::DiskUsable, "the node's disk has free space again".to_owned())
+            }
+            problem => state.record(subject.clone(), EventKind::DiskProblem, problem.to_owned()),
         }
     }
     if known.conditions.disk_warning.is_empty() && !conditions.disk_warning.is_empty() {
-        state.record(subject.clone(), "disk-filling", conditions.disk_warning.clone());
+        state.record(subject.clone(), EventKind::DiskFilling, conditions.disk_warning.clone());
         super::preview::stop_on(state, id);
     }
     if known.conditions.certificate_problem != conditions.certificate_problem {
         match conditions.certificate_problem.as_str() {
-            "" => state.record(subject.clone(), "certificate-renewed", "the node's certificate was renewed".to_owned()),
-            problem => state.record(subject.clone(), "certificate-problem", problem.to_owned()),
+            "" => state.record(
+                subject.clone(),
+                EventKind::CertificateRenewed,
+                "the node's certificate was renewed".to_owned(),
+            ),
+            problem => state.record(subject.clone(), EventKind::CertificateProblem, problem.to_owned()),
         }
     }
     for problem in conditions.gateway_problem.lines().filter(|line| !known.conditions.gateway_problem.contains(line)) {
-        state.record(subject.clone(), "gateway-problem", problem.to_owned());
+        state.record(subject.clone(), EventKind::GatewayProblem, problem.to_owned());
     }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
-        state.record(subject.clone(), "network-repaired", conditions.network_repair.clone());
+        state.record(subject.clone(), EventKind::NetworkRepaired, conditions.network_repair.clone());
     }
     if known.conditions.network_problem != conditions.network_problem {
         match conditions.network_problem.as_str() {
-            "" => state.record(subject, "network-usable", "the node's container network works again".to_owned()),
-            problem => state.record(subject, "network-problem", problem.to_owned()),
+            "" => {
+                state.record(subject, EventKind::NetworkUsable, "the node's container network works again".to_owned())
+            }
+            problem => state.record(subject, EventKind::NetworkProblem, problem.to_owned()),
         }
     }
     for forward in conditions.forwards.iter().filter(|f| !f.problem.is_empty()) {
         if !known.conditions.forwards.contains(forward) {
-            state.record(&forward.service, "port-problem", forward.problem.clone());
+            state.record(&forward.service, EventKind::PortProblem, forward.problem.clone());
         }
     }
     super::volume::keep_refused(state, id, &conditions.kept_volumes);
@@ -77,7 +85,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         node.modified = state.revision;
         if node.is_shutting_down() {
             let message = "the host is shutting down; tasks without data move to other nodes";
-            state.record(EventSubject::cluster(&node.info.hostname), "node-shutting-down", message.to_owned());
+            state.record(EventSubject::cluster(&node.info.hostname), EventKind::NodeShuttingDown, message.to_owned());
         } else {
             // The host of the only server is back without ever having been marked down.
             node.refill_at = Some(state.clock.after_ms(super::failover::REFILL_AFTER_MS));

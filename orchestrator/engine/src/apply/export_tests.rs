@@ -10,7 +10,7 @@ use proto_model::spec::BlobKind;
 use super::world::World;
 use crate::Command;
 use crate::model::export::ExportChange;
-use crate::model::{Content, EventSubject};
+use crate::model::{Content, EventKind, EventSubject};
 use crate::projection::exports::{for_nodes, next_events};
 
 fn settings() -> Export {
@@ -67,7 +67,7 @@ fn a_replacement_keeps_the_positions_and_the_project() {
 fn a_project_gets_only_its_own_events() {
     let excluded = ["shop/otel".parse().unwrap()].into();
     let mut state = world(Export { project: "shop".parse().ok(), excluded, ..settings() }).0;
-    state.record(EventSubject::cluster("shop"), "project-applied", String::new());
+    state.record(EventSubject::cluster("shop"), EventKind::ProjectApplied, String::new());
     for subject in [
         "shop",
         "shop/otel-run-6c7c27.1",
@@ -78,7 +78,7 @@ fn a_project_gets_only_its_own_events() {
         "shop/otel2.1",
         "blog/shop",
     ] {
-        state.record(EventSubject::cluster(subject), "kind", String::new());
+        state.record(EventSubject::cluster(subject), EventKind::TaskRunning, String::new());
     }
     let export = state.export("store").unwrap();
     let batch = next_events(&state, &export.settings, &mut export.events.clone(), Wall(0));
@@ -89,7 +89,8 @@ fn a_project_gets_only_its_own_events() {
 #[test]
 fn dropped_events_are_counted_once() {
     let mut state = world(settings()).0;
-    (0..EVENTS_KEPT + 7).for_each(|number| state.record(EventSubject::cluster("shop"), "kind", number.to_string()));
+    (0..EVENTS_KEPT + 7)
+        .for_each(|number| state.record(EventSubject::cluster("shop"), EventKind::TaskRunning, number.to_string()));
     let mut progress = state.export("store").unwrap().events.clone();
     for _ in 0..2 {
         let batch = next_events(&state, &settings(), &mut progress, Wall(5));
@@ -102,8 +103,8 @@ fn events_that_were_dropped_between_kept_ones_are_counted_too() {
     let mut world = world(settings());
     world.done(Command::RaiseVersion { to: crate::POOLS });
     let (mut state, noisy) = (world.0, "noisy".parse::<proto_model::id::ProjectName>().unwrap());
-    state.record(EventSubject::cluster("alpha"), "kind", "old".to_owned());
-    (0..EVENTS_KEPT + 7).for_each(|number| state.record(&noisy, "kind", number.to_string()));
+    state.record(EventSubject::cluster("alpha"), EventKind::TaskRunning, "old".to_owned());
+    (0..EVENTS_KEPT + 7).for_each(|number| state.record(&noisy, EventKind::TaskRunning, number.to_string()));
     let mut progress = state.export("store").unwrap().events.clone();
     let batch = next_events(&state, &settings(), &mut progress, Wall(5));
     // The node's registration and the old event are kept in the place of two more.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::{Refused, done};
 use crate::admission;
 use crate::liveness::failover::lease_end;
-use crate::model::{Brake, ClusterSettings, EventSubject};
+use crate::model::{Brake, ClusterSettings, EventKind, EventSubject};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
 use crate::state::State;
@@ -34,9 +34,9 @@ pub(super) fn drain(state: &mut State, id: NodeId, draining: bool) -> Outcome {
     (node.draining, node.refill_at, node.modified) = (draining, refill_at, state.revision);
     node.withdrawn_at = withdrawn_at;
     let (kind, message) = if draining {
-        ("node-draining", "the node's tasks move to other nodes")
+        (EventKind::NodeDraining, "the node's tasks move to other nodes")
     } else {
-        ("node-activated", "the node accepts tasks again")
+        (EventKind::NodeActivated, "the node accepts tasks again")
     };
     state.record(EventSubject::cluster(state.node_name(id)), kind, message.to_owned());
     done(state, true)
@@ -68,7 +68,7 @@ pub(super) fn confirm_lost(state: &mut State, id: NodeId) -> Outcome {
         node.modified = state.revision;
         state.record(
             EventSubject::cluster(name),
-            "brake-off",
+            EventKind::BrakeOff,
             "an operator confirmed that the node is lost".to_owned(),
         );
     }
@@ -98,7 +98,7 @@ pub(super) fn note_leader(state: &mut State, id: ServerId) -> Outcome {
     let name = state.server_name(server).to_owned();
     state.record(
         EventSubject::cluster(name),
-        "leader-elected",
+        EventKind::LeaderElected,
         "the server on this node is now the cluster's leader".to_owned(),
     );
     done(state, true)
@@ -113,7 +113,7 @@ pub(super) fn set_brake(state: &mut State, id: NodeId, on: bool, reason: &Reason
     (node.brake, node.modified) = (if on { Brake::On } else { Brake::Off }, state.revision);
     state.record(
         EventSubject::cluster(state.node_name(id)),
-        if on { "brake-on" } else { "brake-off" },
+        if on { EventKind::BrakeOn } else { EventKind::BrakeOff },
         reason.to_string(),
     );
     Ok(())
@@ -126,7 +126,7 @@ pub(super) fn fence(state: &mut State, id: TaskId, reason: &Reason) -> Result<()
     let task = state.tasks.get_mut(&id).map(Arc::make_mut).ok_or("it no longer exists")?;
     (task.fenced_off, task.desired, task.drain_ms, task.modified) = (true, Desired::Stop, 0, state.revision);
     let subject = EventSubject::slot(&task.service, task.slot);
-    state.record(subject, "task-fenced", reason.to_string());
+    state.record(subject, EventKind::TaskFenced, reason.to_string());
     Ok(())
 }
 
@@ -140,7 +140,7 @@ pub(super) fn refill(state: &mut State, id: NodeId, tasks: &[TaskId]) -> Result<
 
 pub(super) fn cancel_move(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refused> {
     let task = state.task(id).ok_or("it no longer exists")?;
-    state.record(EventSubject::slot(&task.service, task.slot), "move-cancelled", reason.to_string());
+    state.record(EventSubject::slot(&task.service, task.slot), EventKind::MoveCancelled, reason.to_string());
     set_target(state, id, None);
     Ok(())
 }

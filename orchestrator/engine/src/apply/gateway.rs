@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use super::{done, middlewares};
 use crate::admission;
-use crate::model::EventSubject;
 use crate::model::gateway::{
     CLOUDFLARE_RECORDS_KEPT, ChallengeRecord, DelegatedServer, GatewayChange, GatewayState, ManagedCertificate,
     NAME_SERVER_ADDRESSES_MAX, NAME_SERVERS_MAX,
 };
+use crate::model::{EventKind, EventSubject};
 use crate::networking::zone::leads_to_node;
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
@@ -96,7 +96,7 @@ fn set_delegation(state: &mut State, gateway: &mut GatewayState, zone: &str, fou
     let names = first_few(found.iter().map(|server| &server.name), 4);
     let message =
         if found.is_empty() { format!("{zone} is not delegated") } else { format!("{zone} is delegated to {names}") };
-    state.record(EventSubject::cluster("gateway"), "zone-delegation", message);
+    state.record(EventSubject::cluster("gateway"), EventKind::ZoneDelegation, message);
     let was_delegated = gateway.delegation.as_ref().is_some_and(|before| leads_to_node(state, before));
     if !was_delegated && leads_to_node(state, &found) {
         for (name, certificate) in gateway.certificates.clone().into_iter().filter(|(name, _)| is_in_zone(name, zone)) {
@@ -133,8 +133,16 @@ fn nodes_understand(state: &State, changes: &BTreeMap<String, String>) -> Result
 fn record(state: &mut State, name: &str, before: &ManagedCertificate, now: &ManagedCertificate) {
     if now.directory.is_some() && now.content != before.content {
         let left = span(now.expires_at.0.saturating_sub(state.wall.0));
-        state.record(EventSubject::cluster("gateway"), "certificate-issued", format!("{name}: valid for {left}"));
+        state.record(
+            EventSubject::cluster("gateway"),
+            EventKind::CertificateIssued,
+            format!("{name}: valid for {left}"),
+        );
     } else if let Some(failure) = now.failure.as_ref().filter(|_| now.failure != before.failure) {
-        state.record(EventSubject::cluster("gateway"), "certificate-failed", format!("{name}: {}", failure.message));
+        state.record(
+            EventSubject::cluster("gateway"),
+            EventKind::CertificateFailed,
+            format!("{name}: {}", failure.message),
+        );
     }
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::done;
 use crate::command::Enrolling;
-use crate::model::{Authority, EventSubject, Grant, Identity, Token};
+use crate::model::{Authority, EventKind, EventSubject, Grant, Identity, Token};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::PRESENT_WALL;
 use crate::state::State;
@@ -112,7 +112,7 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
     }
     state.record(
         EventSubject::cluster(subject.to_string()),
-        "enrolled",
+        EventKind::Enrolled,
         format!("{subject} joined the cluster with join token {id:016x}"),
     );
     Ok(subject)
@@ -187,7 +187,7 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
     }
     state.record(
         EventSubject::cluster(subject.to_string()),
-        "revoked",
+        EventKind::Revoked,
         format!("the identity of {subject} was revoked"),
     );
     done(state, true)

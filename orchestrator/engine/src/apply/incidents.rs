@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::rollout;
 use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT};
-use crate::model::{ErrorStep, FailedRequests, Incident, Origin};
+use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin};
 use crate::reason::Reason;
 use crate::state::State;
 use crate::words::span;
@@ -31,7 +31,7 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
         }
         (ErrorStep::End { ago_ms }, Some(open)) => {
             let ended = before(ago_ms).max(open.began);
-            state.record(key, "errors-ended", format!("requests failed for {}", span(ended.0 - open.began.0)));
+            state.record(key, EventKind::ErrorsEnded, format!("requests failed for {}", span(ended.0 - open.began.0)));
             replace_open(state, key, Incident { ended: Some(ended), ..open });
             forget_oldest(state);
         }
@@ -47,7 +47,7 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
 fn begin(state: &mut State, key: &ServiceKey, began: Wall, figures: &FailedRequests) {
     let release = release_before(state, &key.project, began);
     let with = release.map(|number| format!("; this began with release {number}")).unwrap_or_default();
-    state.record(key, "errors-began", format!("{figures}{with}"));
+    state.record(key, EventKind::ErrorsBegan, format!("{figures}{with}"));
     let incident = Incident { began, ended: None, release, latest: figures.clone(), worst: figures.clone() };
     state.alerts.incidents.entry(key.clone()).or_default().push(Arc::new(incident));
 }

@@ -19,7 +19,7 @@ use super::{done, one_off};
 use crate::jobs::runs::{self, Transition, nodes_of_runs, sibling};
 use crate::jobs::timetable::{self, MISSED_COUNTED_MAX};
 use crate::model::job::{JobRecord, JobRun, JobStep, RunOrder};
-use crate::model::{Lifecycle, RunOptions, Service};
+use crate::model::{EventKind, Lifecycle, RunOptions, Service};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::words::span;
@@ -94,7 +94,7 @@ fn rewind(state: &mut State, job: &Service) {
             "the clock went back by at least {}; scheduled runs that were already triggered are not repeated",
             span(cursor.0 - wall.0)
         );
-        state.record(&job.key, "job-clock-changed", message);
+        state.record(&job.key, EventKind::JobClockChanged, message);
     }
 }
 
@@ -306,7 +306,7 @@ fn advance(state: &mut State, job: &Service) {
             Some(Transition::RemoveContainer) => remove_container(state, &job.key, &run),
             Some(Transition::Overdue(why)) => {
                 record(state, job).runs[at].is_overdue = true;
-                state.record(&job.key, "job-overdue", format!("{}: {why}", run.name));
+                state.record(&job.key, EventKind::JobOverdue, format!("{}: {why}", run.name));
             }
         }
     }
@@ -326,7 +326,7 @@ fn start(state: &mut State, job: &Service, at: usize, run: &JobRun) {
     spec.placement.constraints.extend(run.order.only_on.map(on));
     one_off::create(state, sibling(&job.key, &run.name), job, spec, CONTAINER_KEPT_MAX_MS);
     enter(state, job, at, RunState::Starting);
-    state.record(&job.key, "job-started", run.name.to_string());
+    state.record(&job.key, EventKind::JobStarted, run.name.to_string());
 }
 
 fn enter(state: &mut State, job: &Service, at: usize, next: RunState) {
@@ -349,7 +349,7 @@ fn end(state: &mut State, job: &Service, at: usize, how: RunState, cause: &str) 
     run.cause = shorten(cause, CAUSE_MAX_BYTES);
     let order = RunOrder { options: run.order.options.take(), retry: run.order.retry + 1, ..run.order.clone() };
     let message = if cause.is_empty() { run.name.to_string() } else { format!("{}: {}", run.name, run.cause) };
-    state.record(&job.key, &format!("job-{how}"), message);
+    state.record(&job.key, EventKind::Job(how), message);
     // Whoever is attached has seen the failure, and would not see a retry.
     let is_attached = order.options.as_ref().is_some_and(|options| options.attach);
     let has_retries = job.spec.job.as_ref().is_some_and(|spec| order.retry <= spec.retries);

@@ -8,7 +8,7 @@ use proto_model::spec::Constraint;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::world::World;
-use crate::model::{Asker, AuditRecord, Node};
+use crate::model::{Asker, AuditRecord, EventKind, Node};
 use crate::outcome::{Outcome, Rejection};
 use crate::placement::constraint::holds;
 use crate::{Command, FIRST_RELEASE, Stamped, apply};
@@ -42,7 +42,7 @@ impl World {
     }
 
     fn events(&self) -> Vec<&str> {
-        self.0.events().filter(|e| e.kind == "node-labelled").map(|e| e.message.as_str()).collect()
+        self.0.events().filter(|e| e.kind == EventKind::NodeLabelled).map(|e| e.message.as_str()).collect()
     }
 }
 

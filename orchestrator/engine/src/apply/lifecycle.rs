@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::release::{NewRelease, admit_and_put};
 use super::{refusal, rollout};
-use crate::model::Task;
+use crate::model::{EventKind, Task};
 use crate::model::{Lifecycle, LifecycleAction, Origin};
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::state::State;
@@ -108,7 +108,7 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
             // Services that start together do so in the order of `depends_on`.
             service.gates.retain(|dependency, _| !names.contains(dependency));
         }
-        let kind = if to == Lifecycle::Stopped { "service-stopped" } else { "service-started" };
+        let kind = if to == Lifecycle::Stopped { EventKind::ServiceStopped } else { EventKind::ServiceStarted };
         state.record(&key, kind, String::new());
         if to == Lifecycle::Started && state.has_inventories() {
             rollout::retry_failed(state, &key);

@@ -12,7 +12,7 @@ use super::done;
 use crate::admission;
 use crate::copies::{restore, standby};
 use crate::liveness::failover;
-use crate::model::{Brake, EventSubject, Node, Reachability, Service, VolumeKey};
+use crate::model::{Brake, EventKind, EventSubject, Node, Reachability, Service, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::placement::moves;
 use crate::state::State;
@@ -64,7 +64,7 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         engine_down_since: None,
         withdrawn_at: None,
     };
-    state.record(EventSubject::cluster(&info.hostname), "node-registered", format!("node {} joined", info.id));
+    state.record(EventSubject::cluster(&info.hostname), EventKind::NodeRegistered, format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));
     done(state, true)
 }
@@ -123,8 +123,8 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         let was_abandoned = super::volume::forget(state, key).is_some_and(|volume| volume.abandoned);
         // Servers of State 10 must record the same events.
         let (kind, what) = match was_abandoned && state.has_inventories() {
-            true => ("volume-forgotten", "an unused copy of the volume"),
-            false => ("volume-lost", "the volume's data"),
+            true => (EventKind::VolumeForgotten, "an unused copy of the volume"),
+            false => (EventKind::VolumeLost, "the volume's data"),
         };
         state.record(key, kind, format!("{what} was on node {name}, which was removed"));
     }
@@ -136,7 +136,11 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
         state.removed_nodes.pop_front();
     }
     state.removed_nodes.push_back(id);
-    state.record(EventSubject::cluster(name), "node-removed", format!("node {id} was removed with {count} tasks"));
+    state.record(
+        EventSubject::cluster(name),
+        EventKind::NodeRemoved,
+        format!("node {id} was removed with {count} tasks"),
+    );
     let volumes = lost.iter().map(VolumeKey::title).collect();
     Outcome::NodeRemoved { revision: state.revision, tasks: count, volumes }
 }
@@ -168,7 +172,7 @@ pub(super) fn label(
     node.labels.extend(set.iter().map(|(key, value)| (key.clone(), value.clone())));
     node.labels.retain(|key, _| !remove.contains(key));
     (node.labelled, node.modified) = (state.revision, state.revision);
-    state.record(EventSubject::cluster(&node.info.hostname), "node-labelled", labelled(&given, &taken));
+    state.record(EventSubject::cluster(&node.info.hostname), EventKind::NodeLabelled, labelled(&given, &taken));
     state.nodes.insert(id, Arc::new(node));
     done(state, true)
 }

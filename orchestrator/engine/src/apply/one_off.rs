@@ -3,6 +3,7 @@
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::label::{AWAITS_ATTACH, RUN_OF};
 use proto_model::spec::{ContainerSpec, EndpointMode, HealthSpec, Hooks, RestartPolicy, ServiceSpec};
+use proto_model::states::ServiceChange;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -11,7 +12,7 @@ use super::{done, release};
 use crate::admission::{pools, quota};
 use crate::jobs::{ONE_OFFS_MAX, has_too_many_one_offs};
 use crate::model::service::whole_hash;
-use crate::model::{Lifecycle, RunOptions, Service, Volume};
+use crate::model::{EventKind, Lifecycle, RunOptions, Service, Volume};
 use crate::networking::networks::has_named_network;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ISOLATION, State};
@@ -73,7 +74,11 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         names_since: is_dated.then(BTreeMap::new),
         scaling: None,
     };
-    state.record(&key, "service-created", format!("one-off container based on {}", original.key.service));
+    state.record(
+        &key,
+        EventKind::Service(ServiceChange::Created),
+        format!("one-off container based on {}", original.key.service),
+    );
     state.services.insert(key, Arc::new(service));
 }
 

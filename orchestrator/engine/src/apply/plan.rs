@@ -2,12 +2,13 @@
 
 use proto_model::assignment::{Desired, Verdict};
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::states::ServiceChange;
 use proto_model::task_state::TaskStatus;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::{Refused, failover, rollout, volume};
-use crate::model::{Brake, EventSubject, Node, Reachability, Service, Task, VolumeKey};
+use crate::model::{Brake, EventKind, EventSubject, Node, Reachability, Service, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::placement;
 use crate::placement::slot_set::slot_of;
@@ -123,7 +124,7 @@ fn create_task(
     let task = new_task(state, id, &service, slot, node, address);
     let desired = if succeeds.is_some() { Desired::Prepare } else { Desired::Run };
     state.insert_task(Task { desired, succeeds, ..task });
-    state.record(subject, "task-created", text);
+    state.record(subject, EventKind::TaskCreated, text);
     rollout::slot_placed(state, key, slot);
     super::one_off::mark_placed(state, &service);
     Ok(())
@@ -183,7 +184,7 @@ fn run_task(state: &mut State, id: TaskId, reason: &Reason) -> Result<(), Refuse
     task.desired = Desired::Run;
     task.succeeds = None;
     task.modified = state.revision;
-    state.record(EventSubject::slot(&task.service, task.slot), "task-starting", reason.to_string());
+    state.record(EventSubject::slot(&task.service, task.slot), EventKind::TaskStarting, reason.to_string());
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }
@@ -197,7 +198,7 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
     task.desired = Desired::Stop;
     task.drain_ms = drain_ms;
     task.modified = state.revision;
-    state.record(EventSubject::slot(&task.service, task.slot), "task-stopping", reason.in_words(state));
+    state.record(EventSubject::slot(&task.service, task.slot), EventKind::TaskStopping, reason.in_words(state));
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }
@@ -209,7 +210,7 @@ fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, rea
     }
     let mut service = (**service).clone();
     service.gates.insert(dependency.clone(), state.revision);
-    state.record(key, "gate-opened", reason.to_string());
+    state.record(key, EventKind::DependencyMet, reason.to_string());
     state.services.insert(key.clone(), Arc::new(service));
     Ok(())
 }
@@ -228,7 +229,7 @@ fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), 
     if up {
         node.brake = Brake::Off;
     }
-    let kind = if up { "node-up" } else { "node-down" };
+    let kind = if up { EventKind::NodeUp } else { EventKind::NodeDown };
     state.record(EventSubject::cluster(&node.info.hostname), kind, reason.in_words(state));
     state.nodes.insert(id, Arc::new(node));
     Ok(())
@@ -242,7 +243,7 @@ fn forget_service(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resul
         super::one_off::remove_volumes(state, key);
     }
     super::alerts::forget_failures(state, key);
-    state.record(key, "service-removed", reason.to_string());
+    state.record(key, EventKind::Service(ServiceChange::Removed), reason.to_string());
     Ok(())
 }
 
@@ -254,7 +255,7 @@ fn forget_project(state: &mut State, name: &ProjectName, reason: &Reason) -> Res
     if project.deletion.is_some_and(|deletion| deletion.volumes) {
         volume::forget_paths(state, name);
     }
-    state.record(name, "project-removed", reason.to_string());
+    state.record(name, EventKind::ProjectRemoved, reason.to_string());
     Ok(())
 }
 
@@ -275,7 +276,7 @@ fn remove_volume(state: &mut State, key: &VolumeKey) -> Result<(), Refused> {
 
 fn forget_volume(state: &mut State, key: &VolumeKey, reason: &Reason) -> Result<(), Refused> {
     volume::forget(state, key).ok_or("it no longer exists")?;
-    state.record(key, "volume-removed", reason.to_string());
+    state.record(key, EventKind::VolumeRemoved, reason.to_string());
     Ok(())
 }
 
@@ -296,7 +297,7 @@ fn decide_orphan(
         let short = &container[..container.floor_char_boundary(12)];
         state.record(
             EventSubject::cluster(&node.info.hostname),
-            "stranger-judged",
+            EventKind::OrphanDecided,
             format!("container {short}: {reason}"),
         );
     }

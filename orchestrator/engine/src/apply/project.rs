@@ -12,7 +12,7 @@ use super::{done, image, lifecycle, partial, project_settings, refusal, release_
 use crate::admission;
 use crate::command::Omitted;
 use crate::model::service::volumes_used;
-use crate::model::{Deletion, Origin, Project, Service, Volume};
+use crate::model::{Deletion, EventKind, Origin, Project, Service, Volume};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 use crate::words::first_few;
@@ -121,7 +121,7 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expec
         return done(state, false);
     }
     let project = Project { deletion: Some(deletion), modified: state.revision, ..(*present).clone() };
-    state.record(name, "project-deleting", String::new());
+    state.record(name, EventKind::ProjectDeleting, String::new());
     state.projects.insert(name.clone(), Arc::new(project));
     let services: Vec<Arc<Service>> = state.services_of(name).filter(|s| !s.removing).cloned().collect();
     for service in services {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::rollout_start;
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
-use crate::model::{Origin, Project, Release, Service, StopFirst, Task};
+use crate::model::{EventKind, Origin, Project, Release, Service, StopFirst, Task};
 use crate::networking::networks;
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
@@ -234,11 +234,7 @@ fn put_service(
         modified: state.revision,
         key: key.clone(),
     };
-    state.record(
-        &key,
-        &format!("service-{}", change.as_str()),
-        format!("{} x {}", wanted.how_many(), wanted.container.image),
-    );
+    state.record(&key, EventKind::Service(change), format!("{} x {}", wanted.how_many(), wanted.container.image));
     state.services.insert(key, Arc::new(service));
     change
 }
@@ -306,7 +302,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
         applied_at: state.wall,
         modified: state.revision,
     };
-    state.record(&name, "project-applied", format!("release {number}"));
+    state.record(&name, EventKind::ProjectApplied, format!("release {number}"));
     state.projects.insert(name.clone(), Arc::new(project));
     super::volume::follow_manifest(state, &name);
 }
@@ -315,7 +311,7 @@ pub(super) fn mark_removing(state: &mut State, service: &Service) {
     let mut going = service.clone();
     going.removing = true;
     going.modified = state.revision;
-    state.record(&going.key, "service-removing", String::new());
+    state.record(&going.key, EventKind::ServiceRemoving, String::new());
     state.services.insert(going.key.clone(), Arc::new(going));
 }
 

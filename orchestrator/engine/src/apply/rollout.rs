@@ -9,7 +9,8 @@ use super::rollout_start::{fresh, note_outcome};
 use super::{Refused, done};
 use crate::model::service::volumes_used;
 use crate::model::{
-    Back, Canary, CanaryPhase, EventSubject, Origin, Project, Rollout, RolloutState, Service, SlotFailure, Task,
+    Back, Canary, CanaryPhase, EventKind, EventSubject, Origin, Project, Rollout, RolloutState, Service, SlotFailure,
+    Task,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::placement::slot_set::SlotSet;
@@ -43,7 +44,7 @@ pub(super) fn fail_slot(
     edit(state, key, |rollout| {
         rollout.failed.insert(slot, failure);
     })?;
-    state.record(EventSubject::slot(key, slot), "slot-failed", cause.to_owned());
+    state.record(EventSubject::slot(key, slot), EventKind::SlotFailed, cause.to_owned());
     Ok(())
 }
 
@@ -87,7 +88,7 @@ pub(super) fn hold_slot(state: &mut State, key: &ServiceKey, slot: Slot, reason:
     edit(state, key, |rollout| {
         rollout.unplaced.insert(slot, since);
     })?;
-    state.record(EventSubject::slot(key, slot), "slot-held", reason.to_string());
+    state.record(EventSubject::slot(key, slot), EventKind::SlotHeld, reason.to_string());
     Ok(())
 }
 
@@ -103,14 +104,14 @@ pub(super) fn slot_placed(state: &mut State, key: &ServiceKey, slot: Slot) {
 
 pub(super) fn pause(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
     let cause = describe_failure(state, key).ok_or("nothing is being rolled out")?.0;
-    state.record(key, "rollout-paused", format!("{cause} ({reason})"));
+    state.record(key, EventKind::RolloutPaused, format!("{cause} ({reason})"));
     edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop)
 }
 
 pub(super) fn fail(state: &mut State, key: &ServiceKey, reason: &Reason) -> Result<(), Refused> {
     let cause = describe_failure(state, key).ok_or("nothing is being rolled out")?.0;
     let wall = state.wall;
-    state.record(key, "rollout-failed", format!("{cause} ({reason})"));
+    state.record(key, EventKind::RolloutFailed, format!("{cause} ({reason})"));
     let service = edit(state, key, |rollout| {
         rollout.state = RolloutState::Failed { cause };
         rollout.ended_at = Some(wall);
@@ -152,8 +153,8 @@ pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Re
     })?;
     let Some(rollout) = &service.rollout else { return Ok(()) };
     let (kind, message) = match &rollout.back {
-        Some(back) => ("rolled-back", back.cause.clone()),
-        None => ("rollout-done", reason.to_string()),
+        Some(back) => (EventKind::RolledBack, back.cause.clone()),
+        None => (EventKind::RolloutDone, reason.to_string()),
     };
     state.record(key, kind, message);
     let word = if rollout.back.is_some() { "rolled-back" } else { "done" };
@@ -175,7 +176,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let inadmissible = crate::admission::admit(state, &spec).first().map(ToString::to_string);
     let pause = |state: &mut State, problem: String| {
         let cause = format!("{cause}; cannot roll back to release {to}: {problem}");
-        state.record(key, "rollout-paused", cause.clone());
+        state.record(key, EventKind::RolloutPaused, cause.clone());
         edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause }).map(drop)
     };
     if let Some(problem) = inadmissible.or_else(|| volume_conflict(state, &spec, &changed)) {
@@ -184,7 +185,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     // Otherwise a release that fails on purpose would bring back a host or name that is another project's by now.
     let before = (project.restricted_release > to).then(|| state.clone());
     let message = format!("release {} is being rolled back to {to} after a failure of {cause} ({reason})", back.of);
-    state.record(key, "rolling-back", message);
+    state.record(key, EventKind::RollingBack, message);
     let release = project.release + 1;
     for service in changed {
         note_outcome(state, &service.key, back.of, "rolled-back");
@@ -284,7 +285,7 @@ pub(super) fn pause_by_operator(state: &mut State, service: &Service) -> Outcome
         _ => return refused(key, "there is no rollout in progress to pause"),
     }
     let cause = "an operator paused it".to_owned();
-    state.record(key, "rollout-paused", cause.clone());
+    state.record(key, EventKind::RolloutPaused, cause.clone());
     let _ = edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause });
     done(state, true)
 }
@@ -306,7 +307,7 @@ pub(super) fn resume(state: &mut State, service: &Service) -> Outcome {
         _ => return refused(key, "no rollout is paused"),
     }
     let (revision, clock) = (state.revision, state.clock);
-    state.record(key, "rollout-resumed", String::new());
+    state.record(key, EventKind::RolloutResumed, String::new());
     let _ = edit(state, key, |rollout| {
         rollout.state = RolloutState::Running;
         rollout.since = revision;

@@ -6,7 +6,7 @@ use proto_model::spec::{ScaleSpec, ServiceSpec};
 use std::sync::Arc;
 
 use super::{done, refusal};
-use crate::model::{ScaleLimit, Scaling, Service};
+use crate::model::{EventKind, ScaleLimit, Scaling, Service};
 use crate::outcome::Outcome;
 use crate::state::State;
 
@@ -55,9 +55,9 @@ pub(super) fn wake(state: &mut State, key: &ServiceKey) -> bool {
 
 fn set_count(state: &mut State, service: &Service, to: u32, cause: &str) {
     let (kind, what) = match (service.replicas(), to) {
-        (0, _) => ("service-woken", "woke up".to_owned()),
-        (_, 0) => ("service-sleeping", "went to sleep".to_owned()),
-        (from, _) => ("service-scaled", format!("scaled from {from} to {to}")),
+        (0, _) => (EventKind::ServiceWoken, "woke up".to_owned()),
+        (_, 0) => (EventKind::ServiceSleeping, "went to sleep".to_owned()),
+        (from, _) => (EventKind::ServiceScaled, format!("scaled from {from} to {to}")),
     };
     let change = format!("{what}: {cause}");
     state.record(&service.key, kind, change.clone());
@@ -68,7 +68,11 @@ fn set_count(state: &mut State, service: &Service, to: u32, cause: &str) {
 pub(super) fn note_limit(state: &mut State, service: &Service, limit: Option<&ScaleLimit>) {
     let Some(scaling) = service.scaling.as_deref().filter(|_| service.spec.scale.is_some()) else { return };
     if let Some(limit) = limit {
-        let kind = if matches!(limit, ScaleLimit::Metric(_)) { "scale-metric-unreadable" } else { "scale-limited" };
+        let kind = if matches!(limit, ScaleLimit::Metric(_)) {
+            EventKind::ScaleMetricUnreadable
+        } else {
+            EventKind::ScaleLimited
+        };
         state.record(&service.key, kind, crate::load::describe_limit(service, limit));
     }
     put(state, service, Scaling { limit: limit.cloned(), ..scaling.clone() });

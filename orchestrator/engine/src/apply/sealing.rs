@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use super::done;
 use crate::model::sealing::RETIRED_KEPT;
-use crate::model::{Authority, Blob, Content, EventSubject, KeyRotation, RotationPhase, SealedPart, Sealing};
+use crate::model::{
+    Authority, Blob, Content, EventKind, EventSubject, KeyRotation, RotationPhase, SealedPart, Sealing,
+};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -32,7 +34,7 @@ pub(super) fn begin(state: &mut State, to: &str) -> Outcome {
     sealing.rotation = Some(KeyRotation { from: used, to: to.to_owned(), phase: RotationPhase::Spreading });
     state.record(
         EventSubject::cluster(SUBJECT),
-        "key-rotation-begun",
+        EventKind::KeyRotationBegun,
         format!("the rotation to the new key {to} has started"),
     );
     done(state, true)
@@ -96,7 +98,7 @@ pub(super) fn finish(state: &mut State, to: &str) -> Outcome {
     sealing.rotation = None;
     let message = format!("the cluster now uses key {to}, and has retired the old key {}", rotation.from);
     retire(sealing, rotation.from);
-    state.record(EventSubject::cluster(SUBJECT), "key-rotated", message);
+    state.record(EventSubject::cluster(SUBJECT), EventKind::KeyRotated, message);
     done(state, true)
 }
 

@@ -8,7 +8,7 @@ use proto_model::limits::REMOVED_SERVERS_KEPT;
 use std::sync::Arc;
 
 use super::{done, sealing};
-use crate::model::{EventSubject, Server, ServerInfo};
+use crate::model::{EventKind, EventSubject, Server, ServerInfo};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -26,7 +26,7 @@ pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
     if known.is_none() {
         state.record(
             EventSubject::cluster(format!("server/{}", info.id)),
-            "server-joined",
+            EventKind::ServerJoined,
             format!("{} joined as a server", info.hostname),
         );
     }
@@ -39,7 +39,7 @@ pub(super) fn put(state: &mut State, info: &ServerInfo) -> Outcome {
 pub(super) fn promote(state: &mut State, id: ServerId) -> Outcome {
     let Some(server) = state.servers.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoServer(id)) };
     let message = format!("server {} was selected to become a voter", server.info.hostname);
-    state.record(EventSubject::cluster(format!("server/{id}")), "server-promoted", message);
+    state.record(EventSubject::cluster(format!("server/{id}")), EventKind::ServerPromoted, message);
     done(state, true)
 }
 
@@ -49,7 +49,7 @@ pub(super) fn note_mismatch(state: &mut State, id: ServerId, index: u64) -> Outc
     let message = format!(
         "the state of server {name} differs from the leader's after log entry {index}; see the server log on {name}"
     );
-    state.record(EventSubject::cluster(format!("server/{id}")), "state-mismatch", message);
+    state.record(EventSubject::cluster(format!("server/{id}")), EventKind::StateMismatch, message);
     done(state, true)
 }
 
@@ -63,7 +63,11 @@ pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     sealing::server_removed(state);
     remember(state, id);
     let name = known.map_or_else(|| id.to_string(), |server| server.info.hostname.clone());
-    state.record(EventSubject::cluster(format!("server/{id}")), "server-removed", format!("server {name} was removed"));
+    state.record(
+        EventSubject::cluster(format!("server/{id}")),
+        EventKind::ServerRemoved,
+        format!("server {name} was removed"),
+    );
     done(state, true)
 }
 

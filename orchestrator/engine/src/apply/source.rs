@@ -21,7 +21,7 @@ use crate::model::source::{
     Attempt, AttemptToken, BranchHead, CALLER_PREFIX, DeployStatus, Ending, PollProblem, Source, SourceChange,
     SourceSettings, caller_name,
 };
-use crate::model::{Asker, LifecycleAction, Origin};
+use crate::model::{Asker, EventKind, LifecycleAction, Origin};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 
@@ -184,7 +184,7 @@ impl<'a> Edit<'a> {
         match commit {
             Err(text) => {
                 if earlier.is_none() {
-                    self.state.record(self.project, "source-unreachable", bounded(text));
+                    self.state.record(self.project, EventKind::SourceUnreachable, bounded(text));
                 }
                 if is_sync {
                     self.redeploy_head();
@@ -229,7 +229,7 @@ impl<'a> Edit<'a> {
             is_reported: false,
         });
         let message = format!("attempt {number} for commit {commit:.7}, on {}", self.state.node_name(node));
-        self.state.record(self.project, "source-building", message);
+        self.state.record(self.project, EventKind::Source(AttemptState::Building), message);
         Ok(())
     }
 
@@ -275,7 +275,7 @@ impl<'a> Edit<'a> {
             _ => attempt.cause.clone(),
         };
         let message = format!("attempt {} for commit {:.7}: {how}", attempt.number, attempt.commit);
-        self.state.record(self.project, &format!("source-{outcome}"), message);
+        self.state.record(self.project, EventKind::Source(outcome), message);
     }
 
     fn override_head(&mut self, how: String) {

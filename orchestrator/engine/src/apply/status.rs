@@ -7,7 +7,7 @@ use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::{done, rollout};
-use crate::model::{EventSubject, Setback, Task, VolumeKey};
+use crate::model::{EventKind, EventSubject, Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::words::{describe_exit, span};
@@ -113,11 +113,11 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
     let moved = (before.incarnation, before.phase) != (status.incarnation, status.phase);
     let subject = EventSubject::slot(&task.service, task.slot);
     if let Some(kills) = status.child_kills().filter(|kills| before.child_kills() != Some(kills)) {
-        state.record(subject.clone(), "task-out-of-memory", kills.clone());
+        state.record(subject.clone(), EventKind::TaskOutOfMemory, kills.clone());
     } else if before.warnings != status.warnings && !status.warnings.is_empty() {
         state.record(
             subject.clone(),
-            "task-warned",
+            EventKind::TaskWarned,
             proto_model::compat::causes::attributed(&status.warnings.join("; ")),
         );
     }
@@ -126,19 +126,19 @@ fn record_event(state: &mut State, task: &Task, status: &TaskStatus) {
             // Only the agent restarted; the task's process did not.
             Phase::Running if status.restarts.is_some() && is_same_process(before, status) => return,
             Phase::Running if status.restarts_told() > 0 => {
-                ("task-restarted", format!("restart {} of the container", status.restarts_told()))
+                (EventKind::TaskRestarted, format!("restart {} of the container", status.restarts_told()))
             }
-            Phase::Running => ("task-running", String::new()),
-            Phase::Exited => ("task-exited", describe_exit(status)),
-            Phase::Failed => ("task-failed", status.message.clone()),
-            Phase::Stopped => ("task-stopped", String::new()),
+            Phase::Running => (EventKind::TaskRunning, String::new()),
+            Phase::Exited => (EventKind::TaskExited, describe_exit(status)),
+            Phase::Failed => (EventKind::TaskFailed, status.message.clone()),
+            Phase::Stopped => (EventKind::TaskStopped, String::new()),
             Phase::Pending | Phase::Preparing | Phase::Prepared | Phase::Starting => return,
         };
         state.record(subject, kind, message);
     } else if before.health != status.health {
         match status.health {
-            Health::Unhealthy => state.record(subject, "task-unhealthy", status.message.clone()),
-            Health::Healthy => state.record(subject, "task-healthy", String::new()),
+            Health::Unhealthy => state.record(subject, EventKind::TaskUnhealthy, status.message.clone()),
+            Health::Healthy => state.record(subject, EventKind::TaskHealthy, String::new()),
             Health::None | Health::Starting => {}
         }
     }
@@ -161,5 +161,5 @@ fn record_kill_event(state: &mut State, task: &Task, status: &TaskStatus) {
         "the container had not exited {grace} after {asks}. If the program ignores {asks}, {remedy}. If it needs \
          more time, increase `stop_grace_period`"
     );
-    state.record(EventSubject::slot(&task.service, task.slot), "task-killed", message);
+    state.record(EventSubject::slot(&task.service, task.slot), EventKind::TaskKilled, message);
 }

@@ -1,5 +1,6 @@
 //! Cluster events for users. State keeps the newest.
 
+use proto_model::event::EventKind;
 use proto_model::id::{ProjectName, ServiceKey, Slot};
 use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
@@ -15,8 +16,7 @@ pub struct Event {
     pub at: Wall,
     /// `shop`, `shop/web`, `shop/web.1`, or a node's host name.
     pub subject: String,
-    /// A stable word such as `task-created`.
-    pub kind: String,
+    pub kind: EventKind,
     /// A human-readable description. A project's users see it, so it names nothing of another project.
     pub message: String,
     /// `None` for the cluster's own events. Since State version 12; `State::project_of_event` also knows older ones.

@@ -47,6 +47,7 @@ pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
 pub use project_settings::{ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, VariablesChange};
+pub use proto_model::event::EventKind;
 pub(crate) use proto_model::spec::is_default;
 pub use queue::Queue;
 pub use recovery::{FoundNode, FoundTask, Recovery, RecoveryStep};

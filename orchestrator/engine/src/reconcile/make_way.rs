@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::draft::Draft;
 use super::worklist::Worklist;
-use crate::model::{Service, Task};
+use crate::model::{EventKind, Service, Task};
 use crate::placement;
 use crate::placement::moves::{self, RETRY_AFTER_MS};
 use crate::plan::{Change, Requires};
@@ -66,7 +66,7 @@ fn retries(state: &State) -> impl Iterator<Item = (&str, Time)> {
         .events()
         .rev()
         .map_while(|event| Some((event, RETRY_AFTER_MS.checked_sub(state.wall().0.saturating_sub(event.at.0))?)));
-    let failed = recent.filter(|(event, _)| event.kind == "move-cancelled");
+    let failed = recent.filter(|(event, _)| event.kind == EventKind::MoveCancelled);
     failed.map(|(event, left_ms)| (event.subject.as_str(), state.clock().after_ms(left_ms)))
 }
 

@@ -1,15 +1,17 @@
 //! The events that State keeps, and which project each belongs to.
 
+use proto_model::compat::causes::is_preemption;
 use proto_model::limits::EVENTS_KEPT;
 use std::sync::Arc;
 
 use super::State;
 use super::history::{Eviction, History, Record};
-use crate::model::{Event, EventSubject};
+use crate::model::{Event, EventKind, EventSubject};
 use proto_model::compat::versions::POOLS;
 
 /// Before `POOLS`: the cluster's own events whose subjects have a slash, besides the kinds `server-*`.
-const OF_CLUSTER: [&str; 4] = ["alert-undelivered", "enrolled", "revoked", "state-mismatch"];
+const OF_CLUSTER: [EventKind; 4] =
+    [EventKind::AlertUndelivered, EventKind::Enrolled, EventKind::Revoked, EventKind::StateMismatch];
 
 impl Record for Event {
     fn holder(&self) -> &str {
@@ -34,16 +36,21 @@ impl State {
         self.events.after(number)
     }
 
-    pub(crate) fn record(&mut self, subject: impl Into<EventSubject>, kind: &str, message: String) {
+    pub(crate) fn record(&mut self, subject: impl Into<EventSubject>, kind: EventKind, message: String) {
         self.record_event(subject.into(), kind, message);
     }
 
-    fn record_event(&mut self, EventSubject { name: subject, project }: EventSubject, kind: &str, message: String) {
-        if self.is_routine_of_run(&subject, kind) {
+    fn record_event(
+        &mut self,
+        EventSubject { name: subject, project }: EventSubject,
+        kind: EventKind,
+        message: String,
+    ) {
+        if self.is_routine_of_run(&subject, &kind) {
             return;
         }
         let project = project.filter(|_| self.version >= POOLS);
-        let event = Event { revision: self.revision, at: self.wall, subject, kind: kind.to_owned(), message, project };
+        let event = Event { revision: self.revision, at: self.wall, subject, kind, message, project };
         self.events_made += 1;
         self.events.push(self.events_made, event, EVENTS_KEPT, self.eviction());
     }
@@ -67,7 +74,7 @@ impl State {
         let migrated = |(number, event): (u64, &Arc<Event>)| {
             let project = self.infer_project(event).and_then(|name| name.parse().ok());
             let mut event = Event { project, ..(**event).clone() };
-            if event.kind == "task-stopping" && event.message.starts_with("the task makes room for ") {
+            if event.kind == EventKind::TaskStopping && is_preemption(&event.message) {
                 "the task makes room for a project with a higher priority".clone_into(&mut event.message);
             }
             (number, Arc::new(event))
@@ -75,13 +82,14 @@ impl State {
         self.events = self.events.after(0).map(migrated).collect();
     }
 
-    /// An older event's subject alone does not tell: a project may be named like a host, or `gateway`.
+    /// An older event's subject alone does not tell: a project may be named like a host, or `gateway`. This goes by
+    /// the stored word, so that it also holds for kinds that this version does not know.
     fn infer_project<'a>(&self, event: &'a Event) -> Option<&'a str> {
-        let (subject, kind) = (event.subject.as_str(), event.kind.as_str());
+        let (subject, kind) = (event.subject.as_str(), event.kind.to_string());
         if let Some((start, _)) = subject.split_once('/') {
             // The subject of a host path is `PROJECT:/PATH`.
             let project = start.strip_suffix(':').unwrap_or(start);
-            return Some(project).filter(|_| !kind.starts_with("server-") && !OF_CLUSTER.contains(&kind));
+            return Some(project).filter(|_| !kind.starts_with("server-") && !OF_CLUSTER.contains(&event.kind));
         }
         let is_project =
             || self.projects().any(|project| project.name.as_str() == subject) && !self.is_cluster_subject(subject);

@@ -2,13 +2,14 @@
 
 use proto_model::id::{NodeId, ServiceKey};
 use proto_model::spec::CopyPolicy;
+use proto_model::states::ServiceChange;
 use proto_model::task_state::{Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::{CONTENTS, State};
 use crate::model::copies::{BackupTarget, VolumeSet};
 use crate::model::job::{JobRecord, JobRun};
-use crate::model::{Project, Service, Volume};
+use crate::model::{EventKind, Project, Service, Volume};
 
 impl State {
     pub fn jobs(&self) -> impl Iterator<Item = (&ServiceKey, &Arc<JobRecord>)> {
@@ -27,22 +28,22 @@ impl State {
     }
 
     /// Whether an event only repeats what the job's own say. A job for each minute would push all other events out.
-    pub(super) fn is_routine_of_run(&self, subject: &str, kind: &str) -> bool {
-        const ROUTINE: [&str; 8] = [
-            "service-created",
-            "task-created",
-            "task-running",
-            "task-exited",
-            "service-removing",
-            "task-stopping",
-            "task-stopped",
-            "service-removed",
+    pub(super) fn is_routine_of_run(&self, subject: &str, kind: &EventKind) -> bool {
+        const ROUTINE: [EventKind; 8] = [
+            EventKind::Service(ServiceChange::Created),
+            EventKind::TaskCreated,
+            EventKind::TaskRunning,
+            EventKind::TaskExited,
+            EventKind::ServiceRemoving,
+            EventKind::TaskStopping,
+            EventKind::TaskStopped,
+            EventKind::Service(ServiceChange::Removed),
         ];
         let run = || {
             let (project, name) = subject.strip_suffix(".1").unwrap_or(subject).split_once('/')?;
             self.job_run(&ServiceKey { project: project.parse().ok()?, service: name.parse().ok()? })
         };
-        !self.jobs.is_empty() && ROUTINE.contains(&kind) && run().is_some()
+        !self.jobs.is_empty() && ROUTINE.contains(kind) && run().is_some()
     }
 
     pub fn backup_targets(&self) -> impl Iterator<Item = (&String, &Arc<BackupTarget>)> {

@@ -18,8 +18,8 @@ use tonic::{Request, Response, Status};
 use super::changes::changed;
 use super::{Answer, Api};
 use crate::access::admit_change;
-use crate::engine::model::Event;
 use crate::engine::model::export::{ExportChange, StoredExport};
+use crate::engine::model::{Event, EventKind};
 use crate::engine::{Command, State};
 use crate::event_export;
 use crate::explain::export::health;
@@ -76,7 +76,7 @@ impl Api {
             revision: state.revision(),
             at: self.clock.wall(),
             subject: new.settings.project.as_ref().map_or("cluster".to_owned(), ToString::to_string),
-            kind: "export-tested".to_owned(),
+            kind: EventKind::ExportTested,
             message: format!("this is a test of export {name}"),
             project: new.settings.project.clone(),
         };

@@ -17,6 +17,7 @@ use tonic::Status;
 use super::reader::ReaderEvent;
 use crate::api::refusal::wrong_field;
 use crate::engine::State;
+use crate::engine::model::EventKind;
 use crate::switchboard::Switchboard;
 use crate::switchboard::streams::{NodeStream, StreamError};
 
@@ -98,7 +99,7 @@ pub(super) async fn begin(
         nodes_by_note.entry(note).or_default().push(&node.info.hostname);
     }
     let since_ms = action.query.and_then(|query| query.since_unix_ms).unwrap_or(0).max(created_ms);
-    for event in state.events().filter(|event| event.kind == "node-removed" && event.at.0 >= since_ms) {
+    for event in state.events().filter(|event| event.kind == EventKind::NodeRemoved && event.at.0 >= since_ms) {
         let note = "any logs from before the node was removed from the cluster are missing".to_owned();
         nodes_by_note.entry(note).or_default().push(&event.subject);
     }

@@ -40,6 +40,8 @@ pub const PROMOTION_FAILED: &str = "the promotion has failed";
 pub const KEY_NOT_PROVED: &str = "the caller did not prove";
 /// In the description of a release. Servers before 0.3.0 have no field for it.
 pub const ROLLED_BACK_TO: &str = " rolled back to ";
+/// Begins the event of a preempted task. Before State 12, the other project's service followed.
+pub const MAKES_ROOM_FOR: &str = "the task makes room for ";
 
 /// A warning about a container for a sentence. All but the agent's own two are Docker's words.
 pub fn attributed(warning: &str) -> String {
@@ -107,6 +109,11 @@ pub fn without_interpolation(problem: &str) -> String {
 pub fn with_port_holder(line: &str, holder_of: fn(u16) -> Option<String>) -> String {
     let port = line.strip_prefix("port ").and_then(|rest| rest.split(' ').next()?.parse().ok());
     line.replace(UNNAMED_HOLDER, port.and_then(holder_of).as_deref().unwrap_or(UNNAMED_HOLDER))
+}
+
+/// For the event of a stopping task.
+pub fn is_preemption(message: &str) -> bool {
+    message.starts_with(MAKES_ROOM_FOR)
 }
 
 /// What one line of a node's gateway problems is about.
@@ -199,6 +206,7 @@ mod tests {
         assert!(is_failed_promotion("the promotion has failed: no space") && !is_failed_promotion("no space"));
         assert!(is_key_refused("the caller did not prove that it holds a private key"));
         assert!(is_rollback("release 3 rolled back to 2") && !is_rollback("applied"));
+        assert!(is_preemption("the task makes room for bank/vault") && !is_preemption("scaled down to 1"));
         let lines = ["certificate `a.test` cannot be used", "cannot serve shop/web: why", "port 443 is in use"];
         assert_eq!(
             lines.map(GatewaySubject::of),

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use orchestrator::engine::{Command, Leases, STATE_VERSION, Stamped, State, apply, jobs, reconcile};
+use proto::event::EventKind;
 use proto::id::{ClusterId, NodeId, TaskId};
 use proto::revision::{Time, Wall};
 use proto::spec::{Concurrency, ContainerSpec, Cron, JobSchedule, JobSpec, ProjectSpec, ServiceSpec};
+use proto::states::RunState;
 use proto::task_state::{Phase, TaskStatus};
 
 use super::rng::Rng;
@@ -158,11 +160,19 @@ impl World {
         let after = self.state.clone();
         let Some(((_, old), (_, new))) = before.jobs().zip(after.jobs()).next() else { return };
         let mut accounted = new.active().filter(|run| old.runs.iter().all(|known| known.name != run.name)).count();
-        for (_, event) in after.events_after(before.events_made()).filter(|(_, event)| event.kind.starts_with("job-")) {
-            self.count(&event.kind);
-            accounted += match event.kind.as_str() {
-                "job-missed" => event.message.split(' ').find_map(|word| word.parse().ok()).expect("it says how many"),
-                kind => usize::from(kind == "job-skipped"),
+        for (_, event) in after.events_after(before.events_made()) {
+            if matches!(
+                event.kind,
+                EventKind::Job(_) | EventKind::JobStarted | EventKind::JobOverdue | EventKind::JobClockChanged
+            ) {
+                self.count(&event.kind.to_string());
+            }
+            accounted += match event.kind {
+                EventKind::Job(RunState::Missed) => {
+                    event.message.split(' ').find_map(|word| word.parse().ok()).expect("it says how many")
+                }
+                EventKind::Job(RunState::Skipped) => 1,
+                _ => 0,
             };
         }
         let passed =

@@ -12,7 +12,7 @@ use crate::apply::{lifecycle, project, source, volume};
 use crate::git::previews::{PreviewStep, next_step, obstacle};
 use crate::git::sources::bounded;
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
-use crate::model::{LifecycleAction, Volume, VolumeKey};
+use crate::model::{EventKind, LifecycleAction, Volume, VolumeKey};
 use crate::state::State;
 
 /// How long a preview waits for a release after ctl has opened it. That outlasts a build.
@@ -60,7 +60,7 @@ pub(super) fn open(
             seed_problem: String::new(),
         };
         state.previews.insert(project.clone(), Arc::new(preview));
-        state.record(project, "preview-opened", format!("of project {parent}"));
+        state.record(project, EventKind::PreviewOpened, format!("of project {parent}"));
     }
     extend_expiry(state, project, policy.settings.expire_after_ms.min(APPLIED_WITHIN_MS));
     Ok(())
@@ -86,7 +86,7 @@ pub(super) fn reset(state: &mut State, project: &ProjectName) -> Result<(), Stri
         return Err(format!("preview {project} is being removed; see `{list}`"));
     }
     enter(state, project, PreviewPhase::Clearing);
-    state.record(project, "preview-resetting", "its volumes are deleted".to_owned());
+    state.record(project, EventKind::PreviewResetting, "its volumes are deleted".to_owned());
     lifecycle::change(state, project, &BTreeSet::new(), LifecycleAction::Stop);
     for one_off in Vec::from_iter(state.services_of(project).filter(|s| s.is_one_off() && !s.removing).cloned()) {
         mark_removing(state, &one_off);
@@ -110,7 +110,7 @@ pub(super) fn dismiss(state: &mut State, project: &ProjectName, cause: &str) {
 pub(super) fn close(state: &mut State, project: &ProjectName, cause: &str) {
     if state.preview(project).is_some_and(|preview| !preview.is_removing()) {
         enter(state, project, PreviewPhase::Removing);
-        state.record(project, "preview-removing", cause.to_owned());
+        state.record(project, EventKind::PreviewRemoving, cause.to_owned());
         source::halt(state, project, "the preview was removed");
     }
     if step(state, project) == Some(PreviewStep::DeleteProject) {
@@ -155,7 +155,7 @@ fn forget(state: &mut State, project: &ProjectName) {
     state.project_settings.remove(&Some(project.clone()));
     state.sources.remove(project);
     state.previews.remove(project);
-    state.record(project, "preview-removed", String::new());
+    state.record(project, EventKind::PreviewRemoved, String::new());
 }
 
 /// The preview's id, if it still waits for the restore that began at `since`.
@@ -198,11 +198,11 @@ pub(super) fn seeded(
     seeding(state, project, since)?;
     match outcome {
         Ok(snapshots) => {
-            state.record(project, "preview-seeded", bounded(snapshots));
+            state.record(project, EventKind::PreviewSeeded, bounded(snapshots));
             start(state, project);
         }
         Err(why) => {
-            state.record(project, "preview-seed-failed", bounded(why));
+            state.record(project, EventKind::PreviewSeedFailed, bounded(why));
             edit(state, project, |preview| preview.seed_problem = bounded(why));
         }
     }

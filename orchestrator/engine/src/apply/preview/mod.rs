@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use super::{done, project};
 use crate::git::previews::{is_other_project, reserved_for, what_uses_name};
+use crate::model::EventKind;
 use crate::model::preview::{PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -162,7 +163,7 @@ pub(super) fn drop_outdated_records(state: &mut State) {
         }
         state.record(
             &name,
-            "preview-removed",
+            EventKind::PreviewRemoved,
             "the nodes have an ordinary project of that name, which stays".to_owned(),
         );
     }

@@ -12,7 +12,9 @@ use proto_model::spec::ProjectSpec;
 use super::super::{plan, release};
 use super::{routes, service, take_statuses};
 use crate::adoption;
-use crate::model::{EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey};
+use crate::model::{
+    EventKind, EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey,
+};
 use crate::state::State;
 use proto_model::compat::versions::ROUTE_CLASHES;
 
@@ -69,7 +71,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
     for finding in adoption::compare(&before, state).into_iter().filter(|finding| !finding.difference.is_empty()) {
-        state.record(&finding.service, "service-adopted", finding.difference);
+        state.record(&finding.service, EventKind::ServiceAdopted, finding.difference);
     }
     Ok(recovery)
 }
@@ -81,7 +83,7 @@ fn mark_up(state: &mut State, id: NodeId) {
     }
     state.record(
         EventSubject::cluster(state.node_name(id)),
-        "node-adopted",
+        EventKind::NodeAdopted,
         "the cluster manages the node's containers again".to_owned(),
     );
 }

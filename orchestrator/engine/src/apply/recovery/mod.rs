@@ -24,7 +24,7 @@ use crate::copies::origin::{self, EPOCHS_KEPT};
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
 use crate::model::{
-    Brake, EventSubject, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo,
+    Brake, EventKind, EventSubject, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -109,7 +109,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
     let down = Reachability::Down { since: state.clock, since_wall: state.wall };
     edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
-    state.record(EventSubject::cluster("cluster"), "cluster-restored", format!("from revision {}", base.1));
+    state.record(EventSubject::cluster("cluster"), EventKind::ClusterRestored, format!("from revision {}", base.1));
     Recovery {
         base,
         resumed: None,

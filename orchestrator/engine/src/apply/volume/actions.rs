@@ -14,7 +14,7 @@ use crate::copies::host_path::steps_to_volume;
 use crate::copies::standby::would_be_wasted;
 use crate::model::copies::CopyKind;
 use crate::model::volume::title;
-use crate::model::{Volume, VolumeKey};
+use crate::model::{EventKind, Volume, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::reason::Reason;
 use crate::state::{CONTENTS, State};
@@ -194,7 +194,7 @@ fn is_only_forgotten(state: &State, volume: &Volume) -> bool {
 fn remove(state: &mut State, volume: &Volume) {
     if is_only_forgotten(state, volume) {
         forget(state, &volume.key);
-        state.record(&volume.key, "volume-forgotten", format!("on {}", state.node_name(volume.key.node)));
+        state.record(&volume.key, EventKind::VolumeForgotten, format!("on {}", state.node_name(volume.key.node)));
     } else {
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (true, false));
     }
@@ -267,7 +267,7 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     });
     let which = if empty { "an empty" } else { "the" };
     let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
-    state.record(key, "volume-chosen", message);
+    state.record(key, EventKind::VolumeChosen, message);
     retry_blocked(state, key.node, name);
 }
 
@@ -292,7 +292,7 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) -> Volum
         standby: Box::default(),
         ..source
     });
-    state.record(key, "volume-moved", format!("to {}", state.node_name(node)));
+    state.record(key, EventKind::VolumeMoved, format!("to {}", state.node_name(node)));
     abandon(state, key);
     target
 }
@@ -301,6 +301,6 @@ pub(in crate::apply) fn end_lock(state: &mut State, key: &VolumeKey, reason: &Re
     let end = state.volume(key).and_then(|volume| volume.locked_until);
     end.filter(|end| *end <= state.clock).ok_or("its lock has not expired")?;
     update(state, key, |volume| volume.locked_until = None);
-    state.record(key, "volume-unlocked", reason.to_string());
+    state.record(key, EventKind::VolumeUnlocked, reason.to_string());
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! Records the copies that the leader has had made, and switches several volumes to one of them at once.
 
 use proto_model::revision::{Time, Uid};
+use proto_model::states::CopyEvent;
 use std::sync::Arc;
 
 use super::actions::{check, move_to};
@@ -12,7 +13,7 @@ use crate::copies::standby;
 use crate::model::copies::{
     CopyChange, CopyFailure, CopyKind, CopyLog, CopyPlace, GoodCopy, Mirror, SwitchCause, VolumeSet,
 };
-use crate::model::{EventSubject, Volume};
+use crate::model::{EventKind, EventSubject, Volume};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use crate::words::ago;
@@ -97,7 +98,7 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
                     "a volume's content was replaced; the previous data on {} is kept in Docker volume {name}",
                     state.node_name(to.node)
                 );
-                state.record(&set.project, "volume-set-aside", message);
+                state.record(&set.project, EventKind::VolumeSetAside, message);
             }
         }
     }
@@ -131,8 +132,12 @@ fn note_report(state: &mut State, volume: &Volume, mirror: &Mirror, is_missing: 
     update(state, &volume.key, |volume| (volume.standby.is_missing, volume.standby.failure) = (is_missing, None));
     let host = state.node_name(mirror.node);
     match is_missing {
-        true => state.record(&volume.key, "standby-missing", format!("{host} no longer has the standby copy")),
-        false => state.record(&volume.key, "standby-ready", format!("on {host}")),
+        true => state.record(
+            &volume.key,
+            EventKind::Standby(CopyEvent::Missing),
+            format!("{host} no longer has the standby copy"),
+        ),
+        false => state.record(&volume.key, EventKind::Standby(CopyEvent::Ready), format!("on {host}")),
     }
 }
 
@@ -147,9 +152,11 @@ fn announce(
 ) {
     let event = match outcome.as_ref().map(|copy| &copy.place) {
         Err(_) if kind == CopyKind::Standby && before.failure.is_some() => None,
-        Err(cause) => Some(("failed", cause.clone())),
-        Ok(CopyPlace::Target(name)) if kind == CopyKind::RestoreTest => Some(("passed", format!("from {name}"))),
-        Ok(CopyPlace::Target(name)) => Some(("saved", format!("to {name}"))),
+        Err(cause) => Some((CopyEvent::Failed, cause.clone())),
+        Ok(CopyPlace::Target(name)) if kind == CopyKind::RestoreTest => {
+            Some((CopyEvent::Passed, format!("from {name}")))
+        }
+        Ok(CopyPlace::Target(name)) => Some((CopyEvent::Saved, format!("to {name}"))),
         Ok(CopyPlace::Mirror(to))
             if before.failure.is_none()
                 && !before.is_used_up
@@ -157,10 +164,16 @@ fn announce(
         {
             None
         }
-        Ok(CopyPlace::Mirror(to)) => Some(("ready", format!("on {}", state.node_name(to.node)))),
+        Ok(CopyPlace::Mirror(to)) => Some((CopyEvent::Ready, format!("on {}", state.node_name(to.node)))),
     };
-    for (word, message) in event.into_iter().chain(warnings.iter().map(|warning| ("warned", warning.clone()))) {
-        state.record(subject.clone(), &format!("{}-{word}", kind.as_str()), message);
+    let event_kind = match kind {
+        CopyKind::Standby => EventKind::Standby,
+        CopyKind::Backup => EventKind::Backup,
+        CopyKind::RestoreTest => EventKind::RestoreTest,
+    };
+    for (what, message) in event.into_iter().chain(warnings.iter().map(|warning| (CopyEvent::Warned, warning.clone())))
+    {
+        state.record(subject.clone(), event_kind(what), message);
     }
 }
 
@@ -196,13 +209,13 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
         match cause {
             SwitchCause::Promotion => state.record(
                 &volume.key,
-                "volume-promoted",
+                EventKind::VolumePromoted,
                 format!("the standby copy on {host}, taken {taken}, is used from now on"),
             ),
             SwitchCause::Restore | SwitchCause::Import => {
                 let is_reported = state.found(to.node, &volume.docker_name).is_some();
                 update(state, &volume.key, |volume| volume.has_inherited_data |= is_reported);
-                state.record(&volume.key, "volume-restored", format!("on {host}"));
+                state.record(&volume.key, EventKind::VolumeRestored, format!("on {host}"));
             }
             SwitchCause::Move => {}
         }

@@ -7,7 +7,7 @@ use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;
 
-use crate::model::{EventSubject, Task, Volume, VolumeKey};
+use crate::model::{EventKind, EventSubject, Task, Volume, VolumeKey};
 use crate::state::State;
 
 pub(super) fn update(state: &mut State, key: &VolumeKey, change: impl FnOnce(&mut Volume)) {
@@ -39,13 +39,13 @@ pub(super) fn replace_content(state: &mut State, key: &VolumeKey) {
 pub(super) fn abandon(state: &mut State, key: &VolumeKey) {
     update(state, key, |volume| (volume.abandoned, volume.is_primary) = (true, false));
     let message = format!("the copy on {} is kept but not used; see `ctl volume list`", state.node_name(key.node));
-    state.record(key, "volume-abandoned", message);
+    state.record(key, EventKind::VolumeAbandoned, message);
 }
 
 pub(super) fn reuse(state: &mut State, key: &VolumeKey) {
     update(state, key, |volume| volume.abandoned = false);
     let message = format!("the earlier copy on {} is used again", state.node_name(key.node));
-    state.record(key, "volume-reused", message);
+    state.record(key, EventKind::VolumeReused, message);
 }
 
 /// Drops a record. What an admin has allowed ends with the last copy, so that the next owner does not inherit it.
@@ -74,7 +74,7 @@ pub(in crate::apply) fn replace_tasks(state: &mut State, tasks: Vec<Arc<Task>>, 
     for task in tasks.into_iter().filter(|task| task.is_wanted()) {
         state.record(
             EventSubject::slot(&task.service, task.slot),
-            "task-stopping",
+            EventKind::TaskStopping,
             format!("the task is being replaced: {why}"),
         );
         let stopping = Task { desired: Desired::Stop, modified: state.revision, ..(*task).clone() };

@@ -9,7 +9,7 @@ use super::edit::retry_blocked;
 use super::records::follow_manifest;
 use crate::apply::done;
 use crate::model::volume::title;
-use crate::model::{EventSubject, Grantee, Volume, VolumeGrants, VolumeKey};
+use crate::model::{EventKind, EventSubject, Grantee, Volume, VolumeGrants, VolumeKey};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -32,7 +32,7 @@ pub(in crate::apply) fn grant(
         (Grantee::Writer(container), true) => format!("the container `{container}` may now write to the volume"),
         (Grantee::Writer(container), false) => format!("the container `{container}` may no longer write to the volume"),
     };
-    state.record(EventSubject::in_project(project, title(project, name)), "volume-access", message);
+    state.record(EventSubject::in_project(project, title(project, name)), EventKind::VolumeAccess, message);
     for node in state.records_of(name).filter(|_| granted).map(|copy| copy.key.node).collect::<Vec<_>>() {
         retry_blocked(state, node, name);
     }

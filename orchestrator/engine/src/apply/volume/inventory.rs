@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::edit::{retry_blocked, update};
 use crate::apply::done;
-use crate::model::Volume;
+use crate::model::{EventKind, Volume};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
@@ -37,7 +37,7 @@ fn announce(state: &mut State, before: &State, volume: &Volume) {
     let (what, host) = (describe(name), state.node_name(node));
     let (was_missing, is_missing) = (before.is_missing(volume), state.is_missing(volume));
     if is_missing && !was_missing {
-        state.record(&volume.key, "volume-missing", format!("{host} no longer has {what}"));
+        state.record(&volume.key, EventKind::VolumeMissing, format!("{host} no longer has {what}"));
     }
     let (had_writer, writer) = (before.foreign_writer(node, name).is_some(), state.foreign_writer(node, name));
     let is_free = writer.is_none() && !is_missing;
@@ -47,7 +47,7 @@ fn announce(state: &mut State, before: &State, volume: &Volume) {
     if let Some(container) = writer.filter(|_| is_exclusive) {
         let message =
             format!("the container `{container}` on {host}, which Wherry does not manage, can write to {what}");
-        state.record(&volume.key, "volume-foreign-writer", message);
+        state.record(&volume.key, EventKind::VolumeForeignWriter, message);
     }
     if is_free && (had_writer || was_missing) {
         retry_blocked(state, node, name);
@@ -61,6 +61,6 @@ pub(in crate::apply) fn keep_refused(state: &mut State, node: NodeId, names: &[S
         update(state, &volume.key, |volume| (volume.removing, volume.removal_refused) = (false, true));
         let message =
             format!("the volume was not removed from {}, because a container mounts it", state.node_name(node));
-        state.record(&volume.key, "volume-kept", message);
+        state.record(&volume.key, EventKind::VolumeKept, message);
     }
 }

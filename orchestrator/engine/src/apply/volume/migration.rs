@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::edit::update;
 use super::grants;
 use super::records::{follow_manifest, note_user, record_need};
-use crate::model::{Grantee, Task, Tie, Volume};
+use crate::model::{EventKind, Grantee, Task, Tie, Volume};
 use crate::state::State;
 
 pub(in crate::apply) fn migrate(state: &mut State) {
@@ -93,7 +93,7 @@ fn withdraw_removals(state: &mut State) {
     for volume in state.volumes().filter(is_needed).cloned().collect::<Vec<_>>() {
         update(state, &volume.key, |volume| volume.removing = false);
         let message = "the pending removal of the volume was cancelled, because a service mounts it".to_owned();
-        state.record(&volume.key, "volume-kept", message);
+        state.record(&volume.key, EventKind::VolumeKept, message);
     }
 }
 
@@ -108,7 +108,7 @@ fn announce_new_ties(state: &mut State) {
                  every node has that same data (as with NFS), set `x-wherry: {{shared_storage: [{}]}}`",
                 need.key
             );
-            state.record(&service.key, "failover-changed", message);
+            state.record(&service.key, EventKind::FailoverChanged, message);
         }
     }
 }

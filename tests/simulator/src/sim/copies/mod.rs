@@ -13,7 +13,7 @@ mod troubles;
 mod work;
 
 use agent::engine::{Action, Step};
-use orchestrator::engine::model::{Ranges, Volume};
+use orchestrator::engine::model::{EventKind, Ranges, Volume};
 use orchestrator::engine::{Command, Outcome, STATE_VERSION, Stamped, State, apply, assignments};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::LeaderTerm;
@@ -144,7 +144,7 @@ impl CopyWorld {
         self.entries += 1;
         for (_, event) in self.state.clone().events_after(seen) {
             self.say(format_args!("{} {}: {}", event.subject, event.kind, event.message));
-            if event.kind == "rolled-back" {
+            if event.kind == EventKind::RolledBack {
                 self.seen.count(Trouble::RolledBack);
             }
         }

@@ -8,6 +8,7 @@ use orchestrator::engine::model::copies::{CopyChange, CopyKind, CopyPlace, GoodC
 use orchestrator::engine::{Command, Outcome, Stamped, State, apply, assignments, jobs};
 use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::LeaderTerm;
+use proto::event::EventKind;
 use proto::id::{NodeId, SessionId, TaskId};
 use proto::load::{LoadReport, ServiceLoad, TaskLoad};
 use proto::revision::{Time, Wall};
@@ -30,7 +31,7 @@ pub struct Cluster<'a> {
     pub hosts: Vec<Host>,
     /// Whether clients keep all autoscaled services busy.
     pub has_load: bool,
-    pub events: Vec<String>,
+    pub events: Vec<EventKind>,
     pub promotions: u64,
     pub trace: &'a mut Trace,
     leader: LeaderTerm,

@@ -101,7 +101,7 @@ impl Simulated for FeatureWorld {
             Err(End::NoPlacement) => vec![Occurrence::NoPlacement],
             Err(End::Broken(promise, _)) => return Err(self.reduce(promise)),
         };
-        let events = EVENTS.into_iter().filter(|kind| play.cluster.events.iter().any(|own| own == kind));
+        let events = EVENTS.into_iter().filter(|kind| play.cluster.events.iter().any(|own| own.to_string() == *kind));
         seen.extend(events.map(Occurrence::Event).chain(play.acts.iter().copied().map(Occurrence::Did)));
         seen.extend((0..play.cluster.promotions).map(|_| Occurrence::StandbyPromoted));
         seen.extend((0..play.spreads).map(|_| Occurrence::SpreadCompared));

@@ -1,6 +1,8 @@
 //! Plays one case as its operator, and checks the promises.
 
-use orchestrator::engine::model::{CanaryPhase, LifecycleAction, Quota, RolloutState, Service, SettingsChange, Task};
+use orchestrator::engine::model::{
+    CanaryPhase, EventKind, LifecycleAction, Quota, RolloutState, Service, SettingsChange, Task,
+};
 use orchestrator::engine::placement::{moves, rebalance};
 use orchestrator::engine::{Command, Outcome, Steer, admission};
 use proto::id::ServiceName;
@@ -155,7 +157,7 @@ impl<'a> Play<'a> {
         let seen = self.cluster.events.len();
         self.update(only)?;
         self.settle()?;
-        let has_scaled = self.cluster.events[seen..].iter().any(|kind| kind == "service-scaled");
+        let has_scaled = self.cluster.events[seen..].contains(&EventKind::ServiceScaled);
         for (service, before) in self.services().iter().zip(before) {
             if service.spec.container.image != self.file.services[&service.key.service].container.image {
                 return Err(self.unready(std::slice::from_ref(service)));
