@@ -61,7 +61,7 @@ fn replicas(state: &State) -> Vec<Finding> {
 
 fn data(state: &State) -> Vec<Finding> {
     let mut only: BTreeMap<(NodeId, &str), BTreeSet<String>> = BTreeMap::new();
-    let lasting = state.volumes().filter(|volume| !state.is_preview(&volume.key.project));
+    let lasting = state.volumes().filter(|volume| state.policy(&volume.key.project).protects_data);
     for volume in lasting.filter(|volume| is_needed(state, volume) && !has_copy(state, volume)) {
         let remedy = if volume.key.slot().is_some() {
             "make each a named volume, with its present Docker name as `name`, and give it a standby copy. For a \

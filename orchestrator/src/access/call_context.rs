@@ -152,8 +152,8 @@ impl CallContext {
         rights::projects_of_roles(&self.caller, &self.path)
     }
 
-    pub(super) fn is_preview(&self, project: &ProjectName) -> bool {
-        self.authenticator.state().is_preview(project)
+    pub(super) fn restricts_admins(&self, project: &ProjectName) -> bool {
+        self.authenticator.state().policy(project).restricts_admins
     }
 
     /// Whether the caller may change the project, and so may see the values that are hidden from its viewers.

@@ -44,7 +44,7 @@ fn confine(call: &CallContext, about: About<'_>) -> Result<Option<ProjectName>, 
             About::Filter(project) => project.as_str(),
             _ => "",
         };
-        return Ok(named.parse().ok().filter(|project| call.is_preview(project)));
+        return Ok(named.parse().ok().filter(|project| call.restricts_admins(project)));
     }
     let of_roles = call.projects_of_roles();
     let (own, of_roles) = (allowed.filters(), of_roles.filters());

@@ -165,11 +165,11 @@ impl Api {
         let is_source = matches!(call.caller(), Caller::Source { .. });
         let state = self.present();
         let is_trusted = call.caller().is_admin() || state.granted(&project).contains(&Permission::Build);
-        let why = match state.is_preview(&project) {
+        let why = match state.policy(&project).may_build_on_nodes {
             _ if is_source => return Ok(project),
-            true => format!("only a Git source may build the preview {project} on a node; build it on your machine"),
-            false if is_trusted => return Ok(project),
-            false => format!(
+            false => format!("only a Git source may build the preview {project} on a node; build it on your machine"),
+            true if is_trusted => return Ok(project),
+            true => format!(
                 "project {project} may not build on nodes; ask an admin to run `{}`",
                 command!("ctl permission grant build -p {}", project)
             ),

@@ -35,8 +35,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         artifacts: artifacts.into_iter().map(without_layers).collect(),
         nodes: state.nodes().map(|node| node_view(state, node)).collect(),
         settings: Some(settings_view(state, Some(state.settings_owner(project)), &usable, true)),
-        // An admin can do no more in a preview than its deployers.
-        is_admin: is_admin && !state.is_preview(project),
+        is_admin: is_admin && !state.policy(project).restricts_admins,
         preview: state.preview_terms(project).map(Into::into),
         state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },

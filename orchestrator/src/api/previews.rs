@@ -72,7 +72,8 @@ impl Previews for Api {
         let (call, request) = admit_change(request)?;
         let (parent, project) = self.named_preview(&request)?;
         // Another name may be that of a deleted project, whose logs and events come with it, or of a planned one.
-        if call.is_restricted() && !request.name.starts_with(PULL_REQUEST) && !self.present().is_preview(&project) {
+        if call.is_restricted() && !request.name.starts_with(PULL_REQUEST) && self.present().preview(&project).is_none()
+        {
             let hint = format!("name it {PULL_REQUEST}{}", request.name);
             let why = format!("must begin with `{PULL_REQUEST}`, unless you have a role in all projects");
             return Err(wrong_field("name", &why, &hint));

@@ -58,7 +58,7 @@ impl Driver {
         let state = self.control.state();
         let of_preview = previews::link(&state, &self.project).filter(|_| attempt.state == AttemptState::Deployed);
         let (verdict, description) = match attempt.state {
-            AttemptState::Deployed if state.is_preview(&self.project) => {
+            AttemptState::Deployed if state.preview(&self.project).is_some() => {
                 (Verdict::Passed, "The preview is ready".to_owned())
             }
             AttemptState::Building | AttemptState::RollingOut => (Verdict::Running, "Deploying".to_owned()),

@@ -61,8 +61,7 @@ pub(crate) fn intrusions(before: &State, after: &State, project: &ProjectName) -
     let found = [
         change.label_proxy(),
         change.gateway_port(),
-        // An admin has given previews their domain, and they have no other hosts.
-        if after.is_preview(project) { None } else { change.host() },
+        if after.policy(project).has_assigned_domain { None } else { change.host() },
         change.forward_auth(),
         change.network(),
         change.internal_network(),

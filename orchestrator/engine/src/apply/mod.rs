@@ -113,9 +113,8 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     let services = state.services.clone();
     let release = author::release_of(state, &stamped.command);
     let refusal = refuse_upload(state, stamped).or_else(|| source::refuse_outdated(state, stamped));
-    // Whoever changes a preview is held to it, because its file is the work of anybody who can push.
-    let preview = author::project_of(&stamped.command).filter(|project| state.is_preview(project));
-    let within = preview.or(stamped.by.as_ref().and_then(|by| by.project.as_ref()));
+    let confined = author::project_of(&stamped.command).filter(|project| state.policy(project).restricts_admins);
+    let within = confined.or(stamped.by.as_ref().and_then(|by| by.project.as_ref()));
     let outcome = refusal.unwrap_or_else(|| match within {
         Some(project) => restricted::within(state, project, &stamped.command, dispatch),
         None => dispatch(state, &stamped.command),

@@ -22,7 +22,7 @@ pub(super) fn scale(state: &mut State, service: &Service, [from, to]: [u32; 2], 
 pub(super) fn scale_by_hand(state: &mut State, service: &Service, scale: &ScaleSpec, to: u32) -> Outcome {
     let key = &service.key;
     if scale.limit(to) != to {
-        let remedy = match state.is_preview(&key.project) {
+        let remedy = match state.preview(&key.project).is_some() {
             true => "a preview has at most one replica",
             false => "for a count outside that range, change `x-wherry.scale` and apply",
         };

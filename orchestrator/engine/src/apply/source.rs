@@ -90,8 +90,9 @@ fn add_if_absent(
     match state.source(project) {
         Some(_) if replace => Ok(()),
         Some(_) => Err(format!("project {project} already has a source; use --replace to change it")),
-        None if !state.is_preview(project)
-            && state.sources.keys().filter(|other| !state.is_preview(other)).count() >= SOURCES_MAX =>
+        None if state.policy(project).counts_toward_source_limit
+            && state.sources.keys().filter(|other| state.policy(other).counts_toward_source_limit).count()
+                >= SOURCES_MAX =>
         {
             Err(format!("at most {SOURCES_MAX} sources are allowed; remove a source first"))
         }

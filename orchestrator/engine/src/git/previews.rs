@@ -100,7 +100,7 @@ pub(crate) fn what_uses_name(state: &State, name: &ProjectName) -> Option<&'stat
     // Under a reserved name, these are late uploads for an earlier preview.
     let has_artifacts = reserved_for(state, name).is_none() && state.artifacts.keys().any(|key| key.project == *name);
     let holders = [
-        (state.is_preview(name), "a preview"),
+        (state.preview(name).is_some(), "a preview"),
         (state.project(name).is_some() || state.preview_policy(name).is_some(), "a project"),
         (state.preview_policies().any(is_seed), "the seed of previews"),
         (state.source(name).is_some(), "a Git source"),
@@ -203,7 +203,7 @@ pub fn seed_nodes(state: &State, project: &ProjectName, volumes: &[SeedVolume]) 
             && targets.iter().all(|target| backup::check_node(node, &target.location).is_ok())
             && users.iter().all(|service| check_eligible(&service.spec, node).is_ok())
     };
-    let of_others = state.volumes().filter(|volume| !state.is_preview(&volume.key.project));
+    let of_others = state.volumes().filter(|volume| state.policy(&volume.key.project).protects_data);
     let with_other_data = BTreeSet::from_iter(of_others.map(|volume| volume.key.node));
     let mut nodes = Vec::from_iter(state.nodes().filter(|node| is_fit(node)).map(|node| node.info.id));
     nodes

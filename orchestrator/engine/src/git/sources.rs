@@ -60,10 +60,9 @@ fn has_build_slot(state: &State, node: NodeId) -> bool {
     building_on(state, node).count() < BUILDING_PER_NODE_MAX
 }
 
-/// Previews take only one of a node's places, so that they cannot keep other projects out.
 pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
-    let is_preview = |project| state.is_preview(project);
-    has_build_slot(state, node) && !(is_preview(project) && building_on(state, node).any(is_preview))
+    let shares_slot = |project| state.policy(project).shares_build_slot;
+    has_build_slot(state, node) && !(shares_slot(project) && building_on(state, node).any(shares_slot))
 }
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.

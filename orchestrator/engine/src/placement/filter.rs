@@ -172,7 +172,7 @@ pub fn check_node(
     if !node.conditions.disk_problem.is_empty() {
         return Err(Refusal::DiskFull(node.conditions.disk_problem.clone()));
     }
-    if !node.conditions.disk_warning.is_empty() && state.is_preview(&wanted.key.project) {
+    if !node.conditions.disk_warning.is_empty() && !state.policy(&wanted.key.project).may_use_filling_disk {
         return Err(Refusal::DiskFull(node.conditions.disk_warning.clone()));
     }
     if wanted.spec.failover.lease_ms().is_some() && !node.info.features.contains(FEATURE_FENCE) {

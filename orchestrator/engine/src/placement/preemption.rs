@@ -90,7 +90,7 @@ pub(super) fn can_yield(state: &State, task: &Task) -> bool {
     let keeps_running = |s: &Service| {
         s.is_active() && !s.is_global() && !s.is_one_off() && !state.must_complete(s) && s.spec.restart.starts_again(1)
     };
-    (task.written().is_none() || state.is_preview(&task.service.project))
+    (task.written().is_none() || !state.policy(&task.service.project).protects_data)
         && !task.is_complete()
         && state.service(&task.service).is_some_and(|service| keeps_running(service))
 }

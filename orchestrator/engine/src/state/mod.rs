@@ -12,6 +12,7 @@ pub(crate) mod hash;
 mod history;
 pub mod invariant;
 mod ownership;
+mod policy;
 mod pools;
 mod previews;
 pub(crate) mod requests;
@@ -46,6 +47,7 @@ use super::model::{
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use history::History;
+pub use policy::ProjectPolicy;
 pub use proto_model::compat::versions::{
     ALERTS, CONTENTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL,
     P256_KEYS, POOLS, PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,

@@ -8,11 +8,9 @@ use super::State;
 
 impl State {
     /// In bytes. Mounted secrets take memory, so by default they get no more than the project's quota of memory.
-    /// By default, the previews of a project divide one share.
     pub fn share(&self, project: &ProjectName, pool: Pool) -> u64 {
         let quota = self.quota(project).memory_bytes.filter(|_| pool == Pool::MountedSecrets);
-        let parts = self.policy_of_preview(project).map_or(1, |policy| policy.settings.max.max(1));
-        let default = (pool.default_share() / u64::from(parts)).min(quota.unwrap_or(u64::MAX));
+        let default = (pool.default_share() / self.policy(project).share_divisor).min(quota.unwrap_or(u64::MAX));
         self.set_limit(Some(self.settings_owner(project)), pool).unwrap_or(default)
     }
 

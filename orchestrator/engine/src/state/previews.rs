@@ -1,4 +1,4 @@
-//! Reads previews and their policies, and says whose settings a project uses.
+//! Reads previews and their policies.
 
 use proto_model::id::ProjectName;
 use proto_model::preview::PreviewTerms;
@@ -33,10 +33,6 @@ impl State {
         self.previews.get(project)
     }
 
-    pub fn is_preview(&self, project: &ProjectName) -> bool {
-        self.previews.contains_key(project)
-    }
-
     /// The policy that a preview is under.
     pub fn policy_of_preview(&self, project: &ProjectName) -> Option<&Arc<PreviewPolicy>> {
         self.preview_policy(&self.preview(project)?.parent)
@@ -52,18 +48,5 @@ impl State {
             idle_ms: settings.idle_ms,
             port_suffixes: [false, true].map(|is_tls| self.gateway.settings.port_suffix(is_tls)),
         })
-    }
-
-    /// The name for which a project's variables, secrets, logins and quota are stored.
-    pub fn settings_owner<'a>(&'a self, project: &'a ProjectName) -> &'a ProjectName {
-        self.preview(project).map_or(project, |preview| &preview.group)
-    }
-
-    /// The same, and then `None` for what is stored for all projects. A preview gets none of that.
-    pub fn settings_scopes<'a>(
-        &'a self,
-        project: &'a ProjectName,
-    ) -> impl DoubleEndedIterator<Item = Option<&'a ProjectName>> {
-        [Some(self.settings_owner(project))].into_iter().chain((!self.is_preview(project)).then_some(None))
     }
 }

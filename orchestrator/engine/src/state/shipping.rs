@@ -5,7 +5,7 @@ use proto_model::needs::Grants;
 use std::sync::Arc;
 
 use super::State;
-use crate::model::{Artifact, ArtifactKey, ProjectSettings, Quota, StoredLogin};
+use crate::model::{Artifact, ArtifactKey, ProjectSettings, StoredLogin};
 
 impl State {
     pub fn artifact(&self, key: &ArtifactKey) -> Option<&Arc<Artifact>> {
@@ -43,13 +43,5 @@ impl State {
     /// The project's own login for a registry, or else the cluster's.
     pub fn login(&self, project: &ProjectName, registry: &str) -> Option<&StoredLogin> {
         self.settings_scopes(project).find_map(|scope| self.settings_of(scope)?.logins.get(registry))
-    }
-
-    /// Each preview has the quota of its group, with a priority below both that and its parent's.
-    pub fn quota(&self, project: &ProjectName) -> Quota {
-        let stored = |name| self.settings_of(Some(name)).map(|settings| settings.quota).unwrap_or_default();
-        let Some(preview) = self.preview(project) else { return stored(project) };
-        let quota = stored(&preview.group);
-        Quota { priority: quota.priority.min(stored(&preview.parent).priority).saturating_sub(1), ..quota }
     }
 }

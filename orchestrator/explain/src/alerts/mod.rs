@@ -68,7 +68,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     sources::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
     zone::find(state, &mut found);
-    found.retain(|_, condition| !condition.alert.project.as_ref().is_some_and(|project| state.is_preview(project)));
+    found.retain(|_, condition| condition.alert.project.as_ref().is_none_or(|name| state.policy(name).raises_alerts));
     grouping::group(state, moment, &mut found);
     for lines in found.values_mut().flat_map(|condition| condition.alert.affected.values_mut()) {
         if lines.len() > AFFECTED_MAX {

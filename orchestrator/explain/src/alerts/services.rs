@@ -32,7 +32,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             .filter_map(|project| Some((format!("release/{}", project.name), rolled_back(state, project)?))),
     );
     let watched = state.services().filter(|service| service.is_active() && !service.is_one_off());
-    let watched = watched.filter(|service| !state.is_preview(&service.key.project));
+    let watched = watched.filter(|service| state.policy(&service.key.project).raises_alerts);
     let troubled: BTreeMap<&ServiceKey, (&Service, Condition)> =
         watched.filter_map(|service| Some((&service.key, (&**service, condition(state, service, moment)?)))).collect();
     let mut effects = Vec::new();

@@ -257,7 +257,7 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
 /// a preview.
 pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
     let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return Vec::new() };
-    let is_disposable = is_dev || state.is_preview(&spec.name);
+    let is_disposable = is_dev || !state.policy(&spec.name).protects_data;
     let mut notices = if is_disposable { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
     notices.extend(gateway_ports::notice(state, spec));
     notices

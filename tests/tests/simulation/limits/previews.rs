@@ -219,7 +219,7 @@ fn a_restored_preview_does_not_capture_a_later_project_of_its_name() {
         for command in reports.into_iter().chain([Command::Recover { step: RecoveryStep::Adopt { force: false } }]) {
             cluster.accept(command);
         }
-        assert_eq!(cluster.state.is_preview(&name(DEMO)), !is_replaced);
+        assert_eq!(cluster.state.preview(&name(DEMO)).is_some(), !is_replaced);
         cluster.pass(2 * 86_400_000);
         cluster.run();
         let has_data = cluster.state.volumes_in(&name(DEMO)).any(|volume| volume.docker_name == "shop-demo_data");
@@ -323,4 +323,18 @@ fn previews_leave_a_disk_that_is_filling_up() {
         cluster.run();
         assert_eq!(cluster.present()[0], running);
     }
+}
+
+#[test]
+fn only_an_open_preview_has_the_policy_of_one() {
+    let mut cluster = Cluster::with_previews(preview_settings(3));
+    let ordinary = cluster.state.policy(&name("shop"));
+    assert!(ordinary.raises_alerts && ordinary.protects_data && !ordinary.restricts_admins);
+    assert_eq!(cluster.state.policy(&name(DEMO)), ordinary, "its name alone decides nothing");
+
+    cluster.accept(open(DEMO));
+    let preview = cluster.state.policy(&name(DEMO));
+    assert!(!preview.raises_alerts && !preview.protects_data && preview.restricts_admins);
+    assert_eq!((preview.share_divisor, ordinary.share_divisor), (3, 1));
+    assert_eq!(cluster.state.policy(&name("shop")), ordinary);
 }

@@ -211,7 +211,9 @@ pub(super) fn seeded(
 
 /// For a node whose disk is filling up. Placement keeps previews away until it has free space again.
 pub(in crate::apply) fn stop_on(state: &mut State, node: NodeId) {
-    let tasks = state.tasks_on(node).filter(|task| state.is_preview(&task.service.project) && !task.is_complete());
+    let tasks = state
+        .tasks_on(node)
+        .filter(|task| !state.policy(&task.service.project).may_use_filling_disk && !task.is_complete());
     let tasks = tasks.cloned().collect();
     volume::replace_tasks(state, tasks, "previews must leave a node whose disk is running out of space");
 }

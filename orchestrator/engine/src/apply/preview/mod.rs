@@ -51,7 +51,7 @@ fn make(state: &mut State, parent: &ProjectName, change: &PreviewChange) -> Resu
         }
         PreviewChange::Listed { configured, open } => pull_requests::listed(state, parent, *configured, open),
         PreviewChange::Reset(project)
-            if !state.is_preview(project) && pull_requests::clear_dismissal(state, parent, project) =>
+            if state.preview(project).is_none() && pull_requests::clear_dismissal(state, parent, project) =>
         {
             Ok(())
         }
@@ -89,7 +89,7 @@ fn not_enabled(parent: &ProjectName) -> String {
 
 fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, replace: bool) -> Result<(), String> {
     let (group, earlier) = (group_of(parent)?, state.preview_policy(parent).cloned());
-    let is_for_previews = |name: &ProjectName| state.is_preview(name) || reserved_for(state, name).is_some();
+    let is_for_previews = |name: &ProjectName| state.preview(name).is_some() || reserved_for(state, name).is_some();
     let binding = |one: &PreviewSettings| (one.domain.clone(), one.login.clone(), one.seed.clone());
     let is_other = earlier.as_ref().is_some_and(|earlier| binding(&earlier.settings) != binding(settings));
     if is_for_previews(parent) || settings.seed.as_ref().is_some_and(is_for_previews) {

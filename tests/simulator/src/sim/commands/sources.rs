@@ -73,7 +73,7 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
 }
 
 fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
-    if draw.state.is_preview(project) {
+    if draw.state.preview(project).is_some() {
         return super::previews::release(draw, project);
     }
     let Some(present) = draw.state.project(project) else { return super::projects::put(draw) };
