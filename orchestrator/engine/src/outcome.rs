@@ -3,6 +3,7 @@
 use proto_model::command;
 use proto_model::id::{NodeId, ProjectName, ServerId, ServiceKey, ServiceName};
 use proto_model::identity::Subject;
+use proto_model::join_token::with_article;
 use proto_model::revision::Revision;
 pub use proto_model::states::ServiceChange;
 use serde::{Deserialize, Serialize};
@@ -182,10 +183,6 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") },
          first"
     )]
     TooNew { needed: u32, present: u32 },
-}
-
-fn with_article(kind: &str) -> String {
-    if kind == "server" { "a server".to_owned() } else { format!("an {kind}") }
 }
 
 /// What is wrong with one field of a spec.

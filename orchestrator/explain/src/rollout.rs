@@ -3,6 +3,7 @@
 //! Pure. Uses the time of the last command, since timeouts take effect only through commands.
 
 use proto_model::command;
+use proto_model::compat::causes::is_failure_of;
 use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
@@ -211,7 +212,7 @@ pub fn failures(service: &Service, rollout: &Rollout) -> Vec<String> {
         lines.extend(failure.log.iter().map(|line| format!("log | {line}")));
     }
     // The whole release is rolled back when one of its services fails, and the log is that one's.
-    let is_own = |back: &&Arc<Back>| back.cause.starts_with(&format!("{}.", service.key.service));
+    let is_own = |back: &&Arc<Back>| is_failure_of(&back.cause, service.key.service.as_str());
     if let Some(back) = rollout.back.as_ref().filter(|back| rollout.failed.is_empty() && is_own(back)) {
         lines.extend(back.log.iter().map(|line| format!("log | {line}")));
     }

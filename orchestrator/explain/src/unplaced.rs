@@ -19,7 +19,7 @@ pub struct FilterCount {
     /// Hostname of the rejected node with the lowest id.
     pub example: String,
     /// Why the filter rejected the `example` node.
-    pub refusal: String,
+    pub refusal: Refusal,
 }
 
 /// The result of running the scheduler's filters on every node for one task.
@@ -56,14 +56,14 @@ impl NoNode {
             };
             match verdict {
                 Ok(()) => all.fit += 1,
-                Err(refusal) => all.count(&refusal, &node.info.hostname),
+                Err(refusal) => all.count(refusal, &node.info.hostname),
             }
         }
         all.filters.sort_by(|a, b| b.nodes.cmp(&a.nodes).then(a.filter.cmp(&b.filter)));
         all
     }
 
-    fn count(&mut self, refusal: &Refusal, hostname: &str) {
+    fn count(&mut self, refusal: Refusal, hostname: &str) {
         let filter = refusal.kind();
         match self.filters.iter_mut().find(|f| f.filter == filter) {
             Some(known) => known.nodes += 1,
@@ -71,7 +71,7 @@ impl NoNode {
                 filter: filter.into_owned(),
                 nodes: 1,
                 example: hostname.to_owned(),
-                refusal: refusal.to_string(),
+                refusal,
             }),
         }
     }
@@ -81,7 +81,7 @@ impl NoNode {
         match (self.nodes, self.filters.as_slice()) {
             (0, _) => "there is no node".to_owned(),
             (1, [only]) => format!("0 of 1 node can run it: {}", only.refusal),
-            (nodes, [only]) if only.filter.starts_with("volume-") => {
+            (nodes, [only]) if matches!(only.refusal, Refusal::Data(_)) => {
                 format!("{} of {nodes} nodes can run it: {}", self.fit, only.refusal)
             }
             (nodes, filters) => {
@@ -128,14 +128,14 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
     };
     let next = match none.nodes {
         0 => "the task is scheduled as soon as a node joins",
-        _ if none.filters.iter().any(|f| f.filter.starts_with("volume-")) => {
+        _ if none.filters.iter().any(|f| matches!(f.refusal, Refusal::Data(_))) => {
             "the task is scheduled as soon as a node can provide its data; `ctl volume list` shows where the data is"
         }
         _ if state.nodes().all(|node| is_constrained(service, node)) => {
             "the task is scheduled as soon as a node meets its constraints: label a node \
              (`ctl node label NODE KEY=VALUE`), or change the constraints"
         }
-        _ if none.filters.iter().all(|f| !matches!(f.filter.as_str(), "cpu" | "memory")) => {
+        _ if none.filters.iter().all(|f| !matches!(f.refusal, Refusal::Cpu { .. } | Refusal::Memory { .. })) => {
             "the task is scheduled as soon as a node can run it: resolve the cause on one node, or add a suitable node"
         }
         _ => {

@@ -3,6 +3,7 @@
 use futures_util::{Stream, StreamExt, stream};
 use proto::finding::clock_offset_ms;
 use proto::peer::now_ms;
+use proto::states::ServerRole;
 use proto::streams::{Action, Output};
 use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
@@ -151,7 +152,7 @@ impl Api {
         let voters = Vec::from_iter(
             servers
                 .iter()
-                .filter(|server| server.role != "learner")
+                .filter(|server| server.role() != Some(ServerRole::Learner))
                 .map(|server| server.address.rsplit_once(':').map_or(server.hostname.as_str(), |(host, _)| host)),
         );
         host_loss::findings(&self.present(), &voters).iter().map(Into::into).collect()

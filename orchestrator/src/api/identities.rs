@@ -105,12 +105,12 @@ fn wrong(field: &str, message: impl ToString) -> Status {
 }
 
 fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
-    match (request.kind.as_str(), request.uses) {
-        ("program", 2..) => Err(wrong(
+    match (request.kind(), request.uses) {
+        (Some(TokenKind::Program), 2..) => Err(wrong(
             "uses",
             "cannot be set for a program token, which can be used any number of times; omit this option",
         )),
-        ("program", _) | (_, 1..=USES_MAX) => Ok(()),
+        (Some(TokenKind::Program), _) | (_, 1..=USES_MAX) => Ok(()),
         _ => Err(refusal::wrong_field(
             "uses",
             &format!("must be between 1 and {USES_MAX}"),
@@ -120,8 +120,8 @@ fn check_uses(request: &v1::CreateTokenRequest) -> Result<(), Status> {
 }
 
 fn check_lifetime(request: &v1::CreateTokenRequest) -> Result<(), Status> {
-    let (max_ms, hint) = match request.kind.as_str() {
-        "program" => (PROGRAM_VALID_MAX_MS, ""),
+    let (max_ms, hint) = match request.kind() {
+        Some(TokenKind::Program) => (PROGRAM_VALID_MAX_MS, ""),
         _ => (
             VALID_MAX_MS,
             "the token is needed only to join; nodes and operators keep their access after the token expires",
@@ -142,17 +142,20 @@ fn optional<T: FromStr<Err: ToString>>(field: &str, text: &str) -> Result<Option
 }
 
 fn grant(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKind, Grant), Status> {
-    match request.kind.as_str() {
+    match request.kind() {
         _ if request.role.is_empty() && !request.more_roles.is_empty() => {
             Err(wrong("more_roles", "can be set only together with `role`"))
         }
-        "agent" | "server" if !(request.role.is_empty() && request.project.is_empty() && request.name.is_empty()) => {
+        Some(TokenKind::Agent | TokenKind::Server)
+            if !(request.role.is_empty() && request.project.is_empty() && request.name.is_empty()) =>
+        {
             Err(wrong("kind", "agent and server tokens cannot have a role, project or name"))
         }
-        "agent" => Ok((TokenKind::Agent, Grant::Agent)),
-        "server" => Ok((TokenKind::Server, Grant::Server)),
-        "operator" | "program" => grant_with_role(request, id),
-        other => {
+        Some(TokenKind::Agent) => Ok((TokenKind::Agent, Grant::Agent)),
+        Some(TokenKind::Server) => Ok((TokenKind::Server, Grant::Server)),
+        Some(TokenKind::Operator | TokenKind::Program) => grant_with_role(request, id),
+        None => {
+            let other = &request.kind;
             Err(wrong("kind", format!("`{other}` is not a kind of token; use agent, operator, server or program")))
         }
     }
@@ -162,18 +165,18 @@ fn grant_with_role(request: &v1::CreateTokenRequest, id: u64) -> Result<(TokenKi
     let name = if request.name.is_empty() { &format!("{}-{:06x}", request.kind, id >> 40) } else { &request.name };
     let rights = both(optional("role", &request.role), optional::<ProjectName>("project", &request.project));
     let ((role, project), name) = both(rights, name.parse::<OperatorName>().map_err(|e| wrong("name", e)))?;
-    match (request.kind.as_str(), role, &project) {
+    match (request.kind(), role, &project) {
         (_, Some(OperatorRole::Admin), Some(_)) => {
             Err(wrong("project", "the admin role cannot be restricted to a project; use the deployer role instead"))
         }
-        ("operator", None, _) | (_, None, Some(_)) => {
+        (Some(TokenKind::Operator), None, _) | (_, None, Some(_)) => {
             Err(wrong("role", "is missing; specify admin, deployer or viewer"))
         }
         (_, None, None) => Ok((TokenKind::Program, Grant::Program { name, role, project, more_roles: Vec::new() })),
         (kind, Some(role), _) => {
             let more_roles = admit_more_roles(role, project.as_ref(), &request.more_roles)?;
             Ok(match kind {
-                "operator" => (TokenKind::Operator, Grant::Operator { role, project, name, more_roles }),
+                Some(TokenKind::Operator) => (TokenKind::Operator, Grant::Operator { role, project, name, more_roles }),
                 _ => (TokenKind::Program, Grant::Program { name, role: Some(role), project, more_roles }),
             })
         }

@@ -162,7 +162,7 @@ fn unplaced(dry_run: &DryRun, project: &ProjectName) -> Vec<v1::UnplacedSlot> {
                     filter: f.filter.to_owned(),
                     nodes: f.nodes,
                     example: f.example.clone(),
-                    refusal: f.refusal.clone(),
+                    refusal: f.refusal.to_string(),
                 })
                 .collect(),
         });

@@ -117,7 +117,7 @@ fn releases(project: &Project, service: &Service) -> Vec<v1::Release> {
 
 pub(super) fn release_view(project: &Project, service: &Service, release: &Release, spec: &ServiceSpec) -> v1::Release {
     let present = service.rollout.as_ref().filter(|r| r.release == release.number);
-    let noted = release.outcomes.get(&service.key.service).map(|n| n.split_once(": ").unwrap_or((n, "")));
+    let noted = release.outcome_of(&service.key.service);
     let rolled_back = project.releases.iter().find_map(|later| match &later.origin {
         Origin::RolledBack { of, cause, .. } if *of == release.number => Some(cause.clone()),
         _ => None,
@@ -131,7 +131,7 @@ pub(super) fn release_view(project: &Project, service: &Service, release: &Relea
         at_unix_ms: release.at.0,
         what: origin_words(&release.origin),
         source: made_from.or(release.source_of(&service.key.service)).map(Into::into),
-        rollback_of: if let Origin::RolledBack { of, .. } = release.origin { of } else { 0 },
+        rollback_of: release.rollback_of().unwrap_or(0),
         image: spec.container.image.clone(),
         replicas: spec.replicas,
         global: spec.mode == ServiceMode::Global,

@@ -9,6 +9,7 @@ mod offer;
 use proto::compat::causes::KEY_NOT_PROVED;
 use proto::id::{NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
+use proto::join_token::TokenKind;
 use proto::peer::proves_enrolment;
 use proto::sync::Mutex;
 use proto::v1;
@@ -141,10 +142,10 @@ impl Enrolment for EnrolmentService {
         let from = CallContext::of(request.extensions())?.asker().from;
         self.count_attempt(from.parse::<SocketAddr>().ok().map(|address| address.ip()))?;
         let request = request.into_inner();
-        let who = match request.kind.as_str() {
-            "agent" => Enrolling::Agent(node(&request.node)?),
-            "server" => Enrolling::Server(ServerId(node(&request.node)?.0)),
-            "operator" if request.node.is_empty() => Enrolling::Operator,
+        let who = match request.kind() {
+            Some(TokenKind::Agent) => Enrolling::Agent(node(&request.node)?),
+            Some(TokenKind::Server) => Enrolling::Server(ServerId(node(&request.node)?.0)),
+            Some(TokenKind::Operator) if request.node.is_empty() => Enrolling::Operator,
             _ => {
                 let wrong = "the join request has an invalid `kind`. Join with the servers' version of Wherry";
                 return Err(Status::invalid_argument(wrong));

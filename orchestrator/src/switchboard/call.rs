@@ -1,5 +1,6 @@
 //! A stream that the server itself has opened to a node, with deadlines and with errors that name the node.
 
+use proto::compat::causes::refusal_prefix;
 use proto::id::NodeId;
 use proto::streams::{Action, Input, Output};
 use proto::v1;
@@ -46,7 +47,7 @@ impl NodeCall {
     }
 
     pub fn failed(&self, why: &dyn Display) -> Status {
-        Status::failed_precondition(format!("node {}: {why}", self.host))
+        Status::failed_precondition(format!("{}{why}", refusal_prefix(&self.host)))
     }
 
     fn meaning(&self, message: Option<v1::StreamOutput>) -> Result<Output, Status> {

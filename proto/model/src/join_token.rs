@@ -11,22 +11,12 @@ use std::str::FromStr;
 
 use crate::command;
 use crate::id::ClusterId;
+pub use crate::states::TokenKind;
 
 /// Bytes of a token's secret: 128 bits.
 pub const SECRET_BYTES: usize = 16;
 const BODY_BYTES: usize = 8 + 32 + 8 + SECRET_BYTES + 4;
 const PREFIX: &str = "wherry-";
-
-/// The kind of identity that a token can enrol.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum TokenKind {
-    Agent,
-    Operator,
-    /// A member of the control plane.
-    Server,
-    /// Enrols nobody: a program shows it with each request.
-    Program,
-}
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
@@ -60,30 +50,16 @@ pub enum TokenError {
     Damaged,
     #[error(
         "this join token is for {}, but {} token is required; create one with `{}`",
-        one(found),
-        one(wanted),
+        with_article(found),
+        with_article(wanted),
         command!("ctl token create {}", wanted)
     )]
     Kind { found: &'static str, wanted: &'static str },
 }
 
 /// Prefixes a token kind with "a" or "an".
-fn one(kind: &str) -> String {
+pub fn with_article(kind: &str) -> String {
     if matches!(kind, "server" | "program") { format!("a {kind}") } else { format!("an {kind}") }
-}
-
-// === impl TokenKind ===
-
-impl TokenKind {
-    /// The word in the token and on the command line.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            TokenKind::Agent => "agent",
-            TokenKind::Operator => "operator",
-            TokenKind::Server => "server",
-            TokenKind::Program => "program",
-        }
-    }
 }
 
 // === impl JoinToken ===

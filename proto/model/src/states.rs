@@ -88,6 +88,10 @@ states! {
         Running = "running", Paused = "paused", Failed = "failed", Done = "done", RollingBack = "rolling-back",
         RolledBack = "rolled-back"
     }
+    /// How a service's rollout has ended, as its release records it.
+    ReleaseOutcome { Done = "done", Failed = "failed", RolledBack = "rolled-back", Superseded = "superseded" }
+    /// What a release did to a service.
+    ReleaseChange { Created = "created", Changed = "changed", Restarted = "restarted", Removed = "removed" }
     /// Of one slot in a rollout. `Ready` becomes `Done` after the monitor period.
     SlotState { Waits = "waits", Begun = "begun", Ready = "ready", Done = "done", Failed = "failed" }
     /// `Idle`: no task mounts it. `Abandoned`: its service went on without it. `Locked`: it is being copied.
@@ -115,6 +119,8 @@ states! {
     ServerState { Ready = "ready", Behind = "behind", Silent = "silent", Joining = "joining", Unknown = "unknown" }
     /// Of a sealing key rotation. `Forgetting`: the servers delete the old key.
     RotationState { Spreading = "spreading", Resealing = "resealing", Forgetting = "forgetting", Done = "done" }
+    /// The kind of identity that a token can enrol. `Program` enrols nobody: a program shows it with each request.
+    TokenKind { Agent = "agent", Operator = "operator", Server = "server", Program = "program" }
     /// Of a join token.
     TokenState { Valid = "valid", Expired = "expired", UsedUp = "used-up" }
     /// What an apply does to a service. `Replaced` makes new containers, `Updated` does not.

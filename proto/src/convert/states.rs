@@ -27,6 +27,9 @@ accessors! {
     CertificateStatus.issuer: CertificateIssuer,
     PreviewSummary.state: PreviewState,
     Volume.state: VolumeState,
+    Server.role: ServerRole,
+    CreateTokenRequest.kind: TokenKind,
+    EnrolRequest.kind: TokenKind,
     RotateSealingKeyResponse.phase: RotationState,
     ServiceChange.change: ServiceChange,
 }

@@ -1,6 +1,7 @@
 //! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume).
 
 use proto_model::id::{ServiceKey, Slot, TaskId};
+use proto_model::states::ReleaseOutcome;
 use proto_model::task_state::TaskStatus;
 use std::sync::Arc;
 
@@ -117,7 +118,7 @@ pub(super) fn fail(state: &mut State, key: &ServiceKey, reason: &Reason) -> Resu
         rollout.ended_at = Some(wall);
     })?;
     let release = service.rollout.as_ref().map_or(0, |r| r.release);
-    note_outcome(state, key, release, "failed");
+    note_outcome(state, key, release, ReleaseOutcome::Failed, None);
     Ok(())
 }
 
@@ -152,13 +153,12 @@ pub(super) fn finish(state: &mut State, key: &ServiceKey, reason: &Reason) -> Re
         rollout.ended_at = Some(wall);
     })?;
     let Some(rollout) = &service.rollout else { return Ok(()) };
-    let (kind, message) = match &rollout.back {
-        Some(back) => (EventKind::RolledBack, back.cause.clone()),
-        None => (EventKind::RolloutDone, reason.to_string()),
+    let (kind, outcome, message) = match &rollout.back {
+        Some(back) => (EventKind::RolledBack, ReleaseOutcome::RolledBack, back.cause.clone()),
+        None => (EventKind::RolloutDone, ReleaseOutcome::Done, reason.to_string()),
     };
     state.record(key, kind, message);
-    let word = if rollout.back.is_some() { "rolled-back" } else { "done" };
-    note_outcome(state, key, rollout.release, word);
+    note_outcome(state, key, rollout.release, outcome, None);
     Ok(())
 }
 
@@ -188,7 +188,7 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     state.record(key, EventKind::RollingBack, message);
     let release = project.release + 1;
     for service in changed {
-        note_outcome(state, &service.key, back.of, "rolled-back");
+        note_outcome(state, &service.key, back.of, ReleaseOutcome::RolledBack, None);
         restore(state, &service, &back, release);
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;

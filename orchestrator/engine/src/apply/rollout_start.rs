@@ -1,6 +1,7 @@
 //! Starts a rollout when a service changes, superseding any unfinished one.
 
 use proto_model::id::ServiceKey;
+use proto_model::states::ReleaseOutcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -91,15 +92,15 @@ fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
 /// Records in its release that an unfinished rollout was superseded.
 pub(super) fn note_superseded(state: &mut State, present: &Service) {
     if let Some(rollout) = present.rollout.as_ref().filter(|r| !r.is_done()) {
-        let word = match &rollout.state {
-            RolloutState::Failed { cause } => format!("failed: {cause}"),
-            RolloutState::Paused { cause } => format!("superseded: {cause}"),
-            RolloutState::Running | RolloutState::Done => "superseded".to_owned(),
+        let (outcome, cause) = match &rollout.state {
+            RolloutState::Failed { cause } => (ReleaseOutcome::Failed, Some(cause.as_str())),
+            RolloutState::Paused { cause } => (ReleaseOutcome::Superseded, Some(cause.as_str())),
+            RolloutState::Running | RolloutState::Done => (ReleaseOutcome::Superseded, None),
         };
-        note_outcome(state, &present.key, rollout.release, &word);
+        note_outcome(state, &present.key, rollout.release, outcome, cause);
     } else if present.rollout.is_none() && state.version >= UNDO_TO_SERVED && has_only_failed(state, present) {
         let release = state.project(&present.key.project).map_or(0, |project| project.release);
-        note_outcome(state, &present.key, release, "failed");
+        note_outcome(state, &present.key, release, ReleaseOutcome::Failed, None);
     }
 }
 
@@ -109,12 +110,19 @@ fn has_only_failed(state: &State, service: &Service) -> bool {
     state.tasks_of(&service.key).next().is_some() && state.tasks_of(&service.key).all(has_failed)
 }
 
-pub(super) fn note_outcome(state: &mut State, key: &ServiceKey, release: u64, word: &str) {
+pub(super) fn note_outcome(
+    state: &mut State,
+    key: &ServiceKey,
+    release: u64,
+    how: ReleaseOutcome,
+    cause: Option<&str>,
+) {
     let Some(at) = state.project(&key.project).and_then(|p| p.releases.iter().position(|r| r.number == release)) else {
         return;
     };
     // One command may end the rollouts of all services, and copies the project only for the first.
     if let Some(project) = state.projects.get_mut(&key.project).map(Arc::make_mut) {
-        project.releases[at].outcomes.insert(key.service.clone(), word.to_owned());
+        let noted = cause.map_or_else(|| how.to_string(), |cause| format!("{how}: {cause}"));
+        project.releases[at].outcomes.insert(key.service.clone(), noted);
     }
 }

@@ -2,6 +2,7 @@
 
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use proto_model::spec::ServiceSpec;
+use proto_model::states::ReleaseOutcome;
 use std::sync::Arc;
 
 use super::release::{self, NewRelease};
@@ -95,19 +96,19 @@ fn choose<'a>(
 /// A release has an outcome for each service whose update it has ended. Without one, the containers are those of the
 /// release before, or a later release with the same containers has taken the update over.
 fn has_served(project: &Project, release: &Release, name: &ServiceName) -> bool {
-    let was_rolled_back = |number: u64| {
-        project.releases.iter().any(|r| matches!(r.origin, Origin::RolledBack { of, .. } if of == number))
-    };
+    let was_rolled_back = project.releases.iter().any(|other| other.rollback_of() == Some(release.number));
     let container = |release: &Release| release.spec.services.get(name).map(|spec| Arc::clone(&spec.container));
     let earlier = project.releases.iter().rev().skip_while(|other| other.number > release.number);
     let later = project.releases.iter().skip_while(|other| other.number <= release.number);
     let is_alike = |other: &&Release| container(other) == container(release);
     let verdict = earlier.take_while(is_alike).chain(later.take_while(is_alike)).find_map(|other| {
-        let word = other.outcomes.get(name)?.split(':').next()?;
-        // The release that a rollback makes has the same word as the one that failed.
-        Some(word == "done" || word == "rolled-back" && matches!(other.origin, Origin::RolledBack { .. }))
+        Some(match ReleaseOutcome::parse(other.outcome_of(name)?.0) {
+            // The release that a rollback makes has the same outcome as the one that failed.
+            Some(ReleaseOutcome::RolledBack) => other.rollback_of().is_some(),
+            outcome => outcome == Some(ReleaseOutcome::Done),
+        })
     });
-    !was_rolled_back(release.number) && verdict.unwrap_or(true)
+    !was_rolled_back && verdict.unwrap_or(true)
 }
 
 fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String {

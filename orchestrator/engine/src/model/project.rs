@@ -53,7 +53,7 @@ pub struct Release {
     pub spec: Arc<ProjectSpec>,
     #[serde(default, skip_serializing_if = "is_default")]
     pub origin: Origin,
-    /// The result of each finished rollout: a `Rollout::word` or `superseded`, optionally followed by `: cause`.
+    /// The result of each finished rollout: a `ReleaseOutcome`, optionally followed by `: cause`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub outcomes: BTreeMap<ServiceName, String>,
     /// A rollback made it, and the same file has been applied since. That ends its alert. Since State version 11.
@@ -119,6 +119,16 @@ pub struct Deletion {
 }
 
 impl Release {
+    /// The stored word for the result of a service's rollout, and the cause, which may be empty.
+    pub fn outcome_of(&self, service: &ServiceName) -> Option<(&str, &str)> {
+        self.outcomes.get(service).map(|noted| noted.split_once(": ").unwrap_or((noted, "")))
+    }
+
+    /// The release that failed, if this one is its automatic rollback.
+    pub fn rollback_of(&self) -> Option<u64> {
+        if let Origin::RolledBack { of, .. } = self.origin { Some(of) } else { None }
+    }
+
     pub fn source_of(&self, service: &ServiceName) -> Option<&ReleaseSource> {
         self.service_sources.iter().find(|(_, services)| services.contains(service)).map(|(source, _)| source)
     }

@@ -1,6 +1,7 @@
 //! The API view of releases: who made each, and what it changed.
 
 use proto::id::{ServiceKey, ServiceName};
+use proto::states::ReleaseChange;
 use proto::v1;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -37,7 +38,7 @@ fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::
     let (mut services, mut left, mut cut) = (Vec::new(), FIELDS_MAX, false);
     for name in BTreeSet::from_iter(compared.flat_map(|one| one.spec.services.keys())) {
         let Some(change) = change(before, release, name) else { continue };
-        let before = before.filter(|_| change == "changed" && !cut);
+        let before = before.filter(|_| change == ReleaseChange::Changed && !cut);
         let mut fields = before.map(|before| between_releases([&before.spec, &release.spec], name)).unwrap_or_default();
         cut |= fields.len() > left;
         fields.truncate(left);
@@ -49,7 +50,7 @@ fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::
         let fields = fields.into_iter().map(|field| shown(field, is_viewer)).collect();
         services.push(v1::ReleasedService {
             service: name.to_string(),
-            change: change.to_owned(),
+            change: change.to_string(),
             fields,
             outcome,
             cause,
@@ -68,18 +69,17 @@ fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::
     }
 }
 
-fn change(before: Option<&Release>, release: &Release, name: &ServiceName) -> Option<&'static str> {
+fn change(before: Option<&Release>, release: &Release, name: &ServiceName) -> Option<ReleaseChange> {
     let specs = [before, Some(release)].map(|release| {
         let project = &release?.spec;
         project.services.get(name).map(|spec| (spec, volumes_used(spec, &project.volumes)))
     });
     match specs {
-        [None, _] => Some("created"),
-        [_, None] => Some("removed"),
-        [old, new] if old != new => Some("changed"),
-        _ => {
-            matches!(&release.origin, Origin::Restarted { services } if services.contains(name)).then_some("restarted")
-        }
+        [None, _] => Some(ReleaseChange::Created),
+        [_, None] => Some(ReleaseChange::Removed),
+        [old, new] if old != new => Some(ReleaseChange::Changed),
+        _ => matches!(&release.origin, Origin::Restarted { services } if services.contains(name))
+            .then_some(ReleaseChange::Restarted),
     }
 }
 

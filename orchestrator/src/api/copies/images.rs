@@ -1,5 +1,6 @@
 //! Has the target of a move get the images of the running services, so that they are not stopped for a download.
 
+use proto::compat::causes::refusal_prefix;
 use proto::id::NodeId;
 use proto::streams::Action;
 use proto::task_state::Phase;
@@ -53,7 +54,7 @@ fn with_hint(status: Status, service: &Service, host: &str) -> Status {
         "{host} cannot get the image of {}, so nothing was stopped or moved: {}. Fix that and try again. To move \
          the data anyway, run `{}` first; the service cannot start there until that is fixed",
         service.key,
-        status.message().trim_start_matches(&format!("node {host}: ")),
+        status.message().trim_start_matches(&refusal_prefix(host)),
         command!("ctl stop {}", service.key)
     ))
 }

@@ -111,6 +111,16 @@ pub fn with_port_holder(line: &str, holder_of: fn(u16) -> Option<String>) -> Str
     line.replace(UNNAMED_HOLDER, port.and_then(holder_of).as_deref().unwrap_or(UNNAMED_HOLDER))
 }
 
+/// For the stored cause of a rollback, such as `web.1: exit code 1`.
+pub fn is_failure_of(cause: &str, service: &str) -> bool {
+    cause.starts_with(&format!("{service}."))
+}
+
+/// What a server puts before a node's refusal.
+pub fn refusal_prefix(host: &str) -> String {
+    format!("node {host}: ")
+}
+
 /// For the event of a stopping task.
 pub fn is_preemption(message: &str) -> bool {
     message.starts_with(MAKES_ROOM_FOR)
@@ -207,6 +217,7 @@ mod tests {
         assert!(is_key_refused("the caller did not prove that it holds a private key"));
         assert!(is_rollback("release 3 rolled back to 2") && !is_rollback("applied"));
         assert!(is_preemption("the task makes room for bank/vault") && !is_preemption("scaled down to 1"));
+        assert!(is_failure_of("web.1: exit code 1", "web") && !is_failure_of("web2.1: exit code 1", "web"));
         let lines = ["certificate `a.test` cannot be used", "cannot serve shop/web: why", "port 443 is in use"];
         assert_eq!(
             lines.map(GatewaySubject::of),
