@@ -63,6 +63,8 @@ pub struct Summary<S> {
     pub state: S,
     /// One line; empty when all is well.
     pub reason: String,
+    /// `reason` says why a rollout is paused, has failed or is being rolled back.
+    pub is_rollout_cause: bool,
 }
 
 /// The answer of `ctl why`: current status, cause, next step, and details.
@@ -81,7 +83,7 @@ const NOTHING_TO_DO: &str = "nothing; it is in the desired state";
 
 impl<S> Summary<S> {
     fn new(state: S, reason: impl Into<String>) -> Summary<S> {
-        Summary { state, reason: reason.into() }
+        Summary { state, reason: reason.into(), is_rollout_cause: false }
     }
 }
 

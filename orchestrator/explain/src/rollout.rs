@@ -20,6 +20,7 @@ use orchestrator_engine::words::ago;
 /// A service's status during a rollout; `None` if no rollout is unfinished.
 pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option<Summary<ServiceState>> {
     let rollout = service.rollout.as_ref().filter(|rollout| !is_superseded(state, service, rollout))?;
+    let with_cause = |state| Some(Summary { state, reason: rollout.cause().to_owned(), is_rollout_cause: true });
     match (&rollout.state, &rollout.back) {
         (RolloutState::Running, None) if let Some(canary) = service.open_canary() => {
             let starts = canary.phase == CanaryPhase::Starting && !worst.is_empty();
@@ -36,12 +37,10 @@ pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option
         (RolloutState::Running, None) => {
             Some(Summary::new(ServiceState::Updating, format!("{}; {worst}", done_words(state, service))))
         }
-        (RolloutState::Running, Some(back)) => Some(Summary::new(ServiceState::RollingBack, back.cause.clone())),
-        (RolloutState::Paused { cause }, _) => Some(Summary::new(ServiceState::Paused, cause.clone())),
-        (RolloutState::Failed { cause }, _) if counts(state, service).ready == 0 => {
-            Some(Summary::new(ServiceState::Failed, cause.clone()))
-        }
-        (RolloutState::Failed { cause }, _) => Some(Summary::new(ServiceState::Degraded, cause.clone())),
+        (RolloutState::Running, Some(_)) => with_cause(ServiceState::RollingBack),
+        (RolloutState::Paused { .. }, _) => with_cause(ServiceState::Paused),
+        (RolloutState::Failed { .. }, _) if counts(state, service).ready == 0 => with_cause(ServiceState::Failed),
+        (RolloutState::Failed { .. }, _) => with_cause(ServiceState::Degraded),
         (RolloutState::Done, _) => None,
     }
 }

@@ -130,6 +130,7 @@ pub(super) fn release_view(project: &Project, service: &Service, release: &Relea
         number: release.number,
         at_unix_ms: release.at.0,
         what: origin_words(&release.origin),
+        restart: matches!(release.origin, Origin::Restarted { .. }),
         source: made_from.or(release.source_of(&service.key.service)).map(Into::into),
         rollback_of: release.rollback_of().unwrap_or(0),
         image: spec.container.image.clone(),

@@ -83,6 +83,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         global: service.is_global(),
         one_off: service.is_one_off(),
         only_requests_fail: explain::only_requests_fail(state, service),
+        reason_is_rollout_cause: explained.is_rollout_cause,
         job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,

@@ -63,6 +63,8 @@ fn view(state: &State, project: &Project, place: usize, is_viewer: bool) -> v1::
         who: release.author.clone(),
         source: release.source.as_ref().map(Into::into),
         what: origin_words(&release.origin),
+        restart: matches!(release.origin, Origin::Restarted { .. }),
+        rollback_of: release.rollback_of().unwrap_or(0),
         services,
         changes_unknown,
         cut,

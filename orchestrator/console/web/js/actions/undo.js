@@ -12,7 +12,7 @@ import { confirmChange } from "./confirm.js";
 
 const NAMES_LENGTH_MAX = 200;
 
-/** @typedef {{number: string, at_unix_ms: string, what: string, detail: string, outcomes: string[]}} Candidate */
+/** @typedef {(Api.Release | Api.ProjectRelease) & {detail: string, outcomes: string[]}} Candidate */
 
 /** @param {Api.ServiceKey} service */
 export function undoService(service) {
@@ -62,8 +62,8 @@ function changedIn(later) {
  * The outcome that speaks against a release. The release that a rollback makes has the outcome of the one that failed.
  * @param {Candidate} candidate
  */
-function flawOf({ outcomes, what }) {
-  const own = outcomes.filter((outcome) => outcome && !(outcome === "rolled-back" && what.includes("rolled back")));
+function flawOf({ outcomes, rollback_of }) {
+  const own = outcomes.filter((outcome) => outcome && !(outcome === "rolled-back" && Number(rollback_of) > 0));
   return own.find((outcome) => toneOf(outcome) !== "good");
 }
 
@@ -145,7 +145,7 @@ async function undo({ name, effect, target, scope, load, send }) {
     effects = preview.effects;
     earlier.value = others;
     // After a rollback or a restart, the last good release is the one that runs. The person must choose then.
-    const repeatsEarlier = /rolled back|^restarted$/.test(newest?.what ?? "");
+    const repeatsEarlier = Number(newest?.rollback_of) > 0 || newest?.restart;
     if (!repeatsEarlier) chosen = others.find((_, index) => isSafeDefault(others.slice(index)))?.number ?? "";
   } catch (error) {
     earlier.error = messageOf(error);

@@ -56,8 +56,7 @@ function isAboutFailedUpdate({ alert, service }) {
   if (alert.kind === "rolled-back" || alert.kind === "rollout-stuck") return true;
   // The log of a rollback is that of the release before it.
   if (!service?.rollout?.cause || Number(service.rollout.failed_release) > 0) return false;
-  // The server gives another reason once something else is the matter, such as missing data.
-  return service.reason.includes(service.rollout.cause);
+  return service.reason_is_rollout_cause;
 }
 
 /** @param {Problem} problem @param {string[]} detail */

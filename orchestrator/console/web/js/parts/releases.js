@@ -17,10 +17,10 @@ const none = () => empty("No releases to show", "Each `ctl apply` that changes s
  * The worst outcome among a release's services.
  * @param {Api.ProjectRelease} release
  */
-function outcomeOf({ services, what }) {
+function outcomeOf({ services, rollback_of }) {
   // The release that a rollback makes has the same outcome as the one that failed.
   /** @type {Record<string, string>} */
-  const words = { running: "updating", "rolled-back": what.includes("rolled back") ? "done" : "rolled-back" };
+  const words = { running: "updating", "rolled-back": Number(rollback_of) > 0 ? "done" : "rolled-back" };
   const [worst] = worstFirst(
     services.filter(({ outcome }) => outcome).map(({ outcome }) => ({ state: words[outcome] ?? outcome })),
   );
