@@ -211,12 +211,14 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
                 "the service waits for volume `{}` on {}; {way_out}",
                 volume.key.name,
                 state.node_name(volume.key.node)
-            );
+            )
+            .into();
             if state.is_engine_down(volume.key.node) {
                 told.next = format!(
                     "{}; if Docker does not come back, {way_out}",
                     super::lost::start_docker(&state.node_name(volume.key.node))
-                );
+                )
+                .into();
             }
             continue;
         }

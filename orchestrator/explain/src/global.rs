@@ -89,15 +89,14 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
     }
     let name = format!("{}.{slot}", service.key);
     let Some(node) = state.nodes().find(|n| slot_of(n) == slot) else {
-        return Some(Explanation {
-            now: format!("{name} is not supposed to run"),
-            cause: format!(
+        return Some(Explanation::new(
+            format!("{name} is not supposed to run"),
+            format!(
                 "`{}` is global (one replica for each node), and no node has replica number {slot}",
                 service.key.service
             ),
-            next: "nothing; each node that joins gets its own replica".to_owned(),
-            detail: Vec::new(),
-        });
+            "nothing; each node that joins gets its own replica",
+        ));
     };
     let host = &node.info.hostname;
     let (cause, next) = match filter::check_eligible(&service.spec, node) {
@@ -109,12 +108,7 @@ pub(super) fn of_surplus_slot(state: &State, service: &Service, set: &SlotSet, s
         }
         Ok(()) => (format!("{host} is lost"), "the node gets a task as soon as it is back online"),
     };
-    Some(Explanation {
-        now: format!("{name}, the task of this global service for {host}, is not running"),
-        cause,
-        next: next.to_owned(),
-        detail: Vec::new(),
-    })
+    Some(Explanation::new(format!("{name}, the task of this global service for {host}, is not running"), cause, next))
 }
 
 /// The answer of `ctl why` for slots whose node cannot hold them; `None` when it could now.
@@ -140,9 +134,7 @@ pub(super) fn without_capacity(state: &State, service: &Service, slots: &[Slot])
         1 => why.to_string(),
         _ => format!("{host}: {why}"),
     };
-    let next =
-        "the task is scheduled as soon as its node can run it: free some capacity there, or reduce the service's \
-         reservations"
-            .to_owned();
-    Some(Explanation { now, cause, next, detail: node_by_node(state, service) })
+    let next = "the task is scheduled as soon as its node can run it: free some capacity there, or reduce the \
+                service's reservations";
+    Some(Explanation { now, cause, next: next.into(), detail: node_by_node(state, service) })
 }

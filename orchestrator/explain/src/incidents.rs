@@ -7,7 +7,7 @@ use proto_model::revision::Wall;
 use proto_model::route::Route;
 use proto_schedule::{rfc3339, utc};
 
-use super::{Explanation, NOTHING_TO_DO, counts};
+use super::{Explanation, Next, counts};
 use orchestrator_engine::model::{FailedRequests, Incident, Service};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{ago, span};
@@ -79,8 +79,8 @@ pub(super) fn of_route(state: &State, key: &ServiceKey, route: &Route) -> Option
 pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, wall: Wall) {
     let key = &service.key;
     match present(state, service) {
-        Some(open) if told.next == NOTHING_TO_DO => {
-            (told.cause, told.next) = (cause(state, key, open), next(service, open))
+        Some(open) if told.next == Next::Nothing => {
+            (told.cause, told.next) = (cause(state, key, open), next(service, open).into())
         }
         Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(service, open))),
         None => told.detail.extend(last_ended(state, key, wall)),
@@ -101,13 +101,13 @@ pub fn add_regression_warning(
     let is_old = latest.ended_at.is_some_and(|at| wall.0.saturating_sub(at.0) >= RISE_MENTIONED_MS);
     let last = state.alerts().incidents.get(key).and_then(|all| all.last());
     let is_recorded = last.is_some_and(|incident| incident.release == Some(latest.release));
-    if told.next != NOTHING_TO_DO || latest.back.is_some() || is_old || is_recorded {
+    if told.next != Next::Nothing || latest.back.is_some() || is_old || is_recorded {
         return;
     }
     if let Some((_, figures)) = regressed(latest.release).into_iter().find(|(of, _)| of == key) {
         let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
         told.cause = format!("errors rose during the update: {figures}");
-        told.next = with_undo(look, service, Some(latest.release));
+        told.next = with_undo(look, service, Some(latest.release)).into();
     }
 }
 

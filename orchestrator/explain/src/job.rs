@@ -50,7 +50,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
             }
         };
         let now = format!("{key} {}", status(state, run, wall));
-        return Some(Explanation { now, cause, next: advice(state, job, run), detail: Vec::new() });
+        return Some(Explanation::new(now, cause, advice(state, job, run)));
     }
     let (job, record) = (state.service(key).filter(|job| job.is_active())?, state.job(key)?);
     let line = |run: &JobRun| match reason(state, job, run).as_str() {
@@ -68,7 +68,7 @@ pub(super) fn why(state: &State, key: &ServiceKey, wall: Wall) -> Option<Explana
             if record.active().next().is_some() { "has an active run" } else { "is idle" }
         ),
         cause: notable.or(record.regular().next_back()).map_or_else(|| "the job has not run yet".to_owned(), line),
-        next: notable.map_or_else(|| coming.clone(), |run| format!("{}; {coming}", advice(state, job, run))),
+        next: notable.map_or_else(|| coming.clone(), |run| format!("{}; {coming}", advice(state, job, run))).into(),
         detail: record.runs.iter().rev().take(RUNS_LISTED).filter(|_| record.runs.len() > 1).map(line).collect(),
     })
 }

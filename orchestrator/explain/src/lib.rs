@@ -72,14 +72,43 @@ pub struct Summary<S> {
 pub struct Explanation {
     pub now: String,
     pub cause: String,
-    /// What happens next, and when.
-    pub next: String,
+    pub next: Next,
     /// Last log lines, counts of nodes per filter.
     pub detail: Vec<String>,
 }
 
-/// The `next` line when everything is in its desired state.
-const NOTHING_TO_DO: &str = "nothing; it is in the desired state";
+impl Explanation {
+    fn new(now: String, cause: impl Into<String>, next: impl Into<Next>) -> Explanation {
+        Explanation { now, cause: cause.into(), next: next.into(), detail: Vec::new() }
+    }
+}
+
+/// What happens next and when, or what to do.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum Next {
+    /// The object does not exist.
+    #[default]
+    Unknown,
+    /// It is in its desired state, so a lesser matter may take this line.
+    Nothing,
+    Step(String),
+}
+
+impl<T: Into<String>> From<T> for Next {
+    fn from(text: T) -> Next {
+        Next::Step(text.into())
+    }
+}
+
+impl std::fmt::Display for Next {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Next::Unknown => "",
+            Next::Nothing => "nothing; it is in the desired state",
+            Next::Step(text) => text,
+        })
+    }
+}
 
 impl<S> Summary<S> {
     fn new(state: S, reason: impl Into<String>) -> Summary<S> {

@@ -2,7 +2,7 @@
 
 use proto_model::id::ProjectName;
 
-use super::{Explanation, NOTHING_TO_DO};
+use super::{Explanation, Next};
 use orchestrator_engine::copies::replaced_data::{self, Replaced, with_dependencies};
 use orchestrator_engine::model::Service;
 use orchestrator_engine::state::State;
@@ -25,8 +25,8 @@ pub(super) fn add_to_project(told: &mut Explanation, state: &State, project: &Pr
 
 /// It never hides another problem.
 fn add(told: &mut Explanation, replaced: &Replaced<'_>) {
-    if told.next == NOTHING_TO_DO {
-        (told.cause, told.next) = (replaced.cause(), replaced.next());
+    if told.next == Next::Nothing {
+        (told.cause, told.next) = (replaced.cause(), replaced.next().into());
     } else {
         told.detail.push(replaced.notice());
     }

@@ -9,7 +9,7 @@ use proto_model::revision::Wall;
 use proto_model::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
-use super::{Explanation, NOTHING_TO_DO, Summary, global, port_problem_of};
+use super::{Explanation, Next, Summary, global, port_problem_of};
 use orchestrator_engine::model::{Brake, EventKind, Node, Reachability, Service, Task};
 use orchestrator_engine::placement::FreeCapacity;
 use orchestrator_engine::placement::filter::{self, Bytes, Cpus};
@@ -82,28 +82,27 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
         (Reachability::Down { .. }, _) => {
             let hint = super::lost_data::node_hint(state, id);
             let of_lost = || format!("{}; {hint}", next_of_lost(state, host, &tasks));
-            (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost))
+            (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost).into())
         }
-        (Reachability::Up, _) if node.is_shutting_down() => (
-            summary.reason,
-            "tasks without data move to other nodes; the others wait until the node is back".to_owned(),
-        ),
+        (Reachability::Up, _) if node.is_shutting_down() => {
+            (summary.reason, "tasks without data move to other nodes; the others wait until the node is back".into())
+        }
         (Reachability::Up, "") if summary.state == NodeState::Degraded => (
             summary.reason,
             "the node gets no new tasks until it has free disk space; tasks that are not serving move to other nodes"
-                .to_owned(),
+                .into(),
         ),
         (Reachability::Up, "") if node.draining => (
             "an operator drained the node with `ctl node drain`".to_owned(),
-            format!("the node gets no tasks until you run `{}`", command!("ctl node activate {}", host)),
+            format!("the node gets no tasks until you run `{}`", command!("ctl node activate {}", host)).into(),
         ),
         (Reachability::Up, "") => (
             format!("the node's agent is connected and its Docker Engine is responding; {}", load(state, node)),
-            NOTHING_TO_DO.to_owned(),
+            Next::Nothing,
         ),
         (Reachability::Up, problem) if node.conditions.dataplane_failed => (
             problem.to_owned(),
-            "the node gets no new tasks until the problem is fixed; run `ctl doctor` to check the host".to_owned(),
+            "the node gets no new tasks until the problem is fixed; run `ctl doctor` to check the host".into(),
         ),
         (Reachability::Up, problem) => (
             format!("the node's Docker Engine cannot be used: {problem}"),
@@ -111,7 +110,8 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
                 "running containers stay on this node. The others are replaced on other nodes, unless their data \
                  is on this node. To bring Docker back, {}",
                 super::lost::start_docker(host)
-            ),
+            )
+            .into(),
         ),
     };
     let mut detail = running(state, &tasks);
@@ -126,9 +126,7 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     detail.extend(held_back(state, node));
     detail.extend(cannot_hold(state, node));
     let next = match port_problem_of(state, node) {
-        Some(problem) if node.is_up() && next == NOTHING_TO_DO => {
-            format!("the agent keeps trying port {}, and publishes it as soon as it is free", problem.port.published)
-        }
+        Some(problem) if node.is_up() && next == Next::Nothing => super::ports::keeps_trying(problem.port.published),
         _ => next,
     };
     Some(Explanation { now, cause, next, detail })

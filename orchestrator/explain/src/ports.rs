@@ -1,5 +1,6 @@
 //! Words for a task that is ready, but does not listen on the port that a route leads to.
 
+use super::Next;
 use proto_model::id::ServiceKey;
 use proto_model::node::ClosedPort;
 
@@ -31,4 +32,9 @@ pub(super) fn closed_in(state: &State, key: &ServiceKey, port: Option<u16>) -> V
         .filter(|task| task.is_wanted() && task.status.is_ready())
         .filter_map(|task| line(task))
         .collect()
+}
+
+/// For a published port that is taken.
+pub(crate) fn keeps_trying(port: u16) -> Next {
+    format!("the agent keeps trying port {port}, and publishes it as soon as it is free").into()
 }

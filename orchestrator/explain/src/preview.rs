@@ -8,7 +8,7 @@ use proto_model::route::{ChallengeKind, is_local_name};
 use proto_model::states::{ServiceState, SourceState};
 use std::collections::BTreeMap;
 
-use super::{Explanation, NOTHING_TO_DO, source};
+use super::{Explanation, Next, source};
 use orchestrator_engine::git::previews::{is_held, obstacle, pull_request_source};
 use orchestrator_engine::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use orchestrator_engine::state::State;
@@ -77,9 +77,9 @@ fn leftovers(state: &State, project: &ProjectName) -> String {
 
 pub(super) fn add_to_project(told: &mut Explanation, state: &State, project: &ProjectName, wall: Wall) {
     let Some(preview) = state.preview(project) else { return };
-    let is_news = preview.phase != PreviewPhase::Ready || told.next == NOTHING_TO_DO;
+    let is_news = preview.phase != PreviewPhase::Ready || told.next == Next::Nothing;
     if let Some(PreviewStatus { cause, next, .. }) = status(state, project, preview, wall).filter(|_| is_news) {
-        (told.cause, told.next) = (cause, next);
+        (told.cause, told.next) = (cause, next.into());
     }
     let (parent, left) = (&preview.parent, span(preview.expires_at.0.saturating_sub(wall.0)));
     told.detail.extend((!preview.is_removing()).then(|| format!("it is a preview of {parent}, and expires in {left}")));

@@ -7,7 +7,7 @@ use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
 use super::preview::PreviewStatus;
-use super::{Explanation, NOTHING_TO_DO, Summary, service as summarize_service};
+use super::{Explanation, Next, Summary, service as summarize_service};
 use orchestrator_engine::model::preview::Preview;
 use orchestrator_engine::model::{Origin, Project, Service};
 use orchestrator_engine::state::State;
@@ -81,13 +81,13 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let (cause, next) = match troubled.first() {
         _ if project.deletion.is_some() => (
             "the project is being deleted".to_owned(),
-            "the project disappears once everything in it is removed".to_owned(),
+            "the project disappears once everything in it is removed".into(),
         ),
         None if let Some(job) = own_services(state, name).find(|job| super::job::trouble(state, job).is_some()) => {
             cause_and_next(state, job, wall)
         }
-        None if let Some(of_copy) = super::copies::trouble(state, name, wall) => of_copy,
-        None => ("all of the project's services are in the desired state".to_owned(), NOTHING_TO_DO.to_owned()),
+        None if let Some((cause, next)) = super::copies::trouble(state, name, wall) => (cause, next.into()),
+        None => ("all of the project's services are in the desired state".to_owned(), Next::Nothing),
         Some((_, service)) => cause_and_next(state, service, wall),
     };
     let mut told = Explanation { now, cause, next, detail };
@@ -101,17 +101,17 @@ pub fn of_preview(state: &State, name: &ProjectName, preview: &Preview, wall: Wa
     super::preview::status(state, name, preview, wall).unwrap_or_else(|| {
         let word = state.project(name).map_or(ServiceState::Waiting, |project| summarize(state, project).state);
         let Explanation { cause, next, .. } = why(state, name, wall).unwrap_or_default();
-        PreviewStatus { state: super::preview::with_sleep(state, name, word).as_str(), cause, next }
+        PreviewStatus { state: super::preview::with_sleep(state, name, word).as_str(), cause, next: next.to_string() }
     })
 }
 
 /// A service's `cause` and `next` lines, prefixed with its name.
-fn cause_and_next(state: &State, service: &Service, wall: Wall) -> (String, String) {
+fn cause_and_next(state: &State, service: &Service, wall: Wall) -> (String, Next) {
     let of = super::why(state, &service.key, None, wall).unwrap_or_default();
     let name = &service.key.service;
     // Some causes begin with the slot already.
     let named = |text: String| if text.starts_with(name.as_str()) { text } else { format!("{name}: {text}") };
-    (named(of.cause), named(of.next))
+    (named(of.cause), named(of.next.to_string()).into())
 }
 
 /// The detail lines for a service that is not in its desired state.

@@ -35,7 +35,7 @@ pub fn why(state: &State, from: &ServiceKey, to: &ServiceKey) -> Option<Explanat
         }
         Err((cause, next)) => (format!("{from} does not reach {to}"), cause, next),
     };
-    Some(Explanation { now, cause, next, detail })
+    Some(Explanation { now, cause, next: next.into(), detail })
 }
 
 /// A cause and its remedy.

@@ -97,7 +97,7 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     let obstacle = obstacle(state, service).filter(|line| !rollout.is_done() && !cause.contains(line.as_str()));
     let failed = failures(service, rollout).into_iter().chain(failures_during_pause(state, service, rollout));
     let detail = results.cloned().chain(failed).chain(obstacle).collect();
-    Some(Explanation { now, cause, next, detail })
+    Some(Explanation { now, cause, next: next.into(), detail })
 }
 
 /// A paused rollout records no failures, and a resume ignores them.

@@ -6,7 +6,7 @@ use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 use std::collections::BTreeSet;
 
-use super::{Explanation, NOTHING_TO_DO, Summary};
+use super::{Explanation, Next, Summary};
 use orchestrator_engine::load::describe_limit;
 use orchestrator_engine::model::{ScaleLimit, Scaling, Service};
 use orchestrator_engine::placement::{self, FreeCapacity, preemption};
@@ -57,7 +57,8 @@ pub(super) fn why_asleep(state: &State, service: &Service, wall: Wall) -> Explan
         next: format!(
             "the service wakes on a request to its route, published port or name, or when you run `{}`",
             command!("ctl start {}", key)
-        ),
+        )
+        .into(),
         detail: Vec::from_iter(check_wake(state, service).err()),
     }
 }
@@ -67,7 +68,7 @@ pub(super) fn add_to(told: &mut Explanation, service: &Service, wall: Wall) {
     told.detail.push(format!("the service is autoscaled between {} and {} replicas", scale.min, scale.max));
     let lines = describe_change(service, wall).into_iter().chain(limit(service));
     told.detail.extend(lines.filter(|line| *line != told.cause));
-    let next = match scaling.limit.as_ref().filter(|_| told.next == NOTHING_TO_DO) {
+    let next = match scaling.limit.as_ref().filter(|_| told.next == Next::Nothing) {
         Some(ScaleLimit::Max) => "raise `x-wherry.scale.max` and apply",
         Some(ScaleLimit::Capacity(_)) => {
             "the service scales up as soon as a node can run another replica: add a node, or reduce the reservations"
@@ -77,7 +78,7 @@ pub(super) fn add_to(told: &mut Explanation, service: &Service, wall: Wall) {
         }
         Some(ScaleLimit::Canary) | None => return,
     };
-    next.clone_into(&mut told.next);
+    told.next = next.into();
 }
 
 fn describe_change(service: &Service, wall: Wall) -> Option<String> {

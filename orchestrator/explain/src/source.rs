@@ -5,7 +5,7 @@ use proto_model::id::ProjectName;
 use proto_model::revision::Wall;
 use proto_model::states::{AttemptState, ServiceState, SourceState};
 
-use super::{Explanation, NOTHING_TO_DO};
+use super::{Explanation, Next};
 use orchestrator_engine::git::sources::{
     NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_build_slot_for, stopped_service,
 };
@@ -139,15 +139,15 @@ fn is_serving(state: &State, project: &ProjectName, release: u64) -> bool {
 /// The answer of `ctl why` for a project that has a source, but no release yet.
 pub(super) fn before_first_release(state: &State, project: &ProjectName, wall: Wall) -> Option<Explanation> {
     let SourceStatus { cause, next, .. } = status(state, project, state.source(project)?, wall);
-    Some(Explanation { now: format!("{project} has a source, but is not deployed"), cause, next, detail: Vec::new() })
+    Some(Explanation::new(format!("{project} has a source, but is not deployed"), cause, next))
 }
 
 /// A project that is behind its branch has that as its cause, unless it has a more pressing one.
 pub(super) fn add_to_project(told: &mut Explanation, state: &State, project: &ProjectName, wall: Wall) {
     let Some(source) = state.source(project) else { return };
     let SourceStatus { state: word, cause, next } = status(state, project, source, wall);
-    if word != SourceState::UpToDate && told.next == NOTHING_TO_DO {
-        (told.cause, told.next) = (cause, next);
+    if word != SourceState::UpToDate && told.next == Next::Nothing {
+        (told.cause, told.next) = (cause, next.into());
     } else {
         told.detail.push(format!("source: {cause}"));
     }

@@ -34,5 +34,5 @@ pub(super) fn why(state: &State, service: &Service) -> Explanation {
         Some(_) => format!("the service stays stopped until you run `{start}`"),
         None => format!("the service stays stopped until you run `{start}` or `ctl apply`"),
     };
-    Explanation { now: format!("{key} is {}", summary.state), cause: summary.reason, next, detail: Vec::new() }
+    Explanation::new(format!("{key} is {}", summary.state), summary.reason, next)
 }

@@ -143,7 +143,7 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
              service's reservations"
         }
     };
-    Some(Explanation { now, cause: none.one_line(), next: next.to_owned(), detail: none.by_filter() })
+    Some(Explanation { now, cause: none.one_line(), next: next.into(), detail: none.by_filter() })
 }
 
 fn is_constrained(service: &Service, node: &Node) -> bool {

@@ -3,7 +3,7 @@
 //! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
 use proto_model::command;
-use proto_model::compat::causes::Cause;
+use proto_model::compat::causes::{Cause, has_command};
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::limits::RESTART_BACKOFF_MAX_MS;
 use proto_model::revision::Wall;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::unplaced::{self, NoNode};
 use super::{
-    Explanation, NOTHING_TO_DO, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
+    Explanation, Next, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
     service as summarize_service, span,
 };
 use orchestrator_engine::model::{Event, EventKind, Rollout, Service, Task};
@@ -42,7 +42,8 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     Some(match unusable_engine(state, service, slot) {
         Some((host, problem)) => Explanation {
             cause: format!("the Docker Engine of {host} cannot be used: {problem}; this status may be out of date"),
-            next: format!("the agent keeps retrying; nothing is started or stopped on {host} until Docker responds"),
+            next: format!("the agent keeps retrying; nothing is started or stopped on {host} until Docker responds")
+                .into(),
             ..explained
         },
         None => explained,
@@ -55,10 +56,10 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
     let mut loops = crashes::loops(state, service, now).peekable();
     let meant = loops.peek().and_then(|_| slot.or_else(|| first_troubled(state, service)));
     let Some(found) = loops.find(|found| meant.is_none_or(|slot| found.task.slot == slot)) else { return told };
-    if super::lost::is_lost(state, found.task) || told.next.contains("`ctl ") {
+    if super::lost::is_lost(state, found.task) || has_command(&told.next.to_string()) {
         return told;
-    } else if told.next != NOTHING_TO_DO {
-        return Explanation { next: format!("{}; {}", told.next, found.remedy()), ..told };
+    } else if told.next != Next::Nothing {
+        return Explanation { next: format!("{}; {}", told.next, found.remedy()).into(), ..told };
     }
     let child_kills = found.task.status.child_kills().filter(|_| found.is_for_memory);
     let name = format!("{}.{}", service.key.service, found.task.slot);
@@ -73,7 +74,7 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
         now: told.now,
         detail: told.detail.into_iter().filter(|line| !line.ends_with(&cause)).collect(),
         cause: format!("{name}: {cause}"),
-        next: format!("the container {}; {}", found.what(), found.remedy()),
+        next: format!("the container {}; {}", found.what(), found.remedy()).into(),
     }
 }
 
@@ -114,9 +115,10 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
     let task = tasks.max_by_key(|t| (t.is_wanted(), t.spec_hash == service.spec_hash, t.id));
     let Some(task) = task else { return of_empty_slot(state, service, slot, &alike) };
     let mut told = of_task(state, service, task, wall);
-    if told.next == NOTHING_TO_DO && task.spec_hash != service.spec_hash {
+    if told.next == Next::Nothing && task.spec_hash != service.spec_hash {
         let status = command!("ctl rollout status {}", service.key);
-        told.next = format!("the task still has an earlier configuration; `{status}` shows how the update stands");
+        told.next =
+            format!("the task still has an earlier configuration; `{status}` shows how the update stands").into();
     }
     told
 }
@@ -125,10 +127,10 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
 fn of_removed(state: &State, service: &Service) -> Explanation {
     let left: Vec<_> = state.tasks_of(&service.key).collect();
     let grace_max = left.iter().map(|t| t.container.stop_grace_ms).max();
-    Explanation {
-        now: format!("{} is being removed; tasks remaining: {}", service.key, left.len()),
-        cause: format!("the service was deleted or pruned; {}", super::removing_reason(state, service)),
-        next: match grace_max {
+    Explanation::new(
+        format!("{} is being removed; tasks remaining: {}", service.key, left.len()),
+        format!("the service was deleted or pruned; {}", super::removing_reason(state, service)),
+        match grace_max {
             Some(grace) => {
                 format!(
                     "containers that have not exited {} after the stop signal are killed; then the service is removed",
@@ -137,8 +139,7 @@ fn of_removed(state: &State, service: &Service) -> Explanation {
             }
             None => "the service's record will be removed".to_owned(),
         },
-        detail: Vec::new(),
-    }
+    )
 }
 
 /// Slots that have no task, or only stopping ones.
@@ -173,19 +174,18 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     if !set.has_any() {
         let next = "the task is scheduled as soon as a node is eligible: label a node \
              (`ctl node label NODE KEY=VALUE`), or relax the service's requirements"
-            .to_owned();
+            .into();
         return Explanation { now, cause: summary.reason, next, detail: global::node_by_node(state, service) };
     }
     if let Some(problem) = port_problem(state, &service.key) {
-        let port = problem.port.published;
-        let next = format!("the agent keeps trying port {port}, and publishes it as soon as it is free");
-        return Explanation { now, cause: problem.problem.clone(), next, detail: Vec::new() };
+        let next = super::ports::keeps_trying(problem.port.published);
+        return Explanation::new(now, problem.problem.clone(), next);
     }
     if let Some(cause) = super::ports::closed_in(state, &service.key, None).into_iter().next() {
-        return Explanation { now, cause, next: super::ports::REMEDY.to_owned(), detail: Vec::new() };
+        return Explanation::new(now, cause, super::ports::REMEDY);
     }
     if let Some(next) = state.tasks_of(&service.key).find_map(|task| of_misplaced(state, task)) {
-        return Explanation { now, cause: summary.reason, next, detail: Vec::new() };
+        return Explanation::new(now, summary.reason, next);
     }
     let restarted = state.tasks_of(&service.key).filter(|t| has_earlier_run(state, t) && summary.reason.is_empty());
     let Some(last) = restarted.max_by_key(|t| t.status.started_at) else {
@@ -201,13 +201,13 @@ fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
         let warned = state.tasks_of(&service.key).flat_map(|t| warnings(t)).take(1);
         let elsewhere = if set.is_global() { global::node_by_node(state, service) } else { Vec::new() };
         let detail = warned.chain(elsewhere).collect();
-        return Explanation { now, cause, next: NOTHING_TO_DO.to_owned(), detail };
+        return Explanation { now, cause, next: Next::Nothing, detail };
     };
     let name = format!("{}.{}", last.service.service, last.slot);
     Explanation {
         now,
         cause: format!("{name}: {}", describe_earlier_run(state, last, wall)),
-        next: NOTHING_TO_DO.to_owned(),
+        next: Next::Nothing,
         detail: warnings(last).chain(last.status.last_log.iter().map(|line| format!("{name} | {line}"))).collect(),
     }
 }
@@ -229,7 +229,8 @@ fn of_task(state: &State, service: &Service, of: &Task, wall: Wall) -> Explanati
         restarts if restarts > 0 && status.started_at.is_some() => format!(" (start {})", u64::from(restarts) + 1),
         _ => String::new(),
     };
-    let next = super::lost::until_adopted(state, of.node).unwrap_or_else(|| next(state, service, of, &summary, wall));
+    let next = super::lost::until_adopted(state, of.node).or_else(|| next(state, service, of, &summary, wall));
+    let next = next.map_or(Next::Nothing, Next::Step);
     let cause = cause(state, of, &summary, wall);
     Explanation {
         now: format!("{}.{} is {} on {node}{since}{start}", service.key, of.slot, summary.state),
@@ -303,13 +304,14 @@ pub fn last_exit<'a>(state: &'a State, of: &Task) -> Option<&'a Event> {
     ends.find(|e| e.subject == subject).map(|e| &**e)
 }
 
-fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> String {
+/// `None` for a task in its desired state.
+fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState>, wall: Wall) -> Option<String> {
     let TaskStatus { phase, retry_at, failures_in_a_row, .. } = &of.status;
-    match (summary.state, retry_at) {
+    Some(match (summary.state, retry_at) {
         (TaskState::Ready, _) if state.node(of.node).is_some_and(|node| super::ports::closed(node, of).is_some()) => {
             super::ports::REMEDY.to_owned()
         }
-        (TaskState::Ready, _) => of_misplaced(state, of).unwrap_or_else(|| NOTHING_TO_DO.to_owned()),
+        (TaskState::Ready, _) => of_misplaced(state, of)?,
         (TaskState::Lost, _) if let Some(next) = super::lost::without_engine(state, service, of) => next,
         (TaskState::Stopping, _) if of.status.has_lost_process() => "the agent is querying Docker".to_owned(),
         (TaskState::Complete, _) => "nothing; the task has completed".to_owned(),
@@ -359,7 +361,7 @@ fn next(state: &State, service: &Service, of: &Task, summary: &Summary<TaskState
             "the task waits until that container has stopped".to_owned()
         }
         _ => "the node's agent is working on the task".to_owned(),
-    }
+    })
 }
 
 /// The `next` line for a ready task whose node no longer meets its constraints.
@@ -431,21 +433,17 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         return told;
     }
     if !set.contains(slot) {
-        return Explanation {
-            now: format!("{name} is not supposed to run"),
-            cause: format!("the service's replica count is {}", service.replicas()),
-            next: format!(
-                "nothing; to create this replica, run `{}`",
-                command!("ctl scale {}={}", service.key, slot.0)
-            ),
-            detail: Vec::new(),
-        };
+        return Explanation::new(
+            format!("{name} is not supposed to run"),
+            format!("the service's replica count is {}", service.replicas()),
+            format!("nothing; to create this replica, run `{}`", command!("ctl scale {}={}", service.key, slot.0)),
+        );
     }
     if service.unmet_dependencies().next().is_some() {
         return Explanation {
             now: format!("{name} is waiting"),
             cause: describe_unmet_dependencies(state, service),
-            next: "the task starts as soon as that condition is met".to_owned(),
+            next: "the task starts as soon as that condition is met".into(),
             detail: held_by(state, service),
         };
     }
@@ -456,11 +454,12 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
         true => global::without_capacity(state, service, alike),
         false => unplaced::explain(state, service, alike),
     };
-    no_room.unwrap_or_else(|| Explanation {
-        now: format!("{name} has no task yet"),
-        cause: "the task was just requested".to_owned(),
-        next: "the task is being scheduled".to_owned(),
-        detail: Vec::new(),
+    no_room.unwrap_or_else(|| {
+        Explanation::new(
+            format!("{name} has no task yet"),
+            "the task was just requested",
+            "the task is being scheduled",
+        )
     })
 }
 
@@ -468,12 +467,11 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
 fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Explanation> {
     let required_node = state.volume_node(service, slot)?;
     let why = placement::place_on(state, &FreeCapacity::of(state), service, required_node).err()?;
-    Some(Explanation {
-        now: format!("{}.{slot} has no node", service.key),
-        cause: why.to_string(),
-        next: "the task is scheduled as soon as the node that has its data can run it".to_owned(),
-        detail: Vec::new(),
-    })
+    Some(Explanation::new(
+        format!("{}.{slot} has no node", service.key),
+        why.to_string(),
+        "the task is scheduled as soon as the node that has its data can run it",
+    ))
 }
 
 /// Detail lines on why each dependency has not met its condition yet.

@@ -145,6 +145,11 @@ impl Api {
             }
         };
         let answer = answer.ok_or_else(|| Status::not_found(format!("{what} does not exist")))?;
-        Ok(v1::WhyResponse { now: answer.now, cause: answer.cause, next: answer.next, detail: answer.detail })
+        Ok(v1::WhyResponse {
+            now: answer.now,
+            cause: answer.cause,
+            next: answer.next.to_string(),
+            detail: answer.detail,
+        })
     }
 }

@@ -49,7 +49,7 @@ fn outage(state: &State, node: &Node, moment: &Moment) -> Option<Condition> {
         return None;
     }
     let told = why(state, id, moment.wall)?;
-    let words = Words { summary, cause: told.cause, next: told.next, command: command(host) };
+    let words = Words { summary, cause: told.cause, next: told.next.to_string(), command: command(host) };
     let delay_ms = if node.is_shutting_down() { PATIENT_MS } else { SHORT_MS };
     Some(Condition::new((kind, Warning, delay_ms), host.clone(), None, words))
 }

@@ -23,7 +23,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         let words = Words {
             summary: format!("the job {key} {what}"),
             cause: told.cause,
-            next: told.next,
+            next: told.next.to_string(),
             command: command!("ctl why {}", key).into(),
         };
         found.insert(

@@ -10,7 +10,7 @@ use proto_model::states::Severity::{self, Critical, Warning};
 use std::collections::BTreeMap;
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, SHORT_MS, Words, hosts};
-use crate::{crashes, incidents, lost, ports};
+use crate::{Next, crashes, incidents, lost, ports};
 use orchestrator_engine::model::alert::service_alert_key as key;
 use orchestrator_engine::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
 use orchestrator_engine::placement::filter::check_eligible;
@@ -69,8 +69,10 @@ fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condit
         .or_else(|| scale_limit(service))?;
     let told = crate::why(state, key, None, moment.wall)?;
     let command = command!("ctl why {}", key).into();
-    let next =
-        if told.next == crate::NOTHING_TO_DO { format!("see `{}`", command!("ctl logs {}", key)) } else { told.next };
+    let next = match told.next {
+        Next::Nothing => format!("see `{}`", command!("ctl logs {}", key)),
+        next => next.to_string(),
+    };
     let source = crate::project::deployed_from(state, key).map(|words| format!(" ({words})")).unwrap_or_default();
     let words = Words { summary: format!("{key} {what}"), cause: told.cause + source.as_str(), next, command };
     let is_expected =

@@ -121,6 +121,11 @@ pub fn refusal_prefix(host: &str) -> String {
     format!("node {host}: ")
 }
 
+/// Whether a message offers a command of ctl.
+pub fn has_command(message: &str) -> bool {
+    message.contains("`ctl ")
+}
+
 /// For the event of a stopping task.
 pub fn is_preemption(message: &str) -> bool {
     message.starts_with(MAKES_ROOM_FOR)

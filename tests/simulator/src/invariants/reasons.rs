@@ -32,7 +32,7 @@ impl Promise for Reasons {
             }
             for slot in super::global::wanted(state, service).into_keys() {
                 let why = explain::why(state, &service.key, Some(slot), state.wall());
-                if why.is_none_or(|w| w.now.is_empty() || w.cause.is_empty() || w.next.is_empty()) {
+                if why.is_none_or(|w| w.now.is_empty() || w.cause.is_empty() || w.next.to_string().is_empty()) {
                     return Err(format!("nobody says why {}.{slot} is as it is", service.key));
                 }
             }

@@ -78,7 +78,7 @@ fn of_service(state: &State, service: &Service, alerts: &Conditions) -> Result<(
     let says_short =
         own.is_some_and(|own| matches!(own.alert.kind, AlertKind::NoReadyTask | AlertKind::ReplicasMissing));
     let looks_well = matches!(summary.state, ServiceState::Running | ServiceState::Complete);
-    if is_short && (!is_told || looks_well || why.next.contains("desired state")) || says_short && looks_well {
+    if is_short && (!is_told || looks_well || why.next == explain::Next::Nothing) || says_short && looks_well {
         return Err(format!("{counts:?} of {}, {summary:?}, alert: {is_told}, {why:?}", slots.len()));
     }
     // With one slot and no update under way, the cause can only be what has happened to its task.

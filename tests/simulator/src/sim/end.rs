@@ -178,7 +178,7 @@ fn blocked(world: &World, service: &Service) -> bool {
 
 fn no_reason(world: &World, service: &Service, slot: Slot) -> Option<String> {
     let why = explain::why(&world.state, &service.key, Some(slot), world.state.wall());
-    let said = why.is_some_and(|w| !w.cause.is_empty() && !w.next.is_empty());
+    let said = why.is_some_and(|w| !w.cause.is_empty() && !w.next.to_string().is_empty());
     (!said).then(|| format!("{}.{slot} is not ready and nobody says why", service.key))
 }
 

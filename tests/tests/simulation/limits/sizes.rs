@@ -204,7 +204,7 @@ fn the_failing_tasks_of_a_node_and_the_time_until_their_next_try() {
     });
     let detail = explain::node::why(&cluster.state, NodeId(1), cluster.wall()).unwrap().detail;
     assert!(detail[LINES_MAX].starts_with("and 7 more"), "{detail:?}");
-    let next = explain::why(&cluster.state, &key("web"), None, cluster.wall()).unwrap().next;
+    let next = explain::why(&cluster.state, &key("web"), None, cluster.wall()).unwrap().next.to_string();
     assert!(next.contains(&format!("again in {}", span(RESTART_BACKOFF_MAX_MS))), "{next}");
 }
 

@@ -73,7 +73,7 @@ pub fn waits(cluster: &Cluster<'_>, service: &Service) -> bool {
 
 pub fn why(cluster: &Cluster<'_>, service: &Service) -> String {
     let told = explain::why(&cluster.state, &service.key, None, cluster.wall()).unwrap_or_default();
-    [vec![told.now, told.cause, told.next], told.detail].concat().join(" | ")
+    [vec![told.now, told.cause, told.next.to_string()], told.detail].concat().join(" | ")
 }
 
 /// The words for all that the service can be waiting for. An answer must have one of them.
