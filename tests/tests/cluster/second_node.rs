@@ -9,6 +9,7 @@ use cli_ctl::args::Target;
 use cli_ctl::output::Terminal;
 use cli_ctl::paths::Places;
 use cli_ctl::session::Session;
+use proto::event::EventKind;
 use proto::id::RequestId;
 use proto::v1;
 use proto::v1::agents_client::AgentsClient;
@@ -69,7 +70,7 @@ async fn a_second_host_joins_by_a_token_and_runs_containers() {
     let again = site.run_agent("second", site.api(&file));
     until("it is back", async || {
         let snapshot = site.snapshot().await;
-        let sessions = snapshot.events.iter().filter(|e| e.kind == "node-registered").count();
+        let sessions = snapshot.events.iter().filter(|e| e.kind() == EventKind::NodeRegistered).count();
         (sessions == 2 && ready(&snapshot) == 2).then_some(())
     })
     .await;

@@ -1,6 +1,7 @@
 //! A whole server on real sockets and a real log: what its listeners promise. No Docker: the agent's side is spoken by hand.
 
 use orchestrator::server::{RunningServer, ServerConfig, ServerError, start};
+use proto::event::EventKind;
 use proto::id::RequestId;
 use proto::v1;
 use proto::v1::agent_message::Message as FromAgent;
@@ -273,10 +274,10 @@ async fn every_step_of_a_plan_is_what_then_happens() {
     let expected = v1::ApplyProjectRequest { expected_release: Some(1), ..apply(2, of("web:2", 1)) };
     control.apply_project(expected).await.expect("applied");
     let mut events = settled(&mut control).await.events;
-    events.retain(|e| e.revision > before && matches!(e.kind.as_str(), "task-created" | "task-stopping"));
+    events.retain(|e| e.revision > before && matches!(e.kind(), EventKind::TaskCreated | EventKind::TaskStopping));
     events.reverse();
-    let happened = events.iter().map(|e| match e.kind.as_str() {
-        "task-created" => format!("create {} {}", e.subject, e.message.split(':').next().unwrap_or_default()),
+    let happened = events.iter().map(|e| match e.kind() {
+        EventKind::TaskCreated => format!("create {} {}", e.subject, e.message.split(':').next().unwrap_or_default()),
         _ => format!("stop {}", e.subject),
     });
     // `stop shop/web.1 (t4) on n1`: the event does not tell the number.

@@ -11,6 +11,7 @@ use agent::runtime::fake::FakeRuntime;
 use cli_ctl::client::Client;
 use cli_ctl::context::Contexts;
 use cli_ctl::paths::Places;
+use proto::event::EventKind;
 use proto::id::RequestId;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::v1;
@@ -184,7 +185,7 @@ async fn the_host_of_a_server_that_stops_is_used_by_the_others() {
     })
     .await;
     let events = council.snapshot(others[0]).await.expect("it answers").events;
-    assert!(events.iter().all(|event| event.kind != "node-down"), "it was never lost: {events:?}");
+    assert!(events.iter().all(|event| event.kind() != EventKind::NodeDown), "it was never lost: {events:?}");
     stop.cancel();
     node.await.expect("no panic").expect("ends in order");
     council.shutdown().await;

@@ -50,7 +50,7 @@ impl Client {
     /// Explains a read that timed out, if so many voters accept no connection that the others cannot elect a leader.
     pub(super) async fn missing_servers(&self) -> Option<CallError> {
         let servers = timeout(PROBE_WITHIN, self.stale_snapshot()).await.ok()?.ok()?.servers;
-        let voters = servers.into_iter().filter(|s| s.role != ServerRole::Learner.as_str() && !s.operators.is_empty());
+        let voters = servers.into_iter().filter(|s| s.role() != Some(ServerRole::Learner) && !s.operators.is_empty());
         let probes: JoinSet<_> = voters
             .map(|server| async move {
                 let answers = matches!(timeout(PROBE_WITHIN, TcpStream::connect(&server.operators)).await, Ok(Ok(_)));

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use proto::event::EventKind;
 use proto::{command, v1};
 use proto_pattern::Pattern;
 use serde::Serialize;
@@ -239,11 +240,11 @@ async fn sent_alerts(client: &Client, of: &v1::ServiceKey, since: u64) -> Result
     let events = client.snapshot(&of.project, proto::limits::EVENTS_KEPT as u32).await?.events;
     let is_own = |subject: &str| of.service.is_empty() || subject == of.project || subject == full(of);
     // They are newest first. Those before a removal are of an earlier project with the same name.
-    let events = events.into_iter().take_while(|event| event.kind != "project-removed");
+    let events = events.into_iter().take_while(|event| event.kind() != EventKind::ProjectRemoved);
     let sent = Vec::from_iter(events)
         .into_iter()
         .rev()
-        .filter(|e| e.kind == "alert-fired" && e.at_unix_ms >= since && is_own(&e.subject));
+        .filter(|e| e.kind() == EventKind::AlertFired && e.at_unix_ms >= since && is_own(&e.subject));
     Ok(sent.map(|event| Entry { at: time(event.at_unix_ms), name: event.subject, message: event.message }).collect())
 }
 

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use anstyle::Style;
-use proto::states::ServiceState;
+use proto::event::EventKind;
+use proto::states::{AttemptState, CopyEvent, RunState, ServiceState};
 use proto::task_state::{Health, Phase};
 use proto::v1;
 
@@ -283,7 +284,7 @@ pub fn events(snapshot: &v1::Snapshot, wide: bool) -> Table {
         table.row(vec![
             Cell::styled(moment, style::DIM),
             e.subject.as_str().into(),
-            Cell::styled(e.kind.as_str(), event_style(&e.kind)),
+            Cell::styled(e.kind.as_str(), event_style(e.kind())),
             only(wide, e.revision.to_string()),
             e.message.as_str().into(),
         ]);
@@ -303,19 +304,20 @@ pub fn event_line(event: &v1::Event, wide: bool, on_terminal: bool) -> String {
     let column = if on_terminal { 16 } else { 20 };
     let number = if wide { format!("{:>6}  ", event.number) } else { String::new() };
     let (subject, message) = (one_line(&event.subject), one_line(&event.message));
-    let kind = style::paint(event_style(&event.kind), &format!("{:16}", one_line(&event.kind)));
+    let kind = style::paint(event_style(event.kind()), &format!("{:16}", one_line(&event.kind)));
     let line = format!("{number}{}  {subject:column$}  {kind}  {message}", style::paint(style::DIM, &moment));
     format!("{}\n", line.trim_end())
 }
 
-fn event_style(kind: &str) -> Style {
-    let has = |word: &str| kind.contains(word);
-    if has("fail") || has("lost") || has("unhealthy") || has("exited") {
-        style::BAD
-    } else if has("ready") || has("complete") {
-        style::GOOD
-    } else {
-        style::PLAIN
+fn event_style(kind: EventKind) -> Style {
+    use EventKind::*;
+    match kind {
+        TaskExited | TaskFailed | TaskUnhealthy | SlotFailed | RolloutFailed => style::BAD,
+        VolumeLost | FailoverChanged | CertificateFailed | PreviewSeedFailed => style::BAD,
+        Job(RunState::Failed | RunState::Lost) | Source(AttemptState::Failed) => style::BAD,
+        Standby(CopyEvent::Failed) | Backup(CopyEvent::Failed) | RestoreTest(CopyEvent::Failed) => style::BAD,
+        Standby(CopyEvent::Ready) => style::GOOD,
+        _ => style::PLAIN,
     }
 }
 

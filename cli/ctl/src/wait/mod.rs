@@ -11,6 +11,7 @@ pub mod report;
 
 use std::time::Duration;
 
+use proto::event::EventKind;
 use proto::hint::CommandLine;
 use proto::states::{NodeState, ServiceState, VolumeState};
 use proto::{command, v1};
@@ -284,7 +285,7 @@ fn lost_words(node: &str) -> String {
 /// Says which containers had to be killed since a revision, and what to do about it.
 pub fn say_killed(terminal: &mut Terminal, snapshot: &v1::Snapshot, since_revision: u64) {
     let mut by_cause: std::collections::BTreeMap<&str, Vec<&str>> = std::collections::BTreeMap::new();
-    for event in snapshot.events.iter().filter(|e| e.kind == "task-killed" && e.revision > since_revision) {
+    for event in snapshot.events.iter().filter(|e| e.kind() == EventKind::TaskKilled && e.revision > since_revision) {
         by_cause.entry(&event.message).or_default().push(&event.subject);
     }
     for (cause, mut names) in by_cause {

@@ -1,5 +1,6 @@
 //! Servers that must not go on: those from before a recovery, and one whose State differs from the others'.
 
+use proto::event::EventKind;
 use std::process::Command;
 
 use tests::lab::{Lab, orchestrator};
@@ -67,7 +68,9 @@ async fn stale_and_diverged_servers_stop_for_good() {
     lab.spawn(2).await;
     assert_fenced(&mut lab, 2, "differs from the state on most servers").await;
     assert!(String::from_utf8_lossy(&recover(&lab, 2).stderr).contains("is fenced"));
-    until("the alarm", async || lab.stale(0).await?.events.into_iter().find(|event| event.kind == "state-mismatch"))
-        .await;
+    until("the alarm", async || {
+        lab.stale(0).await?.events.into_iter().find(|event| event.kind() == EventKind::StateMismatch)
+    })
+    .await;
     lab.ctl(1, &["scale", "shop/web=1", "--no-wait"]).expect(0);
 }

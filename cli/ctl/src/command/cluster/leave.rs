@@ -95,7 +95,7 @@ fn has_tasks(layout: &Layout) -> bool {
 async fn resign(layout: &Layout, node: Option<&str>, server: &str) -> Result<usize, Failure> {
     let client = Client::connect(&layout.api_socket()).await?;
     let snapshot = client.snapshot("", 0).await?;
-    if snapshot.servers.iter().all(|other| other.id == server || other.role == ServerRole::Learner.as_str()) {
+    if snapshot.servers.iter().all(|other| other.id == server || other.role() == Some(ServerRole::Learner)) {
         return Err(Failure::refused(
             "this host has the only voting server, so the cluster would stop working without it",
         )

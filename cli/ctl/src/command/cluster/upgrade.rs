@@ -53,7 +53,7 @@ pub async fn run(session: &mut Session, args: &ClusterUpgradeArgs) -> Result<Exi
         ));
     }
     let mut hosts = reach_all(session, &book, &snapshot, addresses, args)?;
-    hosts.sort_by_key(|host| host.server_in(&snapshot).map(|server| server.role == ServerRole::Leader.as_str()));
+    hosts.sort_by_key(|host| host.server_in(&snapshot).map(|server| server.role() == Some(ServerRole::Leader)));
     if hosts.iter().any(|host| !host.report.is_current) && !args.no_backup {
         let file = upgrade_backup::save(Ok(client.clone()), &session.places.state).await?;
         session.terminal.say(&format!("saved the cluster's state in {}", file.display()));

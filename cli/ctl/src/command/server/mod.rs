@@ -2,6 +2,7 @@
 
 pub mod backup;
 
+use proto::event::EventKind;
 use proto::v1;
 
 use crate::exit::{Exit, Failure};
@@ -22,12 +23,14 @@ pub async fn promote(session: &mut Session, name: &str) -> Result<Exit, Failure>
 
 /// Whether the server of this id or host is gone, and its node with it.
 fn was_removed(snapshot: &v1::Snapshot, name: &str) -> bool {
-    let has =
-        |kind: &str, subject: &str| snapshot.events.iter().any(|e| e.kind == kind && e.subject.starts_with(subject));
+    let has = |kind: EventKind, subject: &str| {
+        snapshot.events.iter().any(|e| e.kind() == kind && e.subject.starts_with(subject))
+    };
     let is_member = snapshot.servers.iter().any(|server| server.hostname == name || server.id.starts_with(name));
-    let was_host = snapshot.events.iter().any(|event| event.kind == "node-removed" && event.subject == name);
-    let was_id = name.len() >= 4 && has("server-removed", &format!("server/{name}")) && has("node-removed", "");
-    !is_member && (was_id || was_host && has("server-removed", ""))
+    let was_host = snapshot.events.iter().any(|e| e.kind() == EventKind::NodeRemoved && e.subject == name);
+    let was_id =
+        name.len() >= 4 && has(EventKind::ServerRemoved, &format!("server/{name}")) && has(EventKind::NodeRemoved, "");
+    !is_member && (was_id || was_host && has(EventKind::ServerRemoved, ""))
 }
 
 pub async fn remove(session: &mut Session, name: &str) -> Result<Exit, Failure> {

@@ -103,7 +103,7 @@ fn copies_follow_the_content() {
     cluster.hosts[standby].ok("rm -rf data/wherry-copies data/volumes");
     cluster.hosts[standby].engine.begin();
     let first = &cluster.hosts[0];
-    until_says(first, "ctl events", "no longer has the standby copy");
+    until_says(first, "ctl events", "standby-missing");
     lose_the_leader_in_a_move(&cluster, until_standby_has(&cluster, first, "first"));
 
     // With the third host drained and the standby's disk full, the old copy cannot be renewed.
@@ -154,7 +154,7 @@ fn a_promotion_keeps_a_volume_that_was_restored_by_hand() {
     in_volume(host, "p_a", "echo restored >row");
     first.ok("ctl start p/db --no-wait");
     until_says(first, "ctl why p/db | tr -s ' \n' ' '", "recreated outside Wherry; switch to the standby copy");
-    until_says(first, "ctl events", "no longer has volume `p_a`");
+    until_says(first, "ctl events | grep volume-missing", "`p_a`");
     first.refuses("ctl volume use p/a --yes", "has a standby copy");
     first.ok("ctl volume promote p/a --yes");
     until_says(first, "ctl exec p/db cat /a/row", "row-one");

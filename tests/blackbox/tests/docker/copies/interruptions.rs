@@ -71,7 +71,7 @@ pub fn a_service_by_deleting_a_volume(cluster: &Cluster, primary: usize) {
     host.ok("ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "you cannot restore it, switch to the standby copy: `ctl volume promote p/b`");
     // The task's refusal can arrive before the node's next inventory, on which a promotion is decided.
-    until_says(host, "ctl events", "no longer has volume `p_b`");
+    until_says(host, "ctl events | grep volume-missing", "`p_b`");
     host.ok("ctl volume promote p/b --yes");
     until_writing(standby);
 }
