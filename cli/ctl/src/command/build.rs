@@ -9,6 +9,7 @@ use crate::manifest_loader::Manifest;
 use crate::session::Session;
 use crate::ship::builds::{self, LocalEngine};
 use crate::ship::cluster::Deployment;
+use crate::ship::policy::ShipPolicy;
 use crate::ship::selection::chosen;
 use crate::ship::{Purpose, Shipment, build_order};
 
@@ -26,7 +27,9 @@ pub async fn run(session: &mut Session, args: &BuildArgs) -> Result<Exit, Failur
     }
     let (services, client) = (chosen(&loaded, &args.services)?, &client);
     let cluster = &Deployment::of(client, &loaded.spec.name).await?;
-    let shipment = Shipment { client, cluster, args: &ShipArgs::default(), purpose: Purpose::Apply, take_over: false };
+    let ship = ShipArgs::default();
+    let policy = ShipPolicy::of(cluster, &ship);
+    let shipment = Shipment { client, cluster, args: &ship, policy, purpose: Purpose::Apply, take_over: false };
     let engine = LocalEngine::find(session, shipment).await;
     let is_pulled = |name: &ServiceName| {
         cluster.present(name, loaded.builds[name].tag()).is_some_and(|present| !present.image_digest.is_empty())

@@ -21,10 +21,9 @@ impl BuildSlot {
         let (project, node) = (engine.shipment.cluster.project.to_string(), &engine.node.name);
         let action = v1::BuildAction { project, node: node.clone(), session: None, slot: true };
         let opened = engine.shipment.client.open_action(Action::Build(action)).await;
-        // Whatever keeps a source from the node says nothing about its commit.
-        let is_source = engine.shipment.args.source_node.is_some();
+        let is_unattended = engine.shipment.policy.is_unattended;
         let mut stream = opened
-            .map_err(|failure| if is_source { Failure { exit: Exit::Unreachable, ..failure } } else { failure })?;
+            .map_err(|failure| if is_unattended { Failure { exit: Exit::Unreachable, ..failure } } else { failure })?;
         let too_old = || {
             Failure::refused(format!("{node} or the servers are too old to limit builds"))
                 .hint("upgrade them with `ctl cluster upgrade`")

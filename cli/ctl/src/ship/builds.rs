@@ -26,6 +26,7 @@ use super::build_slot::BuildSlot;
 use super::cluster::DeploymentNode;
 use super::logins::{BuildLogins, docker_config};
 use super::node_engine::NodeEngine;
+use super::policy::NodeBuilds;
 use super::preview_engine::PreviewEngine;
 use super::{Shipment, upload};
 use crate::exit::{Exit, Failure};
@@ -115,7 +116,7 @@ pub async fn build(
         return Ok(ids);
     }
     let mut preview =
-        local.as_ref().ok().filter(|_| shipment.cluster.is_preview).map(|it| PreviewEngine::of(&it.engine));
+        local.as_ref().ok().filter(|_| shipment.policy.renames_local_images).map(|it| PreviewEngine::of(&it.engine));
     let ids = Box::pin(build_and_send(session, shipment, local, preview.as_mut(), builds, project)).await;
     if let Some(preview) = preview {
         preview.clean_up().await;
@@ -193,14 +194,13 @@ fn choose<'a>(
         (Ok(local), Err(_)) => Ok(Builder::Here(local)),
         (_, Ok(node)) => {
             let note = |why| format!("building on a cluster node, because your Docker Engine is unavailable ({why})");
-            session.terminal.notices(
-                NoticeKind::BuildsOnNode,
-                local.err().filter(|_| shipment.args.source_node.is_none()).map(note),
-            );
+            session
+                .terminal
+                .notices(NoticeKind::BuildsOnNode, local.err().filter(|_| !shipment.policy.is_unattended).map(note));
             Ok(Builder::Node(NodeEngine { shipment, node, renamed: BTreeMap::new() }))
         }
         // Such a node may only be away for a while.
-        (Err(_), Err(_)) if shipment.args.source_node.is_some() => {
+        (Err(_), Err(_)) if shipment.policy.is_unattended => {
             Err(Failure::new(Exit::Unreachable, format!("no {arch} node that may build is up"))
                 .hint("give such a node --allow build, or limit the service's architectures with `platform`"))
         }
@@ -264,10 +264,10 @@ fn architectures(
 /// Always the same node, for its cache; or what would give the project one.
 fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentNode, String> {
     let (cluster, granted) = (shipment.cluster, [Permission::Build].into());
-    let own = shipment.args.source_node.as_ref();
-    if own.is_none() && cluster.is_preview {
+    let rule = shipment.policy.node_builds;
+    if rule == NodeBuilds::Refused {
         return Err("deploy the preview from a Git source, whose builds on a node are confined".to_owned());
-    } else if own.is_none() && !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
+    } else if rule == NodeBuilds::WithPermission && !cluster.is_admin && !cluster.granted.contains(&Permission::Build) {
         return Err(format!(
             "ask an admin to run `{}`, so that a node can build the image",
             command!("ctl permission grant build -p {}", cluster.project)
@@ -276,7 +276,10 @@ fn builder_for<'a>(shipment: Shipment<'a>, arch: &str) -> Result<&'a DeploymentN
     let able = cluster.nodes.iter().filter(|node| node.is_up && node.arch == arch);
     let able = able.filter(|node| node.policy().allows(Permission::Build, &granted));
     let node = able.min_by_key(|node| {
-        (Some(&node.name) != own, shipment.args.limit_builds && !node.features.contains(FEATURE_SOURCES))
+        (
+            rule != NodeBuilds::Confined(&node.name),
+            shipment.args.limit_builds && !node.features.contains(FEATURE_SOURCES),
+        )
     });
     node.ok_or_else(|| {
         format!("add --allow build to the agent's flags on an {arch} node, so that the node can build the image")
@@ -384,8 +387,8 @@ async fn run(
         let text = format!("the base images of {name} are not pulled again, because one of them was just built");
         terminal.notice(NoticeKind::BasesNotPulled, text);
     }
-    let is_source = shipment.args.source_node.is_some();
-    let mut progress = |line| show(terminal, &line, &spec, is_source);
+    let is_unattended = shipment.policy.is_unattended;
+    let mut progress = |line| show(terminal, &line, &spec, is_unattended);
     let built = Box::pin(build_image(engine, &spec, Some(logins.clone()), &mut progress)).await;
     if terminal.live {
         terminal.say_inline("\r\x1b[2K");
@@ -400,7 +403,7 @@ async fn run(
             false => "nothing was deployed; the running release is untouched",
         };
         // A source tries again after a lost connection, and never after a failed build.
-        let is_cut = is_source && matches!(error, BuildError::Broken(_) | BuildError::Engine(_));
+        let is_cut = is_unattended && matches!(error, BuildError::Broken(_) | BuildError::Engine(_));
         let exit = if is_cut { Exit::Unreachable } else { Exit::Refused };
         Failure::new(exit, format!("service {}: {first}", build.services[0])).lines(lines).hint(hint)
     })

@@ -4,7 +4,7 @@
 //! chooses where each image comes from, `build_order` what is built when, `builds` builds, `node_engine` on a node, and
 //! `upload` sends layers.
 //! `permissions` and `logins` ask for what the project lacks, and `host_paths` finds what its nodes lack.
-//! `selection` leaves out the services that were not named.
+//! `selection` leaves out the services that were not named, and `policy` says what differs for previews and sources.
 //! `submit` puts them in order, and `obstacles` collects their refusals.
 //! `conditions` tells `ctl check` which of all that it cannot know.
 
@@ -20,6 +20,7 @@ mod node_engine;
 pub mod obstacles;
 pub mod paths;
 pub mod permissions;
+pub mod policy;
 mod preview_engine;
 mod sealed;
 pub mod selection;
@@ -43,6 +44,7 @@ pub struct Shipment<'a> {
     pub client: &'a Client,
     pub cluster: &'a Deployment,
     pub args: &'a ShipArgs,
+    pub policy: policy::ShipPolicy<'a>,
     pub purpose: Purpose,
     /// The project is taken over from Docker Compose.
     pub take_over: bool,

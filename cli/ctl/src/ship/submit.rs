@@ -3,6 +3,7 @@
 //! All checks and questions come first, then builds and uploads, and grants last.
 //! Does not wait for containers or print the result.
 
+use super::policy::ShipPolicy;
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
@@ -108,11 +109,10 @@ pub async fn prepare(
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
     let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
-    // No data may live in a source's checkout, and a preview has no host paths. So ctl acts as if it were on no node.
-    let may_use_host = args.source_node.is_none() && !cluster.is_preview;
-    cluster.nodes.iter_mut().for_each(|node| node.is_here &= may_use_host);
+    let policy = ShipPolicy::of(&cluster, args);
+    cluster.nodes.iter_mut().for_each(|node| node.is_here &= policy.may_use_host);
     let cluster = &cluster;
-    let shipment = Shipment { client, cluster, args, purpose, take_over };
+    let shipment = Shipment { client, cluster, args, policy, purpose, take_over };
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
     let mut obstacles = Obstacles::default();
     obstacles.check(check_files_fit(cluster, loaded));
@@ -162,7 +162,7 @@ pub async fn prepare(
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
-    if args.source_node.is_some()
+    if policy.is_unattended
         && let Some((_, text)) = session.terminal.noticed.iter().find(|(kind, _)| kind.stops_source())
     {
         return Err(Failure::refused(text));

@@ -461,7 +461,7 @@ fn refuse_ignored_content(
     let mut named = shipment.args.directories.iter().filter_map(|(named, _)| named.as_ref());
     let is_confirmed = named.any(|named| found::absolute(&loaded.dir, named) == path.absolute);
     let has_content = matches!(path.kind, Kind::Directory | Kind::File | Kind::DataFile);
-    if shipment.args.source_node.is_none() || !has_content || is_confirmed {
+    if !shipment.policy.is_unattended || !has_content || is_confirmed {
         return Ok(());
     }
     let (key, place) = (&path.key, &known.path);
