@@ -4,6 +4,7 @@
 import { h, redraw } from "../core/dom.js";
 import { count, ctl, fullName, messageOf, shorten } from "../core/format.js";
 import { call } from "../data/api.js";
+import { isRestart, isRollback } from "../data/compat.js";
 import { toneOf } from "../data/states.js";
 import { icon } from "../ui/icons.js";
 import { empty, loaded } from "../ui/layout.js";
@@ -62,8 +63,8 @@ function changedIn(later) {
  * The outcome that speaks against a release. The release that a rollback makes has the outcome of the one that failed.
  * @param {Candidate} candidate
  */
-function flawOf({ outcomes, rollback_of }) {
-  const own = outcomes.filter((outcome) => outcome && !(outcome === "rolled-back" && Number(rollback_of) > 0));
+function flawOf(candidate) {
+  const own = candidate.outcomes.filter((outcome) => outcome && !(outcome === "rolled-back" && isRollback(candidate)));
   return own.find((outcome) => toneOf(outcome) !== "good");
 }
 
@@ -145,7 +146,7 @@ async function undo({ name, effect, target, scope, load, send }) {
     effects = preview.effects;
     earlier.value = others;
     // After a rollback or a restart, the last good release is the one that runs. The person must choose then.
-    const repeatsEarlier = Number(newest?.rollback_of) > 0 || newest?.restart;
+    const repeatsEarlier = newest && (isRollback(newest) || isRestart(newest));
     if (!repeatsEarlier) chosen = others.find((_, index) => isSafeDefault(others.slice(index)))?.number ?? "";
   } catch (error) {
     earlier.error = messageOf(error);

@@ -3,6 +3,7 @@
 import { projectAddress } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { shorten } from "../core/format.js";
+import { isRollback } from "../data/compat.js";
 import { worstFirst } from "../data/states.js";
 import { empty, lines } from "../ui/layout.js";
 import { age, aside, link, prose, state } from "../ui/text.js";
@@ -17,10 +18,11 @@ const none = () => empty("No releases to show", "Each `ctl apply` that changes s
  * The worst outcome among a release's services.
  * @param {Api.ProjectRelease} release
  */
-function outcomeOf({ services, rollback_of }) {
+function outcomeOf(release) {
+  const { services } = release;
   // The release that a rollback makes has the same outcome as the one that failed.
   /** @type {Record<string, string>} */
-  const words = { running: "updating", "rolled-back": Number(rollback_of) > 0 ? "done" : "rolled-back" };
+  const words = { running: "updating", "rolled-back": isRollback(release) ? "done" : "rolled-back" };
   const [worst] = worstFirst(
     services.filter(({ outcome }) => outcome).map(({ outcome }) => ({ state: words[outcome] ?? outcome })),
   );
