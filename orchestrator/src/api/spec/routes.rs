@@ -17,6 +17,9 @@ use crate::engine::networking::routes::users_of;
 use crate::engine::{Command, Stamped, State, apply};
 use crate::errors;
 
+/// All named middlewares together, as State stores them. The limit on routes counts only those that are used.
+const MIDDLEWARES_MAX_BYTES: usize = 8 << 20;
+
 /// A route that is refused for lack of a middleware counts as it is written.
 fn memory<'a>(state: &State, services: impl Iterator<Item = &'a ServiceSpec>) -> Result<usize, String> {
     let resolve = |route| Some(state.gateway().with_middlewares(route)).filter(|resolved| resolved.refused.is_none());
@@ -68,6 +71,14 @@ pub fn admit_middlewares(
     }
     let (mut after, at, wall) = (state.clone(), state.clock(), state.wall());
     apply(&mut after, &Stamped { at, wall, request: None, by: None, command: command.clone() });
+    let size = |state: &State| {
+        let encoded = crate::raft::codec::encode_body(&state.gateway().middlewares);
+        encoded.map(|bytes| bytes.len()).map_err(|e| errors::unexpected(&e))
+    };
+    if size(&after)? > size(state)?.max(MIDDLEWARES_MAX_BYTES) {
+        let why = format!("the cluster's named middlewares would be larger than {} MiB", MIDDLEWARES_MAX_BYTES >> 20);
+        return Err(errors::invalid(vec![errors::problem("middlewares", &why, "remove unused middlewares")]));
+    }
     let refuse = |why: String| errors::invalid(vec![errors::problem("middlewares", &why, FEWER_PATTERNS)]);
     let (mut had, mut wanted) = (0, 0);
     for project in &concerned {

@@ -18,6 +18,18 @@ async fn named_middlewares_in_one_import() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn named_middlewares_in_all() {
+    let (site, client) = server().await;
+    let steps = v1::MiddlewareSteps { steps: vec![super::headers(10, 900)] };
+    let import = async |round| {
+        let middlewares = names(&format!("m{round}-"), 110).into_iter().map(|name| (name, steps.clone())).collect();
+        client.call(v1::PutMiddlewaresRequest { middlewares, ..Default::default() }).await
+    };
+    fills(8, "larger than 8 MiB", import).await;
+    site.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn labels_of_a_node() {
     let (site, client) = server().await;
     let agent = site.run_agent("node", ServerAddress::Unix(site.dir.path().join("agents.sock")));
