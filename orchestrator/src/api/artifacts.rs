@@ -192,6 +192,9 @@ async fn pass_on_layer(inputs: &mut Inputs, delivery: &mut Delivery<'_>) -> Resu
     loop {
         let next = tokio::time::timeout(SILENCE_MAX, inputs.message()).await;
         match next.map_err(|_| Status::deadline_exceeded("the upload has stalled"))??.and_then(|next| next.input) {
+            Some(Input::Data(data)) if data.len() > proto::calls::CHUNK => {
+                return Err(Status::out_of_range("a message must not have more than 128 KiB of a layer"));
+            }
             Some(data @ Input::Data(_)) => delivery.send(data).await?,
             Some(eof @ Input::Eof(_)) => return delivery.send(eof).await,
             _ => {

@@ -122,7 +122,10 @@ async fn whole(
     while let Some(frame) = std::future::poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {
         match frame?.into_data() {
             Ok(data) if bytes.len() + data.len() > max => {
-                return Err(crate::errors::too_large(&format!("a message must not be larger than {max} bytes")));
+                let message = format!("a message must not be larger than {} bytes", max.saturating_sub(FRAME_BYTES));
+                // Clients know the smaller limits by the code that tonic gives them.
+                let is_small = max < proto::limits::MESSAGE_MAX_BYTES;
+                return Err(if is_small { Status::out_of_range(message) } else { crate::errors::too_large(&message) });
             }
             Ok(data) => {
                 anonymous.as_mut().map_or(Ok(()), |body| body.grow_to(bytes.len() + data.len()))?;
@@ -203,6 +206,6 @@ mod tests {
         let (bytes, found) = whole(body(), 5, None).await.expect("fits");
         assert_eq!((&bytes[..], found), (&b"12345"[..], Some(trailers.clone())));
         let refused = whole(body(), 4, None).await.expect_err("is too long");
-        assert_eq!(refused.code(), tonic::Code::ResourceExhausted);
+        assert_eq!(refused.code(), tonic::Code::OutOfRange);
     }
 }

@@ -38,7 +38,7 @@ pub enum CallRoute {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Retry {
     Never,
-    /// Repeating it does no harm. Of a stream, only the opening is repeated.
+    /// It is repeated without a request id, so it may happen twice. Of a stream, only the opening is repeated.
     Read,
     /// A `Read` with a deadline of its own.
     Slow(Duration),

@@ -10,9 +10,11 @@ use crate::source::WEBHOOK_MAX_BYTES;
 
 // The sizes of requests, in bytes. Whatever a request may hold, Raft refuses a command that does not fit a log entry.
 const FULL: usize = MESSAGE_MAX_BYTES;
+/// What gRPC libraries accept by default.
+const USUAL: usize = 4 << 20;
 const PEER: usize = PEER_MESSAGE_MAX_BYTES;
 /// 128 KiB of a stream's data and their framing. It also bounds what is passed on to nodes, such as the command of `Run`.
-const CHUNK: usize = 129 << 10;
+pub const CHUNK: usize = 129 << 10;
 /// The digests and sizes of an image with the most platforms and layers take about 320 KiB.
 const MANIFEST: usize = 512 << 10;
 /// The containers of the largest project.
@@ -226,12 +228,12 @@ calls! {
         SignIn               No  No  Yes Yes Yes Yes Leader                                                 |_| Nothing;
         SignOut              No  No  Yes Yes Yes No  Leader                                                 |_| Nothing;
     }
-    recovery "wherry.v1.Recovery", max FULL {
+    recovery "wherry.v1.Recovery", max USUAL {
         Backup               No  No  Yes No  No  No  LeaderWatch Read   "creating a backup"                 |_| Nothing;
         GetAdoption          No  No  Yes No  No  No  Leader      Read   "reading the nodes' reports"        |_| Nothing;
         Adopt                No  No  Yes No  No  No  Leader      Change "adopting"                          |_| Nothing;
     }
-    agent_streams "wherry.v1.AgentStreams", max FULL {
+    agent_streams "wherry.v1.AgentStreams", max USUAL {
         Serve                No  Own No  No  No  No  LeaderStream;
     }
     servers "wherry.v1.Servers", max PEER {
@@ -245,14 +247,14 @@ calls! {
         FetchSealingKey      Yes No  No  No  No  No  Here;
         ExchangeStateHashes  Yes No  No  No  No  No  Here;
     }
-    health "grpc.health.v1.Health", max FULL {
+    health "grpc.health.v1.Health", max USUAL {
         Check                No  No  Yes Yes Yes No  Here;
         Watch                No  No  Yes Yes Yes No  Here;
     }
-    reflection_v1alpha "grpc.reflection.v1alpha.ServerReflection", max FULL {
+    reflection_v1alpha "grpc.reflection.v1alpha.ServerReflection", max USUAL {
         ServerReflectionInfo No  No  Yes Yes Yes No  Here;
     }
-    reflection_v1 "grpc.reflection.v1.ServerReflection", max FULL {
+    reflection_v1 "grpc.reflection.v1.ServerReflection", max USUAL {
         ServerReflectionInfo No  No  Yes Yes Yes No  Here;
     }
 }

@@ -38,7 +38,9 @@ async fn each_call_has_the_size_of_its_row() {
     let request = middlewares(600, 300);
     assert!(request.encoded_len() > 129 * KIB);
     services.put_middlewares(request).await.expect("imported");
-    assert_refused(services.run(v1::RunRequest { name: "x".repeat(129 * KIB), ..Default::default() }).await, TOO_LARGE);
+    let refused = services.run(v1::RunRequest { name: "x".repeat(129 * KIB), ..Default::default() }).await;
+    assert_eq!(refused.as_ref().err().map(tonic::Status::code), Some(tonic::Code::OutOfRange));
+    assert_refused(refused, TOO_LARGE);
     site.shutdown().await;
 }
 
