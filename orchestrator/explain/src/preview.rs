@@ -5,7 +5,7 @@ use proto_model::id::ProjectName;
 use proto_model::preview::{name_of, name_of_pull_request, project_of};
 use proto_model::revision::Wall;
 use proto_model::route::{ChallengeKind, is_local_name};
-use proto_model::states::{ServiceState, SourceState};
+use proto_model::states::{PreviewState, ServiceState, SourceState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, Next, source};
@@ -29,9 +29,11 @@ pub(super) fn status(state: &State, project: &ProjectName, preview: &Preview, wa
     let of_source = state.source(project).map(|source| source::status(state, project, source, wall));
     let has_release = state.project(project).is_some();
     let (word, cause, next) = match (preview.phase, of_source) {
-        (PreviewPhase::Removing, _) => ("removing", leftovers(state, project), "it disappears afterwards".to_owned()),
+        (PreviewPhase::Removing, _) => {
+            (PreviewState::Removing.as_str(), leftovers(state, project), "it disappears afterwards".to_owned())
+        }
         (PreviewPhase::Clearing, _) => {
-            ("resetting", leftovers(state, project), "it starts again afterwards".to_owned())
+            (PreviewState::Resetting.as_str(), leftovers(state, project), "it starts again afterwards".to_owned())
         }
         (PreviewPhase::Seeding, _) if !preview.seed_problem.is_empty() => (
             "failed",
@@ -41,9 +43,11 @@ pub(super) fn status(state: &State, project: &ProjectName, preview: &Preview, wa
                 command!("ctl preview reset {} -p {}", name_of(&preview.parent, project), preview.parent)
             ),
         ),
-        (PreviewPhase::Seeding, _) if has_release => {
-            ("seeding", "the seed's newest backup is being restored".to_owned(), "it starts afterwards".to_owned())
-        }
+        (PreviewPhase::Seeding, _) if has_release => (
+            PreviewState::Seeding.as_str(),
+            "the seed's newest backup is being restored".to_owned(),
+            "it starts afterwards".to_owned(),
+        ),
         (_, Some(its)) if !has_release || matches!(its.state, SourceState::Building | SourceState::Failed) => {
             (its.state.as_str(), its.cause, its.next)
         }
