@@ -1,4 +1,4 @@
-//! Looks after previews while this server leads: proposes the steps that `engine/previews` finds due, and has seeds
+//! Looks after previews while this server leads: proposes the steps that `engine/git/previews` finds due, and has seeds
 //! restored. `sources` lists the pull requests, and builds them.
 
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Sends alerts while this server leads. `engine/explain/alerts` says what is wrong, and when to tell.
+//! Sends alerts while this server leads. `explain/alerts` says what is wrong, and when to tell.
 //!
 //! # Flow
 //! The leader evaluates the conditions at most once a second, and proposes the steps. Applying them fills the queue of

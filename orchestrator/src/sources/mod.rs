@@ -1,6 +1,6 @@
 //! Deploys projects from Git, on the leader: one task for each source has nodes poll and build, and tells the forge.
 //!
-//! `engine/sources` decides when and where, and `engine/apply/source` which commit may be released. Servers see neither
+//! `engine/git/sources` decides when and where, and `engine/apply/source` which commit may be released. Servers see neither
 //! the repository nor its YAML. A poll that finds nothing new writes nothing to the log.
 
 mod attempt;
