@@ -15,7 +15,7 @@ use proto::peer::{
     self, EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, usable_addresses,
 };
 
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, cannot};
 use crate::paths::Places;
 use crate::platform::files;
 use crate::time::now_ms;
@@ -53,7 +53,7 @@ impl Contexts {
         match fs::read_to_string(self.dir.join(CURRENT)) {
             Ok(text) => Ok(Some(text.trim().to_owned()).filter(|name| !name.is_empty())),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(cannot("read", &self.dir.join(CURRENT), &e)),
+            Err(e) => Err(cannot("read", &self.dir.join(CURRENT))(e)),
         }
     }
 
@@ -70,7 +70,7 @@ impl Contexts {
         match fs::read(&path) {
             Ok(bytes) => StoredIdentity::read(&bytes).map_err(|e| unusable(name, &e)),
             Err(e) if e.kind() == io::ErrorKind::NotFound => Err(absent(name, &self.names())),
-            Err(e) => Err(cannot("read", &path, &e)),
+            Err(e) => Err(cannot("read", &path)(e)),
         }
     }
 
@@ -125,10 +125,10 @@ impl Contexts {
         match fs::remove_file(&path) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Err(absent(name, &self.names())),
-            Err(e) => return Err(cannot("remove", &path, &e)),
+            Err(e) => return Err(cannot("remove", &path)(e)),
         }
         if self.current()?.is_some_and(|current| current == name) {
-            fs::remove_file(self.dir.join(CURRENT)).map_err(|e| cannot("remove", &self.dir.join(CURRENT), &e))?;
+            fs::remove_file(self.dir.join(CURRENT)).map_err(cannot("remove", &self.dir.join(CURRENT)))?;
         }
         Ok(())
     }
@@ -209,7 +209,7 @@ impl Contexts {
         });
         written.map_err(|e| {
             let _ = fs::remove_file(&beside);
-            cannot("write", path, &e)
+            cannot("write", path)(e)
         })
     }
 }
@@ -234,8 +234,4 @@ fn absent(name: &str, others: &[String]) -> Failure {
 fn unusable(name: &str, error: &IdentityFileError) -> Failure {
     Failure::refused(format!("context {name} cannot be used: {error}"))
         .hint(format!("remove the context with `{}`, and add it again", command!("ctl context remove {}", name)))
-}
-
-fn cannot(verb: &str, path: &Path, error: &io::Error) -> Failure {
-    Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }

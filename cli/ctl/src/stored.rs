@@ -1,13 +1,14 @@
 //! What `ctl registry`, `ctl secret` and `ctl permission` share: which project is meant, input, and their lists.
 
 use std::io::Read;
+use std::path::Path;
 
 use proto::v1;
 use serde::Serialize;
 use zeroize::Zeroizing;
 
 use crate::args::{Format, InProject, SettingsListArgs};
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, cannot};
 use crate::manifest_loader;
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::table::{Cell, Table};
@@ -54,6 +55,14 @@ pub fn read(input: impl Read, max: usize, what: &str) -> Result<Zeroizing<Vec<u8
         }
         _ => Ok(bytes),
     }
+}
+
+/// Reads the file at `path`, which is relative to `dir`, or standard input if `path` is `-`.
+pub fn read_file(dir: &Path, path: &Path, max: usize) -> Result<Zeroizing<Vec<u8>>, Failure> {
+    if path.as_os_str() == "-" {
+        return read(std::io::stdin().lock(), max, "standard input");
+    }
+    read(std::fs::File::open(dir.join(path)).map_err(cannot("read", path))?, max, &path.to_string_lossy())
 }
 
 pub fn without_line_end(bytes: &[u8]) -> &[u8] {

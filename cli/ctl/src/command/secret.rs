@@ -43,15 +43,7 @@ fn scope(session: &Session, args: &ForProjects) -> Result<String, Failure> {
 async fn create(session: &mut Session, args: &SecretCreateArgs) -> Result<Exit, Failure> {
     let project = scope(session, &args.scope)?;
     let content = match &args.file {
-        Some(path) if path.as_os_str() == "-" => {
-            stored::read(std::io::stdin().lock(), BLOB_MAX_BYTES, "standard input")?.to_vec()
-        }
-        Some(path) => {
-            let name = path.display().to_string();
-            let file = std::fs::File::open(session.dir.join(path))
-                .map_err(|e| Failure::refused(format!("cannot read {name}: {e}")))?;
-            stored::read(file, BLOB_MAX_BYTES, &name)?.to_vec()
-        }
+        Some(path) => stored::read_file(&session.dir, path, BLOB_MAX_BYTES)?.to_vec(),
         None => output_of(&args.command)?,
     };
     let request = v1::PutSecretRequest {

@@ -32,7 +32,7 @@ pub(super) fn prepare(
     before: &Stored,
     request: &mut v1::ChangeVariablesRequest,
 ) -> Result<Vec<String>, Failure> {
-    let bytes = read(session, args)?;
+    let bytes = stored::read_file(&session.dir, &args.source, MANIFEST_MAX_BYTES)?;
     let (name, wanted) =
         (args.source.to_string_lossy(), args.env_file.as_deref().map(|path| path.trim_start_matches("./")));
     let options = compose_file(session, manifest)?;
@@ -107,14 +107,6 @@ async fn differs(client: &Client, project: &str, old: &StoredValue, new: &v1::Ne
 fn no_such_env_file(key: &str) -> Failure {
     Failure::refused(format!("no service has the env_file `{key}`; nothing was stored"))
         .hint("give `--for` the path from the directory of the Compose file")
-}
-
-fn read(session: &Session, args: &EnvImportArgs) -> Result<zeroize::Zeroizing<Vec<u8>>, Failure> {
-    if args.source.as_os_str() == "-" {
-        return stored::read(std::io::stdin().lock(), MANIFEST_MAX_BYTES, "standard input");
-    }
-    let (name, file) = (args.source.to_string_lossy(), std::fs::File::open(session.dir.join(&args.source)));
-    stored::read(file.map_err(|e| Failure::refused(format!("cannot read {name}: {e}")))?, MANIFEST_MAX_BYTES, &name)
 }
 
 fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_raw: bool) -> Result<Values, Failure> {

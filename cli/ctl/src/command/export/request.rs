@@ -46,13 +46,7 @@ pub(super) fn of(args: &ExportAddArgs) -> Result<v1::PutExportRequest, Failure> 
 fn read(path: &Path) -> Result<String, Failure> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
-    let bytes = if is_stdin {
-        stored::read(std::io::stdin().lock(), RECEIVER_BYTES_MAX, &name)?
-    } else {
-        let file =
-            std::fs::File::open(path).map_err(|error| Failure::refused(format!("cannot read {name}: {error}")))?;
-        stored::read(file, RECEIVER_BYTES_MAX, &name)?
-    };
+    let bytes = stored::read_file(Path::new(""), path, RECEIVER_BYTES_MAX)?;
     match str::from_utf8(&bytes).map(|text| text.trim_start_matches('\u{feff}')) {
         Ok(text) if text.trim().is_empty() => Err(Failure::refused(format!("{name} is empty"))),
         Ok(text) => Ok(text.to_owned()),

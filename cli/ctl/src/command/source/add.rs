@@ -9,7 +9,7 @@ use proto::{command, v1};
 
 use crate::args::SourceAddArgs;
 use crate::client::Client;
-use crate::exit::{Exit, Failure, cannot};
+use crate::exit::{Exit, Failure};
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
 use crate::stored;
@@ -101,13 +101,7 @@ fn request(args: &SourceAddArgs) -> Result<v1::PutSourceRequest, Failure> {
 }
 
 fn read(file: &Option<PathBuf>) -> Result<String, Failure> {
-    let bytes = match file.as_deref() {
-        None => return Ok(String::new()),
-        Some(path) if path == Path::new("-") => stored::read(std::io::stdin(), FILE_MAX_BYTES, "standard input")?,
-        Some(path) => {
-            let file = std::fs::File::open(path).map_err(cannot("read", path))?;
-            stored::read(file, FILE_MAX_BYTES, &path.display().to_string())?
-        }
-    };
+    let Some(path) = file else { return Ok(String::new()) };
+    let bytes = stored::read_file(Path::new(""), path, FILE_MAX_BYTES)?;
     Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
 }
