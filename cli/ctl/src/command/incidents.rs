@@ -34,7 +34,7 @@ const MINUTE_MS: u64 = 60_000;
 const ERROR_WORDS: &str = "(?i)error|exception|fatal|panic|fail|critical";
 
 #[derive(Debug, Default, Serialize)]
-pub struct Past {
+pub struct IncidentReport {
     alerts: Vec<Entry>,
     incidents: Vec<Incident>,
     /// Those of the whole period, if it had no incident.
@@ -72,20 +72,20 @@ fn time(unix_ms: u64) -> String {
     rfc3339(unix_ms).unwrap_or_default()
 }
 
-impl Past {
+impl IncidentReport {
     /// An empty `of.service` means the whole project.
     pub async fn read(
         session: &mut Session,
         client: &Client,
         of: &v1::ServiceKey,
         since: u64,
-    ) -> Result<Past, Failure> {
+    ) -> Result<IncidentReport, Failure> {
         let request =
             v1::GetAlertsRequest { project: of.project.clone(), incidents_since_unix_ms: Some(since), release: None };
         let too_old =
             || Failure::refused("this cluster is too old for --since").hint("upgrade it with `ctl cluster upgrade`");
         let all = client.call(request).await?.incidents.ok_or_else(too_old)?.items;
-        let mut past = Past { alerts: sent_alerts(client, of, since).await?, ..Past::default() };
+        let mut past = IncidentReport { alerts: sent_alerts(client, of, since).await?, ..IncidentReport::default() };
         for found in all.into_iter().filter(|one| of.service.is_empty() || one.service.as_ref() == Some(of)) {
             let (key, began, ctl) = (found.service.clone().unwrap_or_default(), found.began_unix_ms, session.ctl());
             let mut incident = Incident::new(found);
@@ -171,7 +171,7 @@ impl Past {
                 }));
             }
         }
-        Ok(varied(found))
+        Ok(without_repeats(found))
     }
 
     pub fn show(&self, session: &mut Session) -> Result<(), Failure> {
@@ -222,7 +222,7 @@ impl Incident {
     }
 }
 
-fn varied(lines: Vec<Entry>) -> Vec<Entry> {
+fn without_repeats(lines: Vec<Entry>) -> Vec<Entry> {
     let mut seen = BTreeMap::<String, usize>::new();
     let is_shown = |line: &Entry| {
         let count = seen.entry(line.message.replace(|c: char| c.is_ascii_digit(), "")).or_default();
@@ -256,7 +256,7 @@ mod tests {
     fn a_steady_error_hides_no_other_line() {
         let noise = (0..100).map(|number| format!("ERROR job {number} was late"));
         let entry = |message| Entry { at: String::new(), name: String::new(), message };
-        let shown = varied(noise.chain(["ERROR no such column".to_owned()]).map(entry).collect());
+        let shown = without_repeats(noise.chain(["ERROR no such column".to_owned()]).map(entry).collect());
         assert_eq!((shown.len(), shown[ALIKE_SHOWN].message.as_str()), (ALIKE_SHOWN + 1, "ERROR no such column"));
     }
 }

@@ -6,7 +6,7 @@ use proto::hint::CommandLine;
 use proto::{command, v1};
 
 use super::get::routes;
-use super::incidents::Past;
+use super::incidents::IncidentReport;
 use crate::args::{WhyArgs, WhyKind};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -57,7 +57,7 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         request.reaches = request.service.replace(caller.key);
     }
     let past = match args.since {
-        Some(since) => Some(Box::pin(Past::read(session, &client, &with_past(&request)?, since)).await?),
+        Some(since) => Some(Box::pin(IncidentReport::read(session, &client, &with_past(&request)?, since)).await?),
         None => None,
     };
     let why = client.call(request).await?;
@@ -100,7 +100,7 @@ fn print(
     args: &WhyArgs,
     title: &str,
     why: v1::WhyResponse,
-    past: Option<Past>,
+    past: Option<IncidentReport>,
 ) -> Result<(), Failure> {
     let Some(format) = args.output.format else {
         show(session, title, &why)?;

@@ -110,7 +110,7 @@ impl Scratch {
             set_mode(&self.disk, 0o700)?;
             std::fs::remove_dir_all(&self.home).and_then(|()| std::fs::remove_dir_all(self.repository()))?;
             set_mode(&self.work_tree(), 0o755)?;
-            give_to_root(self.work_tree())?;
+            chown_to_root(self.work_tree())?;
             std::os::unix::fs::chroot(self.root()).and_then(|()| std::env::set_current_dir("/"))?;
             let (user, group) = (Uid::from_raw(UNUSED_ID), Gid::from_raw(UNUSED_ID));
             rustix::thread::set_thread_groups(&[])?;
@@ -141,7 +141,7 @@ fn limit_process() -> io::Result<()> {
 }
 
 /// Uploads keep their owner, who should be root as after a clone on the host. ctl then cannot change the checkout.
-fn give_to_root(top: PathBuf) -> io::Result<()> {
+fn chown_to_root(top: PathBuf) -> io::Result<()> {
     let mut waiting = vec![top];
     while let Some(path) = waiting.pop() {
         lchown(&path, Some(0), Some(0))?;

@@ -23,7 +23,7 @@ pub(super) fn command(scratch: &Scratch, program: &str) -> Command {
 
 /// The beginning of what it prints.
 pub(super) fn text(command: &mut Command) -> Result<String, Failure> {
-    stream(command, |output| Ok(beginning(output)))
+    stream(command, |output| Ok(read_prefix(output)))
 }
 
 /// Gives its standard output to `read`. If it fails, its standard error is the message.
@@ -49,7 +49,7 @@ pub(super) fn stream<T>(
         let is_late = scope.spawn(move || {
             end.recv_timeout(DONE_WITHIN) == Err(RecvTimeoutError::Timeout) && kill_process(pid, Signal::KILL).is_ok()
         });
-        let said = scope.spawn(|| errors.map(beginning).unwrap_or_default());
+        let said = scope.spawn(|| errors.map(read_prefix).unwrap_or_default());
         let read = output.map(read);
         if !matches!(read, Some(Ok(_))) {
             let _ = kill_process(pid, Signal::KILL);
@@ -70,7 +70,7 @@ pub(super) fn stream<T>(
 }
 
 /// Closes the pipe then, which ends a program that goes on writing.
-fn beginning(pipe: impl Read) -> String {
+fn read_prefix(pipe: impl Read) -> String {
     let mut bytes = Vec::new();
     let _ = pipe.take(OUTPUT_MAX_BYTES).read_to_end(&mut bytes);
     String::from_utf8_lossy(&bytes).into_owned()

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
-use self::readiness::{Judge, Rollback, Trouble, Verdict, WaitGoal};
+use self::readiness::{ReadinessCheck, Rollback, Trouble, Verdict, WaitGoal};
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure, FailureKind};
 use crate::notice::NoticeKind;
@@ -105,7 +105,7 @@ pub async fn until(
     timeout: Duration,
 ) -> Result<WaitOutcome, Failure> {
     let (project, since_revision) = (goal.project.clone(), goal.revision);
-    let mut readiness = Judge::new(goal);
+    let mut readiness = ReadinessCheck::new(goal);
     let (ended, latest) = follow(terminal, client, &project, timeout, |snapshot, now_ms| {
         let outcome = match readiness.assess(snapshot, now_ms) {
             Verdict::Wait => None,

@@ -102,18 +102,18 @@ enum TroubleKind {
 
 /// Evaluates successive snapshots against a `WaitGoal`.
 #[derive(Debug)]
-pub struct Judge {
+pub struct ReadinessCheck {
     goal: WaitGoal,
     troubles_since: BTreeMap<(String, TroubleKind), u64>,
     ready_since: BTreeMap<(u64, u32), u64>,
     taken_since: Option<u64>,
 }
 
-// === impl Judge ===
+// === impl ReadinessCheck ===
 
-impl Judge {
-    pub fn new(goal: WaitGoal) -> Judge {
-        Judge { goal, troubles_since: BTreeMap::new(), ready_since: BTreeMap::new(), taken_since: None }
+impl ReadinessCheck {
+    pub fn new(goal: WaitGoal) -> ReadinessCheck {
+        ReadinessCheck { goal, troubles_since: BTreeMap::new(), ready_since: BTreeMap::new(), taken_since: None }
     }
 
     /// Evaluates a snapshot. `now_ms`: the time since the wait began.

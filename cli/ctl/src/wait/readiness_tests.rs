@@ -51,12 +51,12 @@ fn all_running_is_done() {
         vec![service("shop/web", "running", 2, 2), service("shop/migrate", "complete", 1, 0)],
         vec![task(1, "shop/web.1", "ready"), task(2, "shop/web.2", "ready")],
     );
-    assert_eq!(Judge::new(goal(&[("web", 2), ("migrate", 1)])).assess(&snapshot, 0), Verdict::Done);
+    assert_eq!(ReadinessCheck::new(goal(&[("web", 2), ("migrate", 1)])).assess(&snapshot, 0), Verdict::Done);
 }
 
 #[test]
 fn a_lost_task_is_waited_for_only_until_it_is_replaced() {
-    let (mut assess, lost) = (Judge::new(goal(&[("web", 1)])), task(1, "shop/web.1", "lost"));
+    let (mut assess, lost) = (ReadinessCheck::new(goal(&[("web", 1)])), task(1, "shop/web.1", "lost"));
     assert_eq!(assess.assess(&shop(vec![service("shop/web", "degraded", 1, 0)], vec![lost.clone()]), 0), Verdict::Wait);
     let replaced = shop(vec![service("shop/web", "running", 1, 1)], vec![lost, task(2, "shop/web.1", "ready")]);
     assert_eq!(assess.assess(&replaced, 0), Verdict::Done);
@@ -66,12 +66,12 @@ fn a_lost_task_is_waited_for_only_until_it_is_replaced() {
 fn an_earlier_snapshot_says_nothing() {
     let mut snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![task(1, "shop/web.1", "ready")]);
     snapshot.revision = 1;
-    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
 }
 
 #[test]
 fn a_missing_service_replica_or_generation_is_waited_for() {
-    let mut assess = Judge::new(goal(&[("web", 2)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 2)]));
     assert_eq!(assess.assess(&shop(vec![], vec![]), 0), Verdict::Wait);
     assert_eq!(assess.assess(&shop(vec![service("shop/web", "starting", 2, 1)], vec![]), 0), Verdict::Wait);
     let old = v1::Service { current: 1, ..service("shop/web", "running", 2, 2) };
@@ -84,7 +84,7 @@ fn a_missing_service_replica_or_generation_is_waited_for() {
 fn without_a_check_a_task_must_run_for_a_moment() {
     let fresh = || with(task(1, "shop/web.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - 10));
     let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![fresh()]);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, SETTLE_MS - 1), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, SETTLE_MS), Verdict::Done);
@@ -95,22 +95,30 @@ fn without_a_check_a_task_must_run_for_a_moment() {
 
     let checked = with(fresh(), |_, status| status.health = v1::Health::Healthy.into());
     let healthy = shop(vec![service("shop/web", "running", 1, 1)], vec![checked]);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&healthy, 0), Verdict::Done, "a check that succeeded is enough");
+    assert_eq!(
+        ReadinessCheck::new(goal(&[("web", 1)])).assess(&healthy, 0),
+        Verdict::Done,
+        "a check that succeeded is enough"
+    );
 }
 
 #[test]
 fn a_start_that_is_reported_late_proves_nothing() {
     let late = with(task(1, "shop/web.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - 2_000));
     let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![late]);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 3_000), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, 3_000 + SETTLE_MS), Verdict::Done);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 10), Verdict::Done, "it ran before the change");
+    assert_eq!(
+        ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 10),
+        Verdict::Done,
+        "it ran before the change"
+    );
 }
 
 #[test]
 fn no_replicas_means_no_tasks() {
-    let mut assess = Judge::new(goal(&[("web", 0)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 0)]));
     let stopping = shop(vec![service("shop/web", "running", 0, 0)], vec![task(1, "shop/web.1", "stopping")]);
     assert_eq!(assess.assess(&stopping, 0), Verdict::Wait);
     assert_eq!(assess.assess(&shop(vec![service("shop/web", "running", 0, 0)], vec![]), 0), Verdict::Done);
@@ -120,7 +128,7 @@ fn no_replicas_means_no_tasks() {
 fn a_removed_service_must_be_gone() {
     let mut goal = goal(&[]);
     goal.removed.insert("old".into());
-    let mut assess = Judge::new(goal);
+    let mut assess = ReadinessCheck::new(goal);
     assert_eq!(assess.assess(&shop(vec![service("shop/old", "deleting", 1, 0)], vec![]), 0), Verdict::Wait);
     assert_eq!(assess.assess(&shop(vec![], vec![task(1, "shop/old.1", "stopping")]), 0), Verdict::Wait);
     assert_eq!(assess.assess(&shop(vec![], vec![]), 0), Verdict::Done);
@@ -130,7 +138,7 @@ fn a_removed_service_must_be_gone() {
 fn a_failed_pull_fails_at_once_and_says_that_the_old_still_serves() {
     let tasks = vec![outdated(task(1, "shop/web.1", "ready")), failed_to_pull(2, "shop/web.1")];
     let snapshot = shop(vec![service("shop/web", "updating", 1, 1)], tasks);
-    let troubles = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
+    let troubles = failed(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(troubles.len(), 1);
     assert_eq!(troubles[0].subject, "shop/web.1");
     assert_eq!(troubles[0].reason, "image `img:2` cannot be pulled: manifest unknown");
@@ -141,7 +149,7 @@ fn a_failed_pull_fails_at_once_and_says_that_the_old_still_serves() {
 fn a_failure_of_the_old_generation_is_not_ours() {
     let tasks = vec![outdated(failed_to_pull(1, "shop/web.1")), task(2, "shop/web.1", "preparing")];
     let snapshot = shop(vec![service("shop/web", "updating", 1, 0)], tasks);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, 60_000), Verdict::Wait);
 }
@@ -149,7 +157,7 @@ fn a_failure_of_the_old_generation_is_not_ours() {
 #[test]
 fn a_single_service_that_crashes_three_times_has_failed() {
     let at = |times| shop(vec![service("shop/web", "starting", 1, 0)], vec![crashing(1, "shop/web.1", times)]);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&at(2), 0), Verdict::Wait);
     let troubles = failed(assess.assess(&at(3), 10));
     assert_eq!(troubles[0].reason, "crash-looping: exited with code 1, 3 times in a row");
@@ -162,14 +170,14 @@ fn failures_before_the_first_start_are_no_crashes() {
         (status.phase, status.failures_in_a_row, status.restarts) = (v1::Phase::Starting.into(), 8, Some(0));
     });
     let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![starting]);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
+    assert_eq!(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Wait);
 }
 
 #[test]
 fn running_out_of_memory_is_named() {
     let oom = with(crashing(1, "shop/web.1", 4), |_, status| status.oom_killed = true);
     let snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![oom]);
-    let troubles = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
+    let troubles = failed(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(troubles[0].reason, "crash-looping: killed because it ran out of memory, 4 times in a row");
 }
 
@@ -180,13 +188,13 @@ fn a_crash_loop_is_forgiven_while_what_it_needs_still_starts() {
     let starting = shop(db("starting", 0), vec![task(1, "shop/db.1", "starting"), crashing(2, "shop/web.1", 5)]);
     let ready = shop(db("running", 1), vec![task(1, "shop/db.1", "ready"), crashing(2, "shop/web.1", 6)]);
 
-    let mut assess = Judge::new(goal.clone());
+    let mut assess = ReadinessCheck::new(goal.clone());
     assert_eq!(assess.assess(&starting, 0), Verdict::Wait);
     assert_eq!(assess.assess(&starting, PATIENCE_CRASH_MS - 5_000), Verdict::Wait);
     assert_eq!(assess.assess(&ready, PATIENCE_CRASH_MS - 4_900), Verdict::Wait, "it has not had its turn yet");
     assert_eq!(failed(assess.assess(&ready, PATIENCE_CRASH_MS - 4_900 + PATIENCE_MS)).len(), 1);
 
-    let mut assess = Judge::new(goal);
+    let mut assess = ReadinessCheck::new(goal);
     assert_eq!(assess.assess(&starting, 0), Verdict::Wait);
     assert_eq!(failed(assess.assess(&starting, PATIENCE_CRASH_MS))[0].subject, "shop/web.1");
 }
@@ -198,7 +206,7 @@ fn a_loop_that_ended_well_is_forgotten() {
         status.phase = v1::Phase::Running.into();
     });
     let snapshot = shop(vec![service("shop/web", "running", 1, 1)], vec![recovered]);
-    assert_eq!(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Done);
+    assert_eq!(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0), Verdict::Done);
 }
 
 #[test]
@@ -210,7 +218,7 @@ fn a_passing_trouble_is_not_believed_and_a_lasting_one_is() {
         let web = v1::Service { ports: vec![port], ..service("shop/web", "running", 1, 1) };
         shop(vec![web], vec![task(1, "shop/web.1", "ready")])
     };
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&blocked("address in use"), 0), Verdict::Wait);
     assert_eq!(assess.assess(&shop(vec![service("shop/web", "starting", 1, 0)], vec![]), 1_000), Verdict::Wait);
     assert_eq!(assess.assess(&blocked("address in use"), 2_000), Verdict::Wait);
@@ -225,7 +233,7 @@ fn what_fits_on_no_node_fails() {
     let reason = "no node has 8 processors free: 1 of 1 too small";
     let web = v1::Service { reason: reason.into(), unplaced: 1, ..service("shop/web", "failed", 1, 0) };
     let snapshot = shop(vec![web], vec![]);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     let troubles = failed(assess.assess(&snapshot, PATIENCE_MS));
     assert_eq!((troubles[0].subject.as_str(), troubles[0].reason.as_str()), ("shop/web", reason));
@@ -235,7 +243,7 @@ fn what_fits_on_no_node_fails() {
 fn waiting_for_a_dependency_is_no_trouble() {
     let web = v1::Service { reason: "waits for db to be healthy".into(), ..service("shop/web", "waiting", 1, 0) };
     let snapshot = shop(vec![web], vec![]);
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, 250_000), Verdict::Wait);
 }
@@ -247,7 +255,7 @@ fn a_job_that_ended_badly_fails() {
         task.reason = "exited with code 1".into();
     });
     let snapshot = shop(vec![service("shop/job", "failed", 1, 0)], vec![ended]);
-    let mut assess = Judge::new(goal(&[("job", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("job", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     assert_eq!(failed(assess.assess(&snapshot, PATIENCE_MS)).len(), 1, "the task and its service are one trouble");
 }
@@ -257,7 +265,7 @@ fn without_a_usable_node_it_fails_in_the_end() {
     let mut snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![]);
     snapshot.nodes[0].conditions =
         Some(v1::NodeConditions { engine_problem: "Docker does not answer".into(), ..Default::default() });
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&snapshot, 0), Verdict::Wait);
     assert_eq!(assess.assess(&snapshot, PATIENCE_NODES_MS - 1), Verdict::Wait);
     let troubles = failed(assess.assess(&snapshot, PATIENCE_NODES_MS));
@@ -268,7 +276,7 @@ fn without_a_usable_node_it_fails_in_the_end() {
 fn a_later_release_or_a_deletion_ends_the_waiting() {
     let mut snapshot = shop(vec![service("shop/web", "starting", 1, 0)], vec![]);
     snapshot.projects[0].release = 2;
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert!(matches!(assess.assess(&snapshot, 0), Verdict::Superseded(words) if words.contains("release 2")));
     snapshot.projects[0].state = "deleting".into();
     assert!(matches!(assess.assess(&snapshot, 0), Verdict::Superseded(words) if words.contains("is being deleted")));
@@ -282,7 +290,7 @@ fn lines_say_how_far_each_service_is() {
     goal.removed.insert("old".into());
     let web = v1::Service { reason: "waits for db".into(), ..service("shop/web", "waiting", 2, 0) };
     let snapshot = shop(vec![service("shop/db", "running", 1, 1), web], vec![task(1, "shop/db.1", "ready")]);
-    let assess = Judge::new(goal);
+    let assess = ReadinessCheck::new(goal);
     let lines: Vec<String> = assess
         .lines(&snapshot, 0)
         .into_iter()
@@ -303,7 +311,7 @@ fn rolling(mut service: v1::Service, state: &str, change: impl FnOnce(&mut v1::R
 
 #[test]
 fn a_rollout_is_waited_for_and_its_troubles_are_the_servers_to_judge() {
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     let updating = rolling(service("shop/web", "updating", 1, 1), "running", |_| {});
     let tasks = vec![outdated(task(1, "shop/web.1", "ready")), failed_to_pull(2, "shop/web.1")];
     let snapshot = shop(vec![updating], tasks);
@@ -316,7 +324,7 @@ fn a_rollout_is_waited_for_and_its_troubles_are_the_servers_to_judge() {
 
 #[test]
 fn a_release_that_is_rolled_back_is_told_once_the_earlier_one_runs() {
-    let mut assess = Judge::new(goal(&[("db", 1), ("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("db", 1), ("web", 1)]));
     let back = |name: &str, state: &str| {
         rolling(service(name, "running", 1, 1), state, |r| {
             r.release = 2;
@@ -342,14 +350,14 @@ fn a_release_that_is_rolled_back_is_told_once_the_earlier_one_runs() {
 fn a_paused_rollout_is_not_waited_for() {
     let paused = rolling(service("shop/web", "paused", 1, 1), "paused", |r| r.cause = "web.1: exit code 1".into());
     let snapshot = shop(vec![paused], vec![task(1, "shop/web.1", "ready")]);
-    let told = failed(Judge::new(goal(&[("web", 1)])).assess(&snapshot, 0));
+    let told = failed(ReadinessCheck::new(goal(&[("web", 1)])).assess(&snapshot, 0));
     assert_eq!(told[0].reason, "its rollout is paused: web.1: exit code 1");
     assert!(told[0].is_paused);
 }
 
 #[test]
 fn what_runs_once_is_waited_for_to_its_end() {
-    let mut assess = Judge::new(WaitGoal { once: ["migrate".to_owned()].into(), ..goal(&[("migrate", 1)]) });
+    let mut assess = ReadinessCheck::new(WaitGoal { once: ["migrate".to_owned()].into(), ..goal(&[("migrate", 1)]) });
     let running_for = |ms: u64| {
         let task = with(task(1, "shop/migrate.1", "ready"), |_, status| status.started_at_unix_ms = Some(NOW - ms));
         shop(vec![service("shop/migrate", "running", 1, 1)], vec![task])
@@ -375,7 +383,7 @@ fn a_port_that_no_node_has_bound_yet_is_waited_for() {
         let ports = vec![v1::PublishedPort { port: Some(port), bound, ..v1::PublishedPort::default() }];
         shop(vec![v1::Service { ports, ..service("shop/web", "running", 1, 1) }], vec![task(1, "shop/web.1", "ready")])
     };
-    let mut assess = Judge::new(goal(&[("web", 1)]));
+    let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     assert_eq!(assess.assess(&published(0), 0), Verdict::Wait);
     assert_eq!(assess.assess(&published(8080), 0), Verdict::Done);
 }

@@ -48,7 +48,7 @@ pub(super) fn prepare(
     }
     let values = parse(session, before, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
     request.env_file = target.map(|file| file.key).unwrap_or_default();
-    let mut plain = plain_ones(options.as_ref(), before, &values, &request.env_file)?;
+    let mut plain = variables_to_store_plain(options.as_ref(), before, &values, &request.env_file)?;
     let is_password = |name: &String| {
         SECRET_ENDINGS.iter().any(|ending| name.to_ascii_uppercase().ends_with(ending))
             && before.variables.get(name).is_none_or(|old| old.value.plain().is_none())
@@ -145,7 +145,7 @@ fn compose_file(session: &mut Session, manifest: &ManifestArgs) -> Result<Option
 }
 
 /// The names, each with its reason. One round may reveal more, as when a variable chooses a file to include.
-fn plain_ones(
+fn variables_to_store_plain(
     options: Option<&LoadOptions>,
     before: &Stored,
     values: &Values,

@@ -77,10 +77,10 @@ pub async fn probe(gateway: &v1::GetGatewayResponse, nodes: &[v1::Node]) -> Vec<
     let addresses = zone.entry_addresses.iter().filter_map(|address| address.parse().ok());
     let of_entries = join_all(addresses.map(|address| probe_entry(&zone.name, address, &ports)));
     let (of_servers, of_entries) = tokio::join!(of_servers, of_entries);
-    [of_servers, of_entries].into_iter().flat_map(grave_if_all_failed).collect()
+    [of_servers, of_entries].into_iter().flat_map(errors_if_all_failed).collect()
 }
 
-fn grave_if_all_failed(found: Vec<Option<Finding>>) -> impl Iterator<Item = Finding> {
+fn errors_if_all_failed(found: Vec<Option<Finding>>) -> impl Iterator<Item = Finding> {
     let have_failed = found.iter().flatten().all(|finding| finding.level != Level::Ok);
     found
         .into_iter()
