@@ -346,12 +346,7 @@ impl fmt::Display for Reason {
             Reason::VolumeLocked => write!(f, "the task's volume is being copied"),
             Reason::LockExpired => write!(f, "an operation that was copying the volume's data did not finish"),
             Reason::DependencyMet { dependency, condition } => {
-                let word = match condition {
-                    DependencyCondition::Started => "started",
-                    DependencyCondition::Healthy => "healthy",
-                    DependencyCondition::Completed => "completed",
-                };
-                write!(f, "`{dependency}` is {word}")
+                write!(f, "`{dependency}` is {condition}")
             }
             Reason::DependencyAbsent { dependency } => write!(f, "the optional dependency `{dependency}` is absent"),
             Reason::NothingLeft => write!(f, "its last task has been removed"),

@@ -8,7 +8,6 @@ use proto_model::command;
 use proto_model::compat::causes::{self, Cause, WAITS_FOR_NODE};
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::node::ForwardStatus;
-use proto_model::spec::DependencyCondition;
 use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeSet;
@@ -472,11 +471,7 @@ impl<'a> Unplaceable<'a> {
 pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
     let mut waits: Vec<String> = Vec::new();
     for (name, dependency) in service.unmet_dependencies() {
-        let condition = match dependency.condition {
-            DependencyCondition::Started => "started",
-            DependencyCondition::Healthy => "healthy",
-            DependencyCondition::Completed => "completed",
-        };
+        let condition = dependency.condition;
         let key = ServiceKey { project: service.key.project.clone(), service: name.clone() };
         let is = state.service(&key).map_or("absent", |target| self::service(state, target).state.as_str());
         waits.push(format!("waits for `{name}` to be {condition} (it is {is})"));

@@ -503,20 +503,9 @@ fn pairs<'a>(options: &[&'a str]) -> Result<Vec<(&'a str, &'a str)>, String> {
 }
 
 fn phase_of(word: &str) -> Result<Phase, String> {
-    const ALL: [Phase; 8] = [
-        Phase::Pending,
-        Phase::Preparing,
-        Phase::Prepared,
-        Phase::Starting,
-        Phase::Running,
-        Phase::Exited,
-        Phase::Failed,
-        Phase::Stopped,
-    ];
-    ALL.into_iter().find(|p| p.as_str() == word).ok_or_else(|| format!("no phase `{word}`"))
+    Phase::parse(word).ok_or_else(|| format!("no phase `{word}`"))
 }
 
 fn health_of(word: &str) -> Result<Health, String> {
-    const ALL: [Health; 4] = [Health::None, Health::Starting, Health::Healthy, Health::Unhealthy];
-    ALL.into_iter().find(|h| h.as_str() == word).ok_or_else(|| format!("no health `{word}`"))
+    Health::parse(word).ok_or_else(|| format!("no health `{word}`"))
 }

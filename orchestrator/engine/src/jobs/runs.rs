@@ -4,7 +4,7 @@ use proto_model::command;
 use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::revision::Time;
-use proto_model::spec::{Concurrency, Dependency, DependencyCondition};
+use proto_model::spec::{Concurrency, Dependency};
 use proto_model::states::RunState;
 use proto_model::task_state::Phase;
 use std::sync::Arc;
@@ -209,11 +209,7 @@ fn of_dependency(state: &State, run: &JobRun, key: ServiceKey, how: Dependency) 
         return Some(Obstacle::Passing(format!("the run waits for `{name}`, which sleeps and is being woken")));
     }
     let Some(record) = state.job(&key) else {
-        let condition = match how.condition {
-            DependencyCondition::Started => "started",
-            DependencyCondition::Healthy => "healthy",
-            DependencyCondition::Completed => "completed",
-        };
+        let condition = how.condition;
         let is_there = state.tasks_of(&key).any(|task| task.is_complete() || !state.is_task_lost(task));
         let is_met = is_there && is_condition_met(state, target, how.condition);
         return (!is_met).then(|| Obstacle::Passing(format!("the run waits for `{name}` to be {condition}")));
