@@ -10,7 +10,7 @@ use tests_blackbox::docker::quorum::{eventually, leader, start_again, three_serv
 
 use super::backups::{add_target, start_s3};
 use super::setup::{NEVER, idle_db, place, primary_of};
-use crate::data::setup::{in_volume, until_says};
+use crate::data::setup::{delete_volume, in_volume, until_says};
 
 /// `db` runs this script on one of two volumes, which has the copies.
 fn database(volume: &str, script: &str) -> String {
@@ -150,7 +150,7 @@ fn a_promotion_keeps_a_volume_that_was_restored_by_hand() {
     let primary = primary_of(&cluster);
     let host = &cluster.hosts[primary];
     first.ok("ctl stop p/db");
-    host.ok("until docker ps -aq | xargs -r docker rm -f; docker volume rm p_a; do :; done");
+    delete_volume(host, "p_a", "");
     in_volume(host, "p_a", "echo restored >row");
     first.ok("ctl start p/db --no-wait");
     until_says(first, "ctl why p/db | tr -s ' \n' ' '", "recreated outside Wherry; switch to the standby copy");

@@ -7,7 +7,7 @@ use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::quorum::{eventually, leader, start_again, until_whole};
 
 use super::setup::{next_copy, place, until_writing};
-use crate::data::setup::until_says;
+use crate::data::setup::{delete_volume, until_says};
 
 /// Kills the agent when only `a` is restored, and then the leader, whose lock would have kept the service stopped.
 pub fn a_restore_between_two_volumes(cluster: &Cluster, primary: usize) {
@@ -67,7 +67,8 @@ pub fn an_apply_by_elections(cluster: &Cluster) {
 pub fn a_service_by_deleting_a_volume(cluster: &Cluster, primary: usize) {
     let host = &cluster.hosts[primary];
     let standby = &cluster.hosts[place(&next_copy(host, "standby"))];
-    host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_b; do :; done");
+    host.ok("ctl stop p/db");
+    delete_volume(host, "p_b", "");
     host.ok("ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "you cannot restore it, switch to the standby copy: `ctl volume promote p/b`");
     // The task's refusal can arrive before the node's next inventory, on which a promotion is decided.
@@ -78,7 +79,8 @@ pub fn a_service_by_deleting_a_volume(cluster: &Cluster, primary: usize) {
 
 /// Deletes `a`, and has the restore fail at `b`, when `a` is back already. The service still waits for `a` afterwards.
 pub fn a_restore_of_a_deleted_volume(host: &Host) {
-    host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_a; do :; done");
+    host.ok("ctl stop p/db");
+    delete_volume(host, "p_a", "");
     host.ok("touch data/volumes/p_b/_data/stale; ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "--empty");
     host.refuses(

@@ -6,7 +6,7 @@ use tests_blackbox::docker::engine_kind::EngineKind;
 use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::quorum::eventually;
 
-use super::setup::{in_volume, mounting, one_host, put_row, row, until_says};
+use super::setup::{delete_volume, in_volume, mounting, one_host, put_row, row, until_says};
 
 fn with_a_row(kind: EngineKind) -> Host {
     let host = one_host(kind);
@@ -37,7 +37,8 @@ fn a_stopped_service_keeps_its_volume_or_is_told_that_it_is_gone() {
 }
 
 fn a_deleted_volume_is_not_made_anew(host: &Host) {
-    host.ok("ctl stop p/db; until docker ps -aq | xargs -r docker rm -f; docker volume rm p_data; do :; done");
+    host.ok("ctl stop p/db");
+    delete_volume(host, "p_data", "");
     until_says(host, "ctl events", "volume-missing");
     host.ok("ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "no longer exists on its node");
@@ -51,7 +52,8 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
 
 fn the_hints_for_a_deleted_external_volume_work(host: &Host) {
     let refusal = || {
-        host.ok("ctl stop ext/db; until docker ps -aqf volume=old | xargs -r docker rm -f; docker volume rm old; do :; done");
+        host.ok("ctl stop ext/db");
+        delete_volume(host, "old", "-f volume=old");
         host.refuses("ctl start ext/db", "before you restore it by hand, stop every service");
     };
     host.ok("docker volume create old");

@@ -43,6 +43,14 @@ pub fn in_volume(host: &Host, volume: &str, script: &str) -> String {
     host.engine.docker(&[&run[..], &[IMAGE, "-ec", script]].concat())
 }
 
+/// Removes the containers that `docker ps -a FILTER` lists, and then the volume. The agent may create a holder in
+/// between, so this can take several tries.
+#[track_caller]
+pub fn delete_volume(host: &Host, volume: &str, filter: &str) {
+    let delete = format!("docker ps -aq {filter} | xargs -r docker rm -f; docker volume rm {volume}");
+    host.ok(&format!("n=0; until {delete}; do n=$((n + 1)); [ $n -lt 100 ] || exit 1; done"));
+}
+
 #[track_caller]
 pub fn put_row(host: &Host, container: &str, row: &str) {
     host.engine.docker(&["exec", container, "sh", "-ec", &format!("echo {row} >/data/row")]);
