@@ -6,7 +6,9 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use proto::v1::{ExecAction, TerminalSize};
+use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use tokio::io::AsyncWrite;
 
 use super::pauses::Pauses;
@@ -54,7 +56,7 @@ pub struct ScratchContainer<'a> {
     pub command: Vec<String>,
     pub user: Option<String>,
     /// The directory that stands in for each of these volumes.
-    pub volumes: &'a std::collections::BTreeMap<String, std::path::PathBuf>,
+    pub volumes: &'a BTreeMap<String, PathBuf>,
 }
 
 #[async_trait]
@@ -78,16 +80,12 @@ pub trait ContainerAccess: Send + Sync {
     async fn sealed_values(&self, container: &str) -> Result<SealedValues, RuntimeError>;
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError>;
     /// The directory of a plain local volume that no running container has. With `create`, its labels, a missing one is made.
-    async fn volume_dir(
-        &self,
-        name: &str,
-        create: Option<&std::collections::BTreeMap<String, String>>,
-    ) -> Result<std::path::PathBuf, RuntimeError>;
+    async fn volume_dir(&self, name: &str, create: Option<&BTreeMap<String, String>>) -> Result<PathBuf, RuntimeError>;
 
     /// Where the files of a plain local volume are, whether a container runs with it or not.
-    async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError>;
+    async fn plain_volume_dir(&self, name: &str) -> Result<Option<PathBuf>, RuntimeError>;
     /// Our own and foreign containers that mount one of these volumes, by its name or by a path in its directory.
-    async fn volume_users(&self, volumes: &[(String, std::path::PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError>;
+    async fn volume_users(&self, volumes: &[(String, PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError>;
     fn pauses(&self) -> &Pauses;
     /// Returns its id.
     async fn create_scratch(&self, identity: &Identity, wanted: &ScratchContainer<'_>) -> Result<String, RuntimeError>;
@@ -98,7 +96,7 @@ pub trait ContainerAccess: Send + Sync {
     async fn retire_compose(
         &self,
         project: &str,
-        depends_on: &std::collections::BTreeMap<String, Vec<String>>,
+        depends_on: &BTreeMap<String, Vec<String>>,
     ) -> Result<(), RuntimeError>;
     /// The containers that `retire_compose` would disconnect from the project.
     async fn compose_neighbours(&self, project: &str) -> Result<proto::v1::Neighbours, RuntimeError>;

@@ -161,7 +161,7 @@ impl Failure {
 }
 
 /// Words the error of an operation on a file: `cannot VERB PATH: CAUSE`.
-pub fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
+pub fn cannot(verb: &str, path: &Path) -> impl Fn(io::Error) -> Failure {
     move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }
 

@@ -11,7 +11,9 @@ use futures_util::future::{BoxFuture, Shared};
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 use proto::v1::{ExecAction, TerminalSize};
 use rustix::process::Signal;
+use std::collections::BTreeMap;
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, sleep};
@@ -122,20 +124,16 @@ impl ContainerAccess for DockerRuntime {
         .await
     }
 
-    async fn volume_dir(
-        &self,
-        name: &str,
-        create: Option<&std::collections::BTreeMap<String, String>>,
-    ) -> Result<std::path::PathBuf, RuntimeError> {
+    async fn volume_dir(&self, name: &str, create: Option<&BTreeMap<String, String>>) -> Result<PathBuf, RuntimeError> {
         self.idle_volume_dir(name, create).await
     }
 
-    async fn plain_volume_dir(&self, name: &str) -> Result<Option<std::path::PathBuf>, RuntimeError> {
+    async fn plain_volume_dir(&self, name: &str) -> Result<Option<PathBuf>, RuntimeError> {
         let volume = self.volume(name).await?.filter(crate::runtime::translate::inventory::is_plain);
         Ok(volume.map(|volume| volume.mountpoint.into()))
     }
 
-    async fn volume_users(&self, volumes: &[(String, std::path::PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError> {
+    async fn volume_users(&self, volumes: &[(String, PathBuf)]) -> Result<Vec<VolumeUser>, RuntimeError> {
         self.users_of(volumes).await
     }
 
@@ -154,7 +152,7 @@ impl ContainerAccess for DockerRuntime {
     async fn retire_compose(
         &self,
         project: &str,
-        depends_on: &std::collections::BTreeMap<String, Vec<String>>,
+        depends_on: &BTreeMap<String, Vec<String>>,
     ) -> Result<(), RuntimeError> {
         self.retire(project, depends_on).await
     }

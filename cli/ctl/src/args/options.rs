@@ -74,6 +74,28 @@ pub enum Format {
     Name,
 }
 
+impl Format {
+    /// `document` as JSON or YAML, `names` one to a line, or else what `table` returns.
+    pub fn render(
+        self,
+        document: &impl serde::Serialize,
+        names: impl IntoIterator<Item: std::fmt::Display>,
+        table: impl FnOnce() -> String,
+    ) -> String {
+        match self {
+            Format::Json => DataFormat::Json.render(document),
+            Format::Yaml => DataFormat::Yaml.render(document),
+            Format::Name => names.into_iter().map(|name| format!("{name}\n")).collect(),
+            Format::Table | Format::Wide => table(),
+        }
+    }
+
+    /// The width that a table is cut to. A wide one is not cut.
+    pub fn width(self, of_terminal: Option<usize>) -> Option<usize> {
+        of_terminal.filter(|_| self != Format::Wide)
+    }
+}
+
 /// The `-o` option.
 #[derive(Debug, Clone, Copy, Default, ClapArgs)]
 pub struct Output {

@@ -4,9 +4,9 @@ use proto::limits::CHANNEL_URL_MAX_BYTES;
 use proto::{command, v1};
 use serde_json::json;
 
-use crate::args::{AlertAddArgs, AlertCommand, Format, SettingsListArgs, SilenceArgs};
+use crate::args::{AlertAddArgs, AlertCommand, SettingsListArgs, SilenceArgs};
 use crate::exit::{Exit, Failure};
-use crate::output::json::{List, to_json, to_yaml};
+use crate::output::json::List;
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
@@ -74,18 +74,15 @@ async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Fail
     };
     let list =
         List { kind: "ChannelList", revision: answer.revision, items: answer.channels.iter().map(item).collect() };
-    let text = match args.output.format {
-        Format::Json => to_json(&list),
-        Format::Yaml => to_yaml(&list),
-        Format::Name => answer.channels.iter().map(|channel| format!("{}\n", channel.name)).collect(),
-        _ if answer.channels.is_empty() => {
+    let names = answer.channels.iter().map(|channel| &channel.name);
+    let text = args.output.format.render(&list, names, || {
+        if answer.channels.is_empty() {
             let ctl = session.ctl();
             session.terminal.say(&format!("there are no alert channels; add one with `{ctl} alert add NAME URL`"));
-            String::new()
+            return String::new();
         }
-        Format::Table => table(&answer).render(session.terminal.width),
-        Format::Wide => table(&answer).render(None),
-    };
+        table(&answer).render(args.output.format.width(session.terminal.width))
+    });
     Ok(session.terminal.print(&text)?)
 }
 

@@ -4,10 +4,10 @@ use proto::join_token::TokenKind;
 use proto::peer::{OPERATORS_PORT, with_port};
 use serde::Serialize;
 
-use crate::args::{ContextAddArgs, Format, Output};
+use crate::args::{ContextAddArgs, Output};
 use crate::context::Contexts;
 use crate::exit::{Exit, Failure};
-use crate::output::json::{List, to_json, to_yaml};
+use crate::output::json::List;
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::{age, now_ms, rfc3339};
@@ -85,12 +85,9 @@ pub fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
             .terminal
             .say("no contexts; connect to a cluster with `ctl context add NAME --server HOST --token-file FILE`");
     }
-    let text = match output.format {
-        Format::Json => to_json(&List { kind: "ContextList", revision: 0, items }),
-        Format::Yaml => to_yaml(&List { kind: "ContextList", revision: 0, items }),
-        Format::Name => items.iter().map(|c| format!("{}\n", c.name)).collect(),
-        Format::Table | Format::Wide => table(&items, session.terminal.width),
-    };
+    let list = List { kind: "ContextList", revision: 0, items };
+    let names = list.items.iter().map(|item| &item.name);
+    let text = output.format.render(&list, names, || table(&list.items, session.terminal.width));
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

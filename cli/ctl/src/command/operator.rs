@@ -4,9 +4,9 @@ use proto::v1;
 use serde::Serialize;
 
 use super::roles;
-use crate::args::{Format, Output};
+use crate::args::Output;
 use crate::exit::{Exit, Failure};
-use crate::output::json::{List, to_json, to_yaml};
+use crate::output::json::List;
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::{age_since, rfc3339};
@@ -50,12 +50,9 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
                  invite an operator with `ctl token create operator`",
         );
     }
-    let text = match output.format {
-        Format::Json => to_json(&List { kind: "OperatorList", revision: answer.revision, items }),
-        Format::Yaml => to_yaml(&List { kind: "OperatorList", revision: answer.revision, items }),
-        Format::Name => items.iter().map(|o| format!("{}\n", o.name)).collect(),
-        Format::Table | Format::Wide => table(&answer, session.terminal.width),
-    };
+    let list = List { kind: "OperatorList", revision: answer.revision, items };
+    let names = list.items.iter().map(|item| &item.name);
+    let text = output.format.render(&list, names, || table(&answer, session.terminal.width));
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

@@ -107,13 +107,10 @@ fn show(
         let detail = [&one.places[..], &one.detail[..]].concat();
         serde_json::json!({"reason": one.message, "detail": detail, "hints": one.hints})
     }));
+    let document = || Document { plan: json::Plan::of(project, answer), paths, schedules, variables, obstacles };
     let text = match form {
-        Format::Json => {
-            to_json(&Document { plan: json::Plan::of(project, answer), paths, schedules, variables, obstacles })
-        }
-        Format::Yaml => {
-            to_yaml(&Document { plan: json::Plan::of(project, answer), paths, schedules, variables, obstacles })
-        }
+        Format::Json => to_json(&document()),
+        Format::Yaml => to_yaml(&document()),
         Format::Name => {
             let applied = answer.apply.clone().unwrap_or_default();
             let changed = applied.services.iter().filter(|s| s.change() != Some(ServiceChange::Unchanged));

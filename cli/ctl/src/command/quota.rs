@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::args::{Format, QuotaCommand, QuotaLimit, QuotaSetArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::output::json::{List, to_json, to_yaml};
+use crate::output::json::List;
 use crate::output::size;
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
@@ -106,12 +106,8 @@ async fn list_pools(session: &mut Session, project: &str, format: Format) -> Res
     };
     let list =
         List { kind: "PoolList", revision: answer.revision, items: answer.pools.into_iter().map(item).collect() };
-    let text = match format {
-        Format::Json => to_json(&list),
-        Format::Yaml => to_yaml(&list),
-        Format::Name => list.items.iter().map(|item: &PoolItem| format!("{}\n", item.name)).collect(),
-        Format::Table | Format::Wide => pool_table(&list.items).render(session.terminal.width),
-    };
+    let names = list.items.iter().map(|item: &PoolItem| &item.name);
+    let text = format.render(&list, names, || pool_table(&list.items).render(session.terminal.width));
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }
@@ -130,16 +126,14 @@ async fn list(session: &mut Session, project: &str, format: Format) -> Result<Ex
     let answer = session.client().await?.project_settings(project).await?;
     let items = answer.settings.into_iter().filter_map(item).collect();
     let list = List { kind: "QuotaList", revision: answer.revision, items };
-    let text = match format {
-        Format::Json => to_json(&list),
-        Format::Yaml => to_yaml(&list),
-        Format::Name => list.items.iter().map(|item: &Item| format!("{}\n", item.name)).collect(),
-        Format::Table | Format::Wide if list.items.is_empty() => {
+    let names = list.items.iter().map(|item: &Item| &item.name);
+    let text = format.render(&list, names, || {
+        if list.items.is_empty() {
             session.terminal.say("no priority or quota is set; `--pools` shows the projects' shares");
-            String::new()
+            return String::new();
         }
-        Format::Table | Format::Wide => table(&list.items).render(session.terminal.width),
-    };
+        table(&list.items).render(session.terminal.width)
+    });
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

@@ -68,15 +68,12 @@ async fn find(
 
 async fn status(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, Failure> {
     let (_, snapshot, service) = find(session, &args.scope, &args.service).await?;
-    let text = match args.output.format {
-        Format::Json => json::to_json(&status_list(&snapshot, &service)),
-        Format::Yaml => json::to_yaml(&status_list(&snapshot, &service)),
-        Format::Name => format!("{}\n", full(&service.key.clone().unwrap_or_default())),
-        Format::Table | Format::Wide => status_text(&snapshot, &service, session.terminal.width),
-    };
+    let name = full(&service.key.clone().unwrap_or_default());
+    let page = || status_text(&snapshot, &service, session.terminal.width);
+    let text = args.output.format.render(&status_list(&snapshot, &service), [&name], page);
     session.terminal.print(&text)?;
     if matches!(args.output.format, Format::Table | Format::Wide) {
-        let (ctl, name) = (session.ctl(), full(&service.key.clone().unwrap_or_default()));
+        let ctl = session.ctl();
         let more = match service.rollout.as_ref().map_or(Some(RolloutStatus::Done), |r| r.state()) {
             Some(RolloutStatus::Done | RolloutStatus::RolledBack) => command!("{} rollout history {}", ctl, name),
             _ => command!("{} why {}", ctl, name),
@@ -145,18 +142,14 @@ fn slots(snapshot: &v1::Snapshot, key: &v1::ServiceKey, rollout: &v1::Rollout) -
 async fn history(session: &mut Session, args: &RolloutShowArgs) -> Result<Exit, Failure> {
     let (client, snapshot, service) = find(session, &args.scope, &args.service).await?;
     let answer = client.call(v1::GetHistoryRequest { service: Some(service.key.clone().unwrap_or_default()) }).await?;
-    let list = || List {
+    let list = List {
         kind: "ReleaseList",
         revision: snapshot.revision,
         items: answer.releases.iter().map(json::Release::from).collect(),
     };
-    let text = match args.output.format {
-        Format::Json => json::to_json(&list()),
-        Format::Yaml => json::to_yaml(&list()),
-        Format::Name => answer.releases.iter().map(|r| format!("{}\n", r.number)).collect(),
-        Format::Table => releases(&answer).render(session.terminal.width) + &reapplied(&answer, &service),
-        Format::Wide => releases(&answer).render(None) + &reapplied(&answer, &service),
-    };
+    let width = args.output.format.width(session.terminal.width);
+    let table = || releases(&answer).render(width) + &reapplied(&answer, &service);
+    let text = args.output.format.render(&list, answer.releases.iter().map(|r| r.number), table);
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

@@ -7,10 +7,10 @@ use proto::v1;
 use serde::Serialize;
 
 use super::roles::{self, RoleFields};
-use crate::args::{Format, Joining, Output, TokenCreateArgs};
+use crate::args::{Joining, Output, TokenCreateArgs};
 use crate::exit::{Exit, Failure};
 use crate::founder;
-use crate::output::json::{List, to_json, to_yaml};
+use crate::output::json::List;
 use crate::output::style::{DIM, paint};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
@@ -157,12 +157,9 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
     if items.is_empty() {
         session.terminal.say("no tokens; create a join token with `ctl token create agent`");
     }
-    let text = match output.format {
-        Format::Json => to_json(&List { kind: "TokenList", revision: answer.revision, items }),
-        Format::Yaml => to_yaml(&List { kind: "TokenList", revision: answer.revision, items }),
-        Format::Name => items.iter().map(|t| format!("{}\n", t.name)).collect(),
-        Format::Table | Format::Wide => table(&answer, session.terminal.width),
-    };
+    let list = List { kind: "TokenList", revision: answer.revision, items };
+    let names = list.items.iter().map(|item| &item.name);
+    let text = output.format.render(&list, names, || table(&answer, session.terminal.width));
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

@@ -2,9 +2,8 @@
 
 use serde::Serialize;
 
-use crate::args::{Format, VersionArgs};
+use crate::args::VersionArgs;
 use crate::exit::{Exit, Failure};
-use crate::output::json::{to_json, to_yaml};
 use crate::session::Session;
 
 #[derive(Debug, Serialize)]
@@ -33,12 +32,7 @@ pub async fn run(session: &mut Session, args: &VersionArgs) -> Result<Exit, Fail
         Err(failure) => (None, Some(failure)),
     };
     let versions = Versions { client: env!("CARGO_PKG_VERSION").to_owned(), server };
-    let text = match args.output.format {
-        Format::Json => to_json(&versions),
-        Format::Yaml => to_yaml(&versions),
-        Format::Name => format!("{}\n", versions.client),
-        Format::Table | Format::Wide => table(&versions),
-    };
+    let text = args.output.format.render(&versions, [&versions.client], || table(&versions));
     session.terminal.print(&text)?;
     failure.map_or(Ok(Exit::Done), Err)
 }

@@ -8,7 +8,7 @@ use crate::args::{BackupListArgs, Format};
 use crate::command::volume::copy_progress::too_old;
 use crate::exit::{Exit, Failure};
 use crate::output::jobs::cron_text;
-use crate::output::json::{CopyStatus, Cron, List, to_json, to_yaml};
+use crate::output::json::{CopyStatus, Cron, List};
 use crate::output::size::with_unit;
 use crate::output::table::{Table, one_line};
 use crate::session::Session;
@@ -119,13 +119,8 @@ pub(super) async fn targets(session: &mut Session, format: Format) -> Result<Exi
 }
 
 fn print(session: &mut Session, format: Format, list: &List<Value>, table: &Table) -> Result<(), Failure> {
-    let text = match format {
-        Format::Json => to_json(list),
-        Format::Yaml => to_yaml(list),
-        Format::Name => list.items.iter().filter_map(|item| Some(one_line(item["name"].as_str()?) + "\n")).collect(),
-        _ if table.is_empty() => String::new(),
-        Format::Table => table.render(session.terminal.width),
-        Format::Wide => table.render(None),
-    };
+    let width = format.width(session.terminal.width);
+    let names = list.items.iter().filter_map(|item| item["name"].as_str()).map(one_line);
+    let text = format.render(list, names, || if table.is_empty() { String::new() } else { table.render(width) });
     Ok(session.terminal.print(&text)?)
 }

@@ -9,7 +9,8 @@ use serde_json::json;
 
 use crate::args::{ExportAddArgs, ExportCommand, Format, SettingsListArgs};
 use crate::exit::{Exit, Failure};
-use crate::output::json::{List, to_json, to_yaml};
+use crate::name::full;
+use crate::output::json::List;
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::stored;
@@ -70,9 +71,7 @@ async fn add(session: &mut Session, args: &ExportAddArgs) -> Result<(), Failure>
         }
         let unknown =
             export.excluded.iter().filter(|key| snapshot.services.iter().all(|s| s.key.as_ref() != Some(key)));
-        session
-            .terminal
-            .notes(unknown.map(|key| format!("the excluded service {} does not exist yet", full_name(key))));
+        session.terminal.notes(unknown.map(|key| format!("the excluded service {} does not exist yet", full(key))));
     }
     Ok(())
 }
@@ -81,18 +80,15 @@ async fn list(session: &mut Session, args: &SettingsListArgs) -> Result<(), Fail
     let project = args.of.project.as_deref().unwrap_or_default();
     let v1::GetExportsResponse { exports, revision } = session.client().await?.exports(project).await?;
     let list = List { kind: "ExportList", revision, items: exports.iter().map(item).collect() };
-    let text = match args.output.format {
-        Format::Json => to_json(&list),
-        Format::Yaml => to_yaml(&list),
-        Format::Name => exports.iter().map(|export| format!("{}\n", export.name)).collect(),
-        _ if exports.is_empty() => {
+    let names = exports.iter().map(|export| &export.name);
+    let text = args.output.format.render(&list, names, || {
+        if exports.is_empty() {
             let (ctl, whose) = (session.ctl(), if project.is_empty() { "" } else { " specific to this project" });
             session.terminal.say(&format!("there are no exports{whose}; add one with `{ctl} export add NAME URL`"));
-            String::new()
+            return String::new();
         }
-        Format::Table => table(&exports).render(session.terminal.width),
-        Format::Wide => table(&exports).render(None),
-    };
+        table(&exports).render(args.output.format.width(session.terminal.width))
+    });
     session.terminal.print(&text)?;
     if matches!(args.output.format, Format::Table | Format::Wide) {
         session.terminal.notes(exports.iter().flat_map(troubles));
@@ -104,7 +100,7 @@ fn item(export: &v1::ExportSummary) -> serde_json::Value {
     json!({
         "name": export.name, "receiver": export.receiver, "project": export.project, "multiline": export.multiline,
         "signals": Vec::from_iter(signals(export).map(Signal::name)), "sample_percent": sample_percent(export),
-        "excluded": Vec::from_iter(export.excluded.iter().map(full_name)), "created_at": rfc3339(export.created_at_unix_ms),
+        "excluded": Vec::from_iter(export.excluded.iter().map(full)), "created_at": rfc3339(export.created_at_unix_ms),
         "problems": export.problems, "lost_records": export.lost_records, "gaps": export.gaps,
         "last_loss": export.last_loss, "last_loss_at": rfc3339(export.last_loss_at_unix_ms),
     })
@@ -155,14 +151,10 @@ fn signals_with_share(export: &v1::ExportSummary) -> String {
 }
 
 fn exceptions(export: &v1::ExportSummary) -> String {
-    let names = Vec::from_iter(export.excluded.iter().map(full_name)).join(", ");
+    let names = Vec::from_iter(export.excluded.iter().map(full)).join(", ");
     if names.is_empty() { names } else { format!(" except {names}") }
 }
 
 fn sample_percent(export: &v1::ExportSummary) -> f64 {
     f64::from(export.sample_ppm) / 10_000.0
-}
-
-fn full_name(key: &v1::ServiceKey) -> String {
-    format!("{}/{}", key.project, key.service)
 }

@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use crate::args::{Format, GetArgs};
 use crate::exit::{Exit, Failure};
-use crate::output::json::{to_json, to_yaml};
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::rfc3339;
@@ -44,13 +43,10 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
             loss.lost, loss.kept, loss.kind
         ));
     }
-    let text = match args.output.format {
-        Format::Json => to_json(&AuditList::from(&answer)),
-        Format::Yaml => to_yaml(&AuditList::from(&answer)),
-        Format::Name => answer.records.iter().map(|r| format!("{}\n", r.number)).collect(),
-        Format::Wide => table(&answer, true).map_or_else(String::new, |t| t.render(None)),
-        Format::Table => table(&answer, false).map_or_else(String::new, |t| t.render(session.terminal.width)),
-    };
+    let format = args.output.format;
+    let width = format.width(session.terminal.width);
+    let page = || table(&answer, format == Format::Wide).map_or_else(String::new, |t| t.render(width));
+    let text = format.render(&AuditList::from(&answer), answer.records.iter().map(|r| r.number), page);
     session.terminal.print(&text)?;
     Ok(Exit::Done)
 }

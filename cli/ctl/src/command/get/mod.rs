@@ -299,7 +299,7 @@ pub(super) fn render(kind: Kind, snapshot: &v1::Snapshot, output: Output, width:
         Format::Yaml => structured(kind, snapshot, DataFormat::Yaml),
         Format::Name => names(kind, snapshot).iter().map(|name| format!("{name}\n")).collect(),
         Format::Table | Format::Wide => {
-            let width = if wide { None } else { width };
+            let width = output.format.width(width);
             let tables: Vec<String> =
                 tables(kind, snapshot, wide).iter().filter(|t| !t.is_empty()).map(|t| t.render(width)).collect();
             tables.join("\n")

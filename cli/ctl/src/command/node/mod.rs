@@ -13,10 +13,9 @@ use serde::Serialize;
 
 use super::delete::confirm;
 use super::gateway::zone;
-use crate::args::{Format, NodeLabelArgs, NodeRemoveArgs};
+use crate::args::{NodeLabelArgs, NodeRemoveArgs};
 use crate::exit::{Exit, Failure};
 use crate::name::{object, plural};
-use crate::output::json::{to_json, to_yaml};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::one_line;
 use crate::session::Session;
@@ -154,12 +153,8 @@ pub async fn remove(session: &mut Session, args: &NodeRemoveArgs) -> Result<Exit
         volumes: &gone.volumes,
         server: server_gone.map(|server| server.id.as_str()),
     };
-    session.terminal.print(&match args.output.format {
-        Format::Json => to_json(&removed),
-        Format::Yaml => to_yaml(&removed),
-        Format::Name => format!("{}\n", info.hostname),
-        Format::Table | Format::Wide => format!("node {} ({}) removed\n", info.hostname, info.id),
-    })?;
+    let sentence = || format!("node {} ({}) removed\n", info.hostname, info.id);
+    session.terminal.print(&args.output.format.render(&removed, [&info.hostname], sentence))?;
     session.terminal.server_notes(&gone.warnings);
     if gone.tasks > 0 {
         session.terminal.say(&format!("the node had {} task{}", gone.tasks, plural(gone.tasks)));

@@ -3,8 +3,6 @@
 //! The data pass through this machine. If ctl dies, the lock expires and the tasks start again where they were.
 //! A live backup takes no lock, and a move is left to the cluster if that can copy between its nodes.
 
-use std::io;
-use std::path::Path;
 use std::time::Duration;
 
 use futures_util::TryStreamExt;
@@ -25,7 +23,7 @@ use crate::client::Client;
 use crate::client::copies::{CopyCall, CopyEnd};
 use crate::client::streams::TaskStream;
 use crate::command::delete::agree;
-use crate::exit::{Exit, Failure};
+use crate::exit::{Exit, Failure, cannot};
 use crate::output::volumes;
 use crate::platform::files;
 use crate::session::Session;
@@ -51,7 +49,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs, live: b
         args.choice.yes || live,
         &format!("Stop the tasks that use {} during the backup?", chosen[0].title),
     )?;
-    let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), trouble("write", &path));
+    let (partial, unwritable) = (format!("{}.{}.part", path.display(), std::process::id()), cannot("write", &path));
     let mut file =
         OpenOptions::from(files::private_file()).create_new(true).open(&partial).await.map_err(&unwritable)?;
     let copy = async {
@@ -74,7 +72,7 @@ pub(super) async fn backup(session: &mut Session, args: &VolumeFileArgs, live: b
 
 pub(super) async fn restore(session: &mut Session, args: &VolumeRestoreArgs) -> Result<Exit, Failure> {
     let VolumeFileArgs { choice, file: path } = &args.archive;
-    let unreadable = trouble("read", path);
+    let unreadable = cannot("read", path);
     let mut file =
         ReaderStream::with_capacity(File::open(session.dir.join(path)).await.map_err(&unreadable)?, CHUNK_BYTES);
     let chosen = [choose(session, choice, true).await?];
@@ -239,10 +237,6 @@ fn check_together(snapshot: &v1::Snapshot, chosen: &[ChosenVolume]) -> Result<()
         }
     }
     Ok(())
-}
-
-fn trouble(verb: &str, path: &Path) -> impl Fn(io::Error) -> Failure {
-    move |error| Failure::refused(format!("cannot {verb} {}: {error}", path.display()))
 }
 
 fn action(one: &ChosenVolume) -> v1::CopyVolumeAction {
