@@ -2,18 +2,18 @@
 //!
 //! gRPC libraries drop a response whose trailers exceed 8 KiB, and with it the error's code.
 
-use futures_util::TryFutureExt;
-use futures_util::future::MapOk;
 use http_body_util::BodyExt;
 use prost::Message;
 use proto::chain::shorten;
 use proto::v1;
-use std::task::{Context, Poll};
 use tonic::body::Body;
-use tonic::codegen::http::{HeaderMap, Request, Response, StatusCode};
+use tonic::codegen::http::{HeaderMap, Response, StatusCode};
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
-use tower::{Layer, Service};
+use tower::util::MapResponseLayer;
+
+/// What a gRPC method returns.
+pub type Answer<T> = Result<tonic::Response<T>, Status>;
 
 const TRAILER: &str = "wherry-refusal-bin";
 /// Percent-encoding may triple it.
@@ -70,6 +70,10 @@ pub const TOO_LARGE: &str = "too-large";
 
 pub fn too_large(message: &str) -> Status {
     with_reason(Code::ResourceExhausted, TOO_LARGE, message)
+}
+
+pub fn not_initialized() -> Status {
+    Status::unavailable("the cluster has not been initialized yet; try again in a moment")
 }
 
 pub fn problem(path: &str, message: &str, hint: &str) -> v1::FieldProblem {
@@ -133,29 +137,5 @@ fn rewritten(mut response: Response<Body>) -> Response<Body> {
 }
 
 /// A layer that gives every error this form, wherever it was made.
-#[derive(Debug, Clone, Copy)]
-pub struct UniformErrors;
-
-#[derive(Debug, Clone)]
-pub struct UniformErrorsService<S>(S);
-
-impl<S> Layer<S> for UniformErrors {
-    type Service = UniformErrorsService<S>;
-    fn layer(&self, inner: S) -> Self::Service {
-        UniformErrorsService(inner)
-    }
-}
-
-impl<S: Service<Request<Body>, Response = Response<Body>>> Service<Request<Body>> for UniformErrorsService<S> {
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = MapOk<S::Future, fn(Response<Body>) -> Response<Body>>;
-
-    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
-        self.0.poll_ready(context)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        self.0.call(request).map_ok(rewritten)
-    }
-}
+pub type UniformErrors = MapResponseLayer<fn(Response<Body>) -> Response<Body>>;
+pub const UNIFORM_ERRORS: UniformErrors = UniformErrors::new(rewritten);

@@ -31,3 +31,11 @@ pub async fn commit(raft: &RaftHandle, command: Command) -> Result<(), Status> {
         _ => Ok(()),
     }
 }
+
+/// Unlike `commit`, does not wait until State shows the command, and fails with UNAVAILABLE if Raft does not take it.
+pub async fn propose(raft: &RaftHandle, command: Command) -> Result<(), Status> {
+    match raft.propose(None, command).await.map_err(|e| Status::unavailable(e.to_string()))?.outcome {
+        Outcome::Rejected(why) => Err(Status::failed_precondition(why.to_string())),
+        _ => Ok(()),
+    }
+}

@@ -30,8 +30,7 @@ impl Alerts for Api {
         let (call, request) = admit_change(request)?;
         let project = project(&request.project)?;
         let projects = call.projects(&request.project);
-        self.read_barrier().await?;
-        let (state, now) = (self.present(), self.clock.wall());
+        let (state, now) = (self.fresh_state().await?, self.clock.wall());
         let is_own = |subject: &str| project_of(subject).is_empty() || projects.has(project_of(subject));
         let silences = state.alerts().silences.iter().filter(|(subject, until)| **until > now && is_own(subject));
         Ok(Response::new(v1::GetAlertsResponse {
@@ -57,8 +56,7 @@ impl Alerts for Api {
         let (call, request) = admit_change(request)?;
         check_project_filter(&request.project)?;
         let projects = call.projects(&request.project);
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let (channels, revision) = (channels(&state, &projects).collect(), state.revision().0);
         Ok(Response::new(v1::GetChannelsResponse { channels, revision, at_unix_ms: self.clock.wall().0 }))
     }
@@ -107,8 +105,7 @@ impl Alerts for Api {
 
     async fn test_channel(&self, request: Request<v1::TestChannelRequest>) -> Answer<v1::TestChannelResponse> {
         let name = admit(request)?.name;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let none = || {
             Status::not_found(format!(
                 "there is no channel `{name:.80}`; list the alert channels with `ctl alert list`"
@@ -122,8 +119,7 @@ impl Alerts for Api {
 
     async fn silence(&self, request: Request<v1::SilenceRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
-        self.read_barrier().await?;
-        let (state, subject) = (self.present(), request.subject);
+        let (state, subject) = (self.fresh_state().await?, request.subject);
         if request.for_ms > SILENCE_MAX_MS {
             return Err(wrong_field("for_ms", "is longer than a year", ""));
         } else if !is_subject(&state, &subject) && !state.alerts().silences.contains_key(&subject) {

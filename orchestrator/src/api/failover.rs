@@ -44,8 +44,7 @@ impl Api {
         call: &CallContext,
         request: v1::RebalanceRequest,
     ) -> Result<v1::MovesResponse, Status> {
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let moves = rebalance::plan(&state, None);
         if !request.dry_run {
             self.change(call, request.request, Command::Rebalance { moves: moves.clone() }).await?;
@@ -74,8 +73,7 @@ impl Api {
         if lost_after_ms.is_some() || auto_rebalance.is_some() {
             self.change(call, request, Command::ConfigureCluster { lost_after_ms, auto_rebalance }).await?;
         }
-        self.read_barrier().await?;
-        let settings = self.present().settings();
+        let settings = self.fresh_state().await?.settings();
         Ok(v1::ClusterSettings { lost_after_ms: settings.lost_after_ms, auto_rebalance: settings.auto_rebalance })
     }
 }

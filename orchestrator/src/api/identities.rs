@@ -34,9 +34,7 @@ impl Api {
         request: v1::CreateTokenRequest,
     ) -> Result<v1::CreateTokenResponse, Status> {
         let state = self.present();
-        let cluster = state
-            .cluster()
-            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
+        let cluster = state.cluster().ok_or_else(errors::not_initialized)?;
         let (id, secret) = draw()?;
         let ((kind, grant), _) = both(grant(&request, id), both(check_uses(&request), check_lifetime(&request)))?;
         let made = self.clock.wall();

@@ -70,6 +70,7 @@ use crate::access::{CallContext, admit, admit_change};
 use crate::artifacts::Artifacts;
 use crate::copies::Copier;
 use crate::engine::{Command, Outcome, State};
+use crate::errors::Answer;
 use crate::forward::Forward;
 use crate::load::LoadControl;
 use crate::pki::certificates::AuthorityWatch;
@@ -80,7 +81,6 @@ use crate::rotation::Trouble;
 use crate::sources::SourceControl;
 use crate::switchboard::Switchboard;
 
-type Answer<T> = Result<Response<T>, Status>;
 type Flow<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 #[derive(Debug, Clone)]
@@ -142,41 +142,26 @@ pub struct ApiContext {
 
 impl Api {
     pub fn new(raft: RaftHandle, place: ServerSelf, around: ApiContext) -> Api {
-        let ApiContext {
-            switchboard,
-            artifacts,
-            copier,
-            load,
-            sources,
-            sealer,
-            authority,
-            clock,
-            trouble,
-            forward,
-            stop,
-        } = around;
-        let (state, views) = (raft.state(), views::Views::default());
-        let audited_forwards = streams::AuditedForwards::default();
         Api {
+            state: raft.state(),
             raft,
-            state,
-            audited_forwards,
-            switchboard,
-            artifacts,
-            copier,
-            load,
-            sources,
-            sealer,
-            authority,
-            clock,
+            switchboard: around.switchboard,
+            artifacts: around.artifacts,
+            copier: around.copier,
+            load: around.load,
+            sources: around.sources,
+            sealer: around.sealer,
+            authority: around.authority,
+            clock: around.clock,
             place,
-            trouble,
-            views,
+            trouble: around.trouble,
+            views: Default::default(),
+            audited_forwards: Default::default(),
             announced: Default::default(),
             terminals: Default::default(),
             openid: Default::default(),
-            forward,
-            stop,
+            forward: around.forward,
+            stop: around.stop,
         }
     }
 
@@ -189,6 +174,12 @@ impl Api {
 
     fn present(&self) -> Arc<State> {
         self.state.borrow().clone()
+    }
+
+    /// State with every change that was acknowledged before this call.
+    async fn fresh_state(&self) -> Result<Arc<State>, Status> {
+        self.read_barrier().await?;
+        Ok(self.present())
     }
 
     fn logins<'a>(&'a self, call: &'a CallContext, project: &'a proto::id::ProjectName) -> RegistryLogins<'a> {
@@ -227,56 +218,58 @@ fn became(call: &CallContext, proposed: Result<Applied, ProposeError>) -> Result
     }
 }
 
+/// Defines gRPC methods that admit a request and pass it to a handler: `method(Request) -> Response = handler`.
+///
+/// `async_trait` does not look into macros, so this spells out the signature that it gives an `async fn`.
+macro_rules! admit_and_call {
+    ($($method:ident($request:ty) -> $response:ty = $handler:ident;)*) => {$(
+        fn $method<'api, 'future>(
+            &'api self,
+            request: Request<$request>,
+        ) -> futures_util::future::BoxFuture<'future, Answer<$response>>
+        where
+            'api: 'future,
+            Self: 'future,
+        {
+            Box::pin(async move {
+                let (call, request) = admit_change(request)?;
+                self.$handler(&call, request).await.map(Response::new)
+            })
+        }
+    )*};
+}
+use admit_and_call;
+
 #[tonic::async_trait]
 impl Control for Api {
+    admit_and_call! {
+        put_blob(v1::PutBlobRequest) -> v1::PutBlobResponse = store_blob;
+        apply_project(v1::ApplyProjectRequest) -> v1::ApplyProjectResponse = apply;
+        plan_project(v1::ApplyProjectRequest) -> v1::PlanProjectResponse = plan;
+        resolve_images(v1::ResolveImagesRequest) -> v1::ResolveImagesResponse = resolve_images;
+        delete_project(v1::DeleteProjectRequest) -> v1::ChangeResponse = remove_project;
+        delete_service(v1::DeleteServiceRequest) -> v1::ChangeResponse = remove_service;
+        scale_service(v1::ScaleServiceRequest) -> v1::ChangeResponse = scale;
+        steer_rollout(v1::SteerRolloutRequest) -> v1::ApplyProjectResponse = steer;
+        undo_project(v1::UndoProjectRequest) -> v1::ApplyProjectResponse = undo;
+        create_token(v1::CreateTokenRequest) -> v1::CreateTokenResponse = make_token;
+        revoke_token(v1::RevokeTokenRequest) -> v1::ChangeResponse = forget_token;
+        revoke_identity(v1::RevokeIdentityRequest) -> v1::ChangeResponse = forget_identity;
+        promote_server(v1::PromoteServerRequest) -> v1::ChangeResponse = promote;
+        remove_server(v1::RemoveServerRequest) -> v1::ChangeResponse = dismiss;
+        rotate_sealing_key(v1::RotateSealingKeyRequest) -> v1::RotateSealingKeyResponse = rotate_key;
+        label_node(v1::LabelNodeRequest) -> v1::ChangeResponse = label;
+        drain_node(v1::DrainNodeRequest) -> v1::MovesResponse = drain;
+        rebalance(v1::RebalanceRequest) -> v1::MovesResponse = spread;
+        confirm_lost(v1::ConfirmLostRequest) -> v1::ChangeResponse = release_brake;
+        configure_cluster(v1::ConfigureClusterRequest) -> v1::ClusterSettings = configure;
+        change_volume(v1::ChangeVolumeRequest) -> v1::ChangeResponse = act_on_volume;
+        remove_node(v1::RemoveNodeRequest) -> v1::RemoveNodeResponse = remove;
+    }
+
     async fn get_version(&self, request: Request<v1::GetVersionRequest>) -> Answer<v1::GetVersionResponse> {
         admit(request)?;
         Ok(Response::new(self.version()))
-    }
-
-    async fn put_blob(&self, request: Request<v1::PutBlobRequest>) -> Answer<v1::PutBlobResponse> {
-        let (call, request) = admit_change(request)?;
-        self.store_blob(&call, request).await.map(Response::new)
-    }
-
-    async fn apply_project(&self, request: Request<v1::ApplyProjectRequest>) -> Answer<v1::ApplyProjectResponse> {
-        let (call, request) = admit_change(request)?;
-        self.apply(&call, request).await.map(Response::new)
-    }
-
-    async fn plan_project(&self, request: Request<v1::ApplyProjectRequest>) -> Answer<v1::PlanProjectResponse> {
-        let (call, request) = admit_change(request)?;
-        self.plan(&call, request).await.map(Response::new)
-    }
-
-    async fn resolve_images(&self, request: Request<v1::ResolveImagesRequest>) -> Answer<v1::ResolveImagesResponse> {
-        let (call, request) = admit_change(request)?;
-        self.resolve_images(&call, request).await.map(Response::new)
-    }
-
-    async fn delete_project(&self, request: Request<v1::DeleteProjectRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.remove_project(&call, request).await.map(Response::new)
-    }
-
-    async fn delete_service(&self, request: Request<v1::DeleteServiceRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.remove_service(&call, request).await.map(Response::new)
-    }
-
-    async fn scale_service(&self, request: Request<v1::ScaleServiceRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.scale(&call, request).await.map(Response::new)
-    }
-
-    async fn steer_rollout(&self, request: Request<v1::SteerRolloutRequest>) -> Answer<v1::ApplyProjectResponse> {
-        let (call, request) = admit_change(request)?;
-        self.steer(&call, request).await.map(Response::new)
-    }
-
-    async fn undo_project(&self, request: Request<v1::UndoProjectRequest>) -> Answer<v1::ApplyProjectResponse> {
-        let (call, request) = admit_change(request)?;
-        self.undo(&call, request).await.map(Response::new)
     }
 
     async fn get_history(&self, request: Request<v1::GetHistoryRequest>) -> Answer<v1::GetHistoryResponse> {
@@ -338,19 +331,9 @@ impl Control for Api {
         self.open_logs(admit(request)?).await.map(Response::new)
     }
 
-    async fn create_token(&self, request: Request<v1::CreateTokenRequest>) -> Answer<v1::CreateTokenResponse> {
-        let (call, request) = admit_change(request)?;
-        self.make_token(&call, request).await.map(Response::new)
-    }
-
     async fn get_tokens(&self, request: Request<v1::GetTokensRequest>) -> Answer<v1::GetTokensResponse> {
         admit(request)?;
         Ok(Response::new(self.tokens()))
-    }
-
-    async fn revoke_token(&self, request: Request<v1::RevokeTokenRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.forget_token(&call, request).await.map(Response::new)
     }
 
     async fn get_audit(&self, request: Request<v1::GetAuditRequest>) -> Answer<v1::GetAuditResponse> {
@@ -361,64 +344,6 @@ impl Control for Api {
     async fn get_identities(&self, request: Request<v1::GetIdentitiesRequest>) -> Answer<v1::GetIdentitiesResponse> {
         admit(request)?;
         Ok(Response::new(self.identities()))
-    }
-
-    async fn revoke_identity(&self, request: Request<v1::RevokeIdentityRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.forget_identity(&call, request).await.map(Response::new)
-    }
-
-    async fn promote_server(&self, request: Request<v1::PromoteServerRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.promote(&call, request).await.map(Response::new)
-    }
-
-    async fn remove_server(&self, request: Request<v1::RemoveServerRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.dismiss(&call, request).await.map(Response::new)
-    }
-
-    async fn rotate_sealing_key(
-        &self,
-        request: Request<v1::RotateSealingKeyRequest>,
-    ) -> Answer<v1::RotateSealingKeyResponse> {
-        let (call, request) = admit_change(request)?;
-        self.rotate_key(&call, request).await.map(Response::new)
-    }
-
-    async fn label_node(&self, request: Request<v1::LabelNodeRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.label(&call, request).await.map(Response::new)
-    }
-
-    async fn drain_node(&self, request: Request<v1::DrainNodeRequest>) -> Answer<v1::MovesResponse> {
-        let (call, request) = admit_change(request)?;
-        self.drain(&call, request).await.map(Response::new)
-    }
-
-    async fn rebalance(&self, request: Request<v1::RebalanceRequest>) -> Answer<v1::MovesResponse> {
-        let (call, request) = admit_change(request)?;
-        self.spread(&call, request).await.map(Response::new)
-    }
-
-    async fn confirm_lost(&self, request: Request<v1::ConfirmLostRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.release_brake(&call, request).await.map(Response::new)
-    }
-
-    async fn configure_cluster(&self, request: Request<v1::ConfigureClusterRequest>) -> Answer<v1::ClusterSettings> {
-        let (call, request) = admit_change(request)?;
-        self.configure(&call, request).await.map(Response::new)
-    }
-
-    async fn change_volume(&self, request: Request<v1::ChangeVolumeRequest>) -> Answer<v1::ChangeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.act_on_volume(&call, request).await.map(Response::new)
-    }
-
-    async fn remove_node(&self, request: Request<v1::RemoveNodeRequest>) -> Answer<v1::RemoveNodeResponse> {
-        let (call, request) = admit_change(request)?;
-        self.remove(&call, request).await.map(Response::new)
     }
 
     async fn check_node_removal(

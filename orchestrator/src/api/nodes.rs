@@ -44,8 +44,7 @@ impl Api {
         call: &CallContext,
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::RemoveNodeResponse, Status> {
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let node = named(&state, &request.node)?;
         let restorable_volumes = lost_data::restorable_after_removal(&state, node);
         let warnings = self.zone_warnings_for_removal(node).await;
@@ -58,8 +57,7 @@ impl Api {
     }
 
     pub(super) async fn check_removal(&self, node: &str) -> Result<v1::CheckNodeRemovalResponse, Status> {
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let (node, now) = (named(&state, node)?, self.raft.now().unwrap_or(state.clock()));
         dry_run::outcome(&state, Command::RemoveNode { node }, now, self.clock.wall())
             .map_err(|rejection| super::refusal::rejected(&rejection, "CheckNodeRemoval"))?;

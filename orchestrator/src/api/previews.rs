@@ -40,8 +40,7 @@ impl Previews for Api {
     async fn get_previews(&self, request: Request<v1::GetPreviewsRequest>) -> Answer<v1::GetPreviewsResponse> {
         let (call, request) = admit_change(request)?;
         check_project_filter(&request.project)?;
-        self.read_barrier().await?;
-        let (state, wall, allowed) = (self.present(), self.clock.wall(), call.projects(""));
+        let (state, wall, allowed) = (self.fresh_state().await?, self.clock.wall(), call.projects(""));
         let is_shown = |own: &ProjectName, parent: &ProjectName| {
             allowed.has(own.as_str()) && ["", own.as_str(), parent.as_str()].contains(&request.project.as_str())
         };
@@ -79,8 +78,7 @@ impl Previews for Api {
             return Err(wrong_field("name", &why, &hint));
         }
         self.change_preview(&call, request.request, parent, PreviewChange::Open(project.clone())).await?;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let preview = state.preview(&project).filter(|preview| !preview.is_removing());
         let preview =
             preview.ok_or_else(|| Status::failed_precondition(format!("preview {project} was just removed")))?;

@@ -41,8 +41,7 @@ impl Projects for Api {
     async fn get_deployment(&self, request: Request<v1::GetDeploymentRequest>) -> Answer<v1::GetDeploymentResponse> {
         let (call, request) = admit_change(request)?;
         // What ctl decides about data must not rest on a stale State.
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         if state.version() < SHIPPING {
             return Err(Status::unimplemented(
                 "some servers are too old for this feature; upgrade those servers with `ctl cluster upgrade`",

@@ -31,8 +31,7 @@ impl Recovery for Api {
 
     async fn get_adoption(&self, request: Request<v1::GetAdoptionRequest>) -> Answer<v1::Adoption> {
         admit(request)?;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let services = dry_run::adoption(&state).into_iter().map(|adopted| v1::AdoptedService {
             service: Some((&adopted.service).into()),
             nodes: adopted.nodes,

@@ -30,8 +30,8 @@ use crate::switchboard::streams::NodeStream;
 /// A browser opens connections by the hundred, which would push all other reads out of the audit.
 const AUDIT_FORWARDS_EVERY: Duration = Duration::from_secs(60);
 
-type Inputs = Request<Streaming<v1::StreamInput>>;
-type Outputs = Flow<v1::StreamOutput>;
+pub(super) type Inputs = Request<Streaming<v1::StreamInput>>;
+pub(super) type Outputs = Flow<v1::StreamOutput>;
 /// When each caller's connections to a task's port were last audited.
 pub(super) type AuditedForwards = Arc<Mutex<BTreeMap<String, Instant>>>;
 

@@ -4,25 +4,22 @@ use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::streams::Action;
 use proto::v1::{self, TakeOverStep};
-use tonic::{Request, Status, Streaming};
+use tonic::Status;
 
+use super::Api;
 use super::changes::invalid;
 use super::nodes::named;
+use super::streams::{Inputs, Outputs};
 use super::volume_copy::{opening, wrong_opening};
-use super::{Api, Flow};
 use crate::engine::Command;
 use crate::engine::admission::data::compose::check_hand_back;
 
 impl Api {
-    pub(super) async fn open_take_over(
-        &self,
-        request: Request<Streaming<v1::StreamInput>>,
-    ) -> Result<Flow<v1::StreamOutput>, Status> {
+    pub(super) async fn open_take_over(&self, request: Inputs) -> Result<Outputs, Status> {
         let (call, action, inputs) = opening(request).await?;
         let Action::TakeOver(mut action) = action else { return Err(wrong_opening("`take_over`")) };
         let project: ProjectName = parsed("project", &action.project).map_err(invalid)?;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let node = named(&state, &action.node)?;
         let detail = match action.step() {
             TakeOverStep::Unspecified => return Err(super::refusal::missing("step")),

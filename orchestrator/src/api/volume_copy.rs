@@ -9,9 +9,9 @@ use proto::streams::{Action, Input};
 use proto::v1;
 use tonic::{Request, Status, Streaming};
 
+use super::Api;
 use super::nodes::named;
-use super::streams::Ending;
-use super::{Api, Flow};
+use super::streams::{Ending, Inputs, Outputs};
 use crate::access::admit_change;
 use crate::copies::{capture_step, volume_labels};
 use crate::engine::copies::Group;
@@ -19,10 +19,7 @@ use crate::engine::placement::moves;
 use crate::engine::{Command, State};
 
 impl Api {
-    pub(super) async fn open_volume(
-        &self,
-        request: Request<Streaming<v1::StreamInput>>,
-    ) -> Result<Flow<v1::StreamOutput>, Status> {
+    pub(super) async fn open_volume(&self, request: Inputs) -> Result<Outputs, Status> {
         let (call, action, inputs) = opening(request).await?;
         let Action::CopyVolume(copy) = action else { return Err(wrong_opening("copy_volume")) };
         let state = self.present();
@@ -57,9 +54,7 @@ impl Api {
 }
 
 /// Reads the first message of a stream that leads to a node instead of a task.
-pub(super) async fn opening(
-    request: Request<Streaming<v1::StreamInput>>,
-) -> Result<(Arc<CallContext>, Action, Streaming<v1::StreamInput>), Status> {
+pub(super) async fn opening(request: Inputs) -> Result<(Arc<CallContext>, Action, Streaming<v1::StreamInput>), Status> {
     let (metadata, extensions, mut inputs) = request.into_parts();
     let Some(Input::Open(open)) = inputs.message().await?.and_then(|first| first.input) else {
         return Err(wrong_opening("an action"));

@@ -24,8 +24,9 @@ use tonic::Status;
 use crate::engine::model::{Artifact, ArtifactChange, ArtifactKey};
 use crate::engine::shipping::artifacts;
 use crate::engine::state::POOLS;
-use crate::engine::{Command, Outcome, State};
-use crate::raft::{Applied, RaftHandle};
+use crate::engine::{Command, State};
+use crate::leading;
+use crate::raft::RaftHandle;
 use crate::switchboard::Switchboard;
 use crate::switchboard::call::SILENCE_MAX;
 pub use delivery::Delivery;
@@ -196,10 +197,6 @@ impl Artifacts {
     }
 
     async fn record(&self, project: &ProjectName, change: ArtifactChange) -> Result<(), Status> {
-        match self.raft.propose(None, Command::ChangeArtifact { project: project.clone(), change }).await {
-            Ok(Applied { outcome: Outcome::Rejected(why), .. }) => Err(Status::failed_precondition(why.to_string())),
-            Ok(_) => Ok(()),
-            Err(error) => Err(Status::unavailable(error.to_string())),
-        }
+        leading::propose(&self.raft, Command::ChangeArtifact { project: project.clone(), change }).await
     }
 }

@@ -13,7 +13,8 @@ use tonic::Status;
 use tonic::metadata::MetadataValue;
 
 use crate::access::Caller;
-use crate::engine::{Command, Outcome, State, adoption};
+use crate::engine::{State, adoption};
+use crate::leading::propose;
 use crate::raft::RaftHandle;
 
 /// A node's subnet has no more addresses.
@@ -65,11 +66,4 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
         try_join_all(stage.into_iter().map(|command| propose(raft, command))).await?;
     }
     Ok(())
-}
-
-async fn propose(raft: &RaftHandle, command: Command) -> Result<(), Status> {
-    match raft.propose(None, command).await.map_err(|e| Status::unavailable(e.to_string()))?.outcome {
-        Outcome::Rejected(why) => Err(Status::failed_precondition(why.to_string())),
-        _ => Ok(()),
-    }
 }

@@ -34,6 +34,7 @@ use crate::access::CallContext;
 use crate::artifacts::Artifacts;
 use crate::engine::model::AuditNote;
 use crate::engine::{Command, Outcome, State};
+use crate::errors::Answer;
 use crate::leader::LeaseEvent;
 use crate::load::LoadControl;
 use crate::pki::certificates::AuthorityWatch;
@@ -195,18 +196,12 @@ impl Inner {
 impl Agents for Dispatcher {
     type SessionStream = outgoing::Outgoing;
 
-    async fn session(
-        &self,
-        request: Request<Streaming<v1::AgentMessage>>,
-    ) -> Result<Response<Self::SessionStream>, Status> {
+    async fn session(&self, request: Request<Streaming<v1::AgentMessage>>) -> Answer<Self::SessionStream> {
         let call = CallContext::of(request.extensions())?;
         session::open(self.inner.clone(), call.caller(), request.into_inner()).await.map(Response::new)
     }
 
-    async fn fetch_blob(
-        &self,
-        request: Request<v1::FetchBlobRequest>,
-    ) -> Result<Response<v1::FetchBlobResponse>, Status> {
+    async fn fetch_blob(&self, request: Request<v1::FetchBlobRequest>) -> Answer<v1::FetchBlobResponse> {
         let call = CallContext::of(request.extensions())?;
         let request = request.into_inner();
         let node: NodeId = request.node.parse().map_err(|e| Status::invalid_argument(format!("node: {e}")))?;
@@ -235,10 +230,7 @@ impl Agents for Dispatcher {
         Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.number(), content: content.to_vec() }))
     }
 
-    async fn report_inventory(
-        &self,
-        request: Request<v1::Inventory>,
-    ) -> Result<Response<v1::ReportInventoryResponse>, Status> {
+    async fn report_inventory(&self, request: Request<v1::Inventory>) -> Answer<v1::ReportInventoryResponse> {
         let call = CallContext::of(request.extensions())?;
         inventory::take(&self.inner.raft, call.caller(), request.into_inner()).await?;
         Ok(Response::new(v1::ReportInventoryResponse {}))
@@ -247,15 +239,12 @@ impl Agents for Dispatcher {
     async fn find_unused_images(
         &self,
         request: Request<v1::FindUnusedImagesRequest>,
-    ) -> Result<Response<v1::FindUnusedImagesResponse>, Status> {
+    ) -> Answer<v1::FindUnusedImagesResponse> {
         let call = CallContext::of(request.extensions())?;
         self.inner.unused_images(&call, request.into_inner()).map(Response::new)
     }
 
-    async fn fetch_artifact(
-        &self,
-        request: Request<v1::FetchArtifactRequest>,
-    ) -> Result<Response<v1::FetchArtifactResponse>, Status> {
+    async fn fetch_artifact(&self, request: Request<v1::FetchArtifactRequest>) -> Answer<v1::FetchArtifactResponse> {
         let call = CallContext::of(request.extensions())?;
         self.inner.send_artifact(&call, request.into_inner()).await?;
         Ok(Response::new(v1::FetchArtifactResponse {}))
@@ -264,15 +253,12 @@ impl Agents for Dispatcher {
     async fn fetch_registry_access(
         &self,
         request: Request<v1::FetchRegistryAccessRequest>,
-    ) -> Result<Response<v1::RegistryAccess>, Status> {
+    ) -> Answer<v1::RegistryAccess> {
         let call = CallContext::of(request.extensions())?;
         self.inner.registry_access(&call, request.into_inner()).await.map(Response::new)
     }
 
-    async fn push_log(
-        &self,
-        request: Request<Streaming<v1::PushLogRequest>>,
-    ) -> Result<Response<v1::PushLogResponse>, Status> {
+    async fn push_log(&self, request: Request<Streaming<v1::PushLogRequest>>) -> Answer<v1::PushLogResponse> {
         let from = CallContext::of(request.extensions())?.caller().node()?;
         let mut chunks = request.into_inner();
         let Some(first) = chunks.next().await.transpose()? else { return Ok(Response::new(v1::PushLogResponse {})) };

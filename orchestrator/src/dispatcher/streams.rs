@@ -9,15 +9,13 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::Dispatcher;
 use crate::access::CallContext;
+use crate::errors::Answer;
 
 #[tonic::async_trait]
 impl AgentStreams for Dispatcher {
     type ServeStream = BoxStream<'static, Result<v1::StreamInput, Status>>;
 
-    async fn serve(
-        &self,
-        request: Request<Streaming<v1::StreamOutput>>,
-    ) -> Result<Response<Self::ServeStream>, Status> {
+    async fn serve(&self, request: Request<Streaming<v1::StreamOutput>>) -> Answer<Self::ServeStream> {
         let from = CallContext::of(request.extensions())?.caller().node()?;
         let input = self.inner.switchboard.accept_stream(from, request.into_inner()).await;
         let input = input.ok_or_else(|| {

@@ -24,6 +24,7 @@ use crate::engine::command::Enrolling;
 use crate::engine::model::Asker;
 use crate::engine::state::P256_KEYS;
 use crate::engine::{Command, Outcome, Rejection, State};
+use crate::errors::{Answer, not_initialized};
 use crate::pki::certificates::{AuthorityWatch, ends};
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, ProposeError, RaftHandle};
@@ -72,9 +73,7 @@ impl EnrolmentService {
     }
 
     fn certificate(&self, state: &State, subject: Subject, key: &[u8]) -> Result<v1::EnrolResponse, Status> {
-        let cluster = state
-            .cluster()
-            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
+        let cluster = state.cluster().ok_or_else(not_initialized)?;
         let now = self.clock.wall();
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
         let authority = self.authority.now()?;
@@ -104,9 +103,7 @@ impl EnrolmentService {
     }
 
     fn check(&self, state: &State, request: &v1::EnrolRequest, who: Enrolling, hash: &str) -> Result<(), Status> {
-        let cluster = state
-            .cluster()
-            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
+        let cluster = state.cluster().ok_or_else(not_initialized)?;
         let proved =
             proves_enrolment(&request.public_key, &request.proof, cluster, request.token, &request.kind, &request.node);
         let may_be_p256 = who == Enrolling::Operator && state.version() >= P256_KEYS;
@@ -138,7 +135,7 @@ fn refused(rejection: &Rejection) -> Status {
 
 #[tonic::async_trait]
 impl Enrolment for EnrolmentService {
-    async fn enrol(&self, request: Request<v1::EnrolRequest>) -> Result<Response<v1::EnrolResponse>, Status> {
+    async fn enrol(&self, request: Request<v1::EnrolRequest>) -> Answer<v1::EnrolResponse> {
         let from = CallContext::of(request.extensions())?.asker().from;
         self.count_attempt(from.parse::<SocketAddr>().ok().map(|address| address.ip()))?;
         let request = request.into_inner();
@@ -168,7 +165,7 @@ impl Enrolment for EnrolmentService {
         self.certificate(&self.raft.state().borrow(), subject, &request.public_key).map(Response::new)
     }
 
-    async fn renew(&self, request: Request<v1::RenewRequest>) -> Result<Response<v1::EnrolResponse>, Status> {
+    async fn renew(&self, request: Request<v1::RenewRequest>) -> Answer<v1::EnrolResponse> {
         let subject = match CallContext::of(request.extensions())?.caller() {
             Caller::Agent(node) => Subject::Agent(*node),
             Caller::Operator { name, .. } => Subject::Operator(name.clone()),

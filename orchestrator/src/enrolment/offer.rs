@@ -8,10 +8,11 @@ use proto::revision::Wall;
 use proto::v1;
 use tonic::Status;
 
+use crate::engine::Command;
 use crate::engine::model::{Grant, Token};
-use crate::engine::{Command, Outcome};
+use crate::leading;
 use crate::pki::certificates::AuthorityWatch;
-use crate::raft::{Applied, RaftHandle};
+use crate::raft::RaftHandle;
 
 /// Lifetime of the token.
 const VALID_MS: u64 = 300_000;
@@ -41,13 +42,7 @@ pub async fn offer(
     let (id, secret) = draw()?;
     let (hash, expires) = (proto::digest::sha256_hex(&secret), Wall(made.0.saturating_add(VALID_MS)));
     let token = Token { id, hash, grant: Grant::Node(node), uses: 1, used: 0, made, expires };
-    match raft.propose(None, Command::PutToken { token }).await {
-        Ok(Applied { outcome: Outcome::Rejected(why), .. }) => {
-            return Err(Status::failed_precondition(why.to_string()));
-        }
-        Ok(_) => {}
-        Err(error) => return Err(Status::unavailable(error.to_string())),
-    }
+    leading::propose(raft, Command::PutToken { token }).await?;
     let token = JoinToken { kind: TokenKind::Agent, cluster, pin, id, secret }.reveal();
     Ok(v1::JoinOffer { token, servers })
 }

@@ -23,7 +23,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::metadata::MetadataValue;
-use tower::{Layer, Service};
+use tower::{Layer, Service, ServiceExt};
 
 use crate::access::{CallContext, RevocableBody};
 use crate::not_leader::is_not_leading;
@@ -128,7 +128,12 @@ pub struct Forwarding<S> {
     inner: S,
 }
 
-type Answering<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
+/// The service that answers a call on this server.
+trait Handler: Service<Request<Body>, Response = Response<Body>> + Clone {}
+impl<S: Service<Request<Body>, Response = Response<Body>> + Clone> Handler for S {}
+
+type Handled<E> = Result<Response<Body>, E>;
+type Answering<E> = Pin<Box<dyn Future<Output = Handled<E>> + Send>>;
 
 impl<S> Service<Request<Body>> for Forwarding<S>
 where
@@ -169,29 +174,18 @@ where
 }
 
 /// Answers a stream as long as this server leads.
-async fn here<S>(
-    forward: Forward,
-    mut inner: S,
-    request: Request<Body>,
-    term: RaftTerm,
-) -> Result<Response<Body>, S::Error>
-where
-    S: Service<Request<Body>, Response = Response<Body>>,
-{
+async fn here<S: Handler>(forward: Forward, mut inner: S, request: Request<Body>, term: RaftTerm) -> Handled<S::Error> {
     let response = inner.call(request).await?;
     Ok(response.map(|body| RevocableBody::response(body, forward.no_longer(term))))
 }
 
 /// Runs a unary call on the leader, retrying across leader changes.
-async fn once<S>(
+async fn once<S: Handler>(
     forward: Forward,
     inner: S,
     request: Request<Body>,
     mut as_command: bool,
-) -> Result<Response<Body>, S::Error>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone,
-{
+) -> Handled<S::Error> {
     let end = wait_until(&request);
     let kept = match relay::BufferedRequest::of(request).await {
         Ok(kept) => kept,
@@ -227,38 +221,22 @@ where
 }
 
 /// Authorizes the call again and handles it on this server.
-async fn by_this<S>(inner: S, kept: &relay::BufferedRequest) -> Result<Response<Body>, S::Error>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone,
-{
+async fn by_this<S: Handler>(inner: S, kept: &relay::BufferedRequest) -> Handled<S::Error> {
     if let Err(status) = kept.still() {
         return Ok(status.into_http());
     }
-    let mut inner = ready(inner).await?;
+    let mut inner = inner.ready_oneshot().await?;
     inner.call(kept.again()).await
 }
 
-async fn ready<S: Service<Request<Body>>>(mut inner: S) -> Result<S, S::Error> {
-    std::future::poll_fn(|context| inner.poll_ready(context)).await?;
-    Ok(inner)
-}
-
 /// Runs a streaming call on the current leader, without retries.
-async fn stream<S>(
-    forward: Forward,
-    inner: S,
-    request: Request<Body>,
-    route: CallRoute,
-) -> Result<Response<Body>, S::Error>
-where
-    S: Service<Request<Body>, Response = Response<Body>> + Clone,
-{
+async fn stream<S: Handler>(forward: Forward, inner: S, request: Request<Body>, route: CallRoute) -> Handled<S::Error> {
     match forward.leader(wait_until(&request)).await {
         Err(status) => Ok(status.into_http()),
         Ok(Leader::Here(term)) => match CallContext::of(request.extensions()).and_then(|call| call.still()) {
             Err(status) => Ok(status.into_http()),
             Ok(()) => {
-                let inner = ready(inner).await?;
+                let inner = inner.ready_oneshot().await?;
                 here(forward, inner, request, term).await
             }
         },

@@ -39,7 +39,7 @@ use crate::access::Gate;
 use crate::api::Api;
 use crate::dispatcher::Dispatcher;
 use crate::enrolment::EnrolmentService;
-use crate::errors::UniformErrors;
+use crate::errors::{UNIFORM_ERRORS, UniformErrors};
 use crate::forward::Forward;
 use crate::listener::{Conn, Limits, Listener, UnixConn, listen};
 use crate::rest::Rest;
@@ -173,7 +173,7 @@ fn layered(gate: &Gate, forward: &Forward) -> LayeredServer {
         .http2_keepalive_timeout(Some(Duration::from_secs(KEEPALIVE_ANSWER_S)))
         .max_concurrent_streams(STREAMS_MAX)
         .layer(Rest)
-        .layer(UniformErrors)
+        .layer(UNIFORM_ERRORS)
         .layer(gate.clone())
         .layer(forward.clone())
 }

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::{CallContext, Caller, may_still};
+use crate::errors::Answer;
 use crate::pki::sealer::Sealer;
 use crate::raft::{PeerError, PeerReceiver, RaftHandle};
 
@@ -46,27 +47,24 @@ fn refused(error: &PeerError) -> Status {
 
 #[tonic::async_trait]
 impl Servers for ServersService {
-    async fn append(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::PeerMessage>, Status> {
+    async fn append(&self, request: Request<v1::PeerMessage>) -> Answer<v1::PeerMessage> {
         self.receiver.take_append(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
-    async fn vote(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::PeerMessage>, Status> {
+    async fn vote(&self, request: Request<v1::PeerMessage>) -> Answer<v1::PeerMessage> {
         self.receiver.take_vote(request.get_ref()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
-    async fn install_snapshot(
-        &self,
-        request: Request<Streaming<v1::SnapshotPart>>,
-    ) -> Result<Response<v1::PeerMessage>, Status> {
+    async fn install_snapshot(&self, request: Request<Streaming<v1::SnapshotPart>>) -> Answer<v1::PeerMessage> {
         self.receiver.take_snapshot(request.into_inner()).await.map(Response::new).map_err(|e| refused(&e))
     }
 
-    async fn canvass(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::CanvassResponse>, Status> {
+    async fn canvass(&self, request: Request<v1::PeerMessage>) -> Answer<v1::CanvassResponse> {
         let would_vote = self.receiver.take_canvass(request.get_ref()).await.map_err(|e| refused(&e))?;
         Ok(Response::new(v1::CanvassResponse { would_vote }))
     }
 
-    async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Result<Response<v1::TakeLeadResponse>, Status> {
+    async fn take_lead(&self, request: Request<v1::TakeLeadRequest>) -> Answer<v1::TakeLeadResponse> {
         if ServerId(request.get_ref().server) != self.receiver.id() {
             return Err(Status::failed_precondition(
                 "the request to become leader reached the wrong server; check the servers' addresses with `ctl \
@@ -81,18 +79,15 @@ impl Servers for ServersService {
         Ok(Response::new(v1::TakeLeadResponse {}))
     }
 
-    async fn propose(&self, request: Request<v1::PeerMessage>) -> Result<Response<v1::PeerMessage>, Status> {
+    async fn propose(&self, request: Request<v1::PeerMessage>) -> Answer<v1::PeerMessage> {
         self.raft.take_passed(request.get_ref(), may_still).await.map(Response::new).map_err(|e| refused(&e))
     }
 
-    async fn announce(&self, request: Request<v1::AnnounceRequest>) -> Result<Response<v1::AnnounceResponse>, Status> {
+    async fn announce(&self, request: Request<v1::AnnounceRequest>) -> Answer<v1::AnnounceResponse> {
         announce::take(&self.raft, request).await.map(Response::new)
     }
 
-    async fn exchange_state_hashes(
-        &self,
-        request: Request<v1::StateHashes>,
-    ) -> Result<Response<v1::StateHashes>, Status> {
+    async fn exchange_state_hashes(&self, request: Request<v1::StateHashes>) -> Answer<v1::StateHashes> {
         if let Caller::Server(from) = CallContext::of(request.extensions())?.caller() {
             self.agreement.learn(*from, request.into_inner());
         }
@@ -102,7 +97,7 @@ impl Servers for ServersService {
     async fn fetch_sealing_key(
         &self,
         request: Request<v1::FetchSealingKeyRequest>,
-    ) -> Result<Response<v1::FetchSealingKeyResponse>, Status> {
+    ) -> Answer<v1::FetchSealingKeyResponse> {
         // Any member may fetch any key: a server that joined now would receive them all anyway.
         let found = self.sealer.key(&request.get_ref().id);
         let key =

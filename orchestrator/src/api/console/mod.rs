@@ -12,7 +12,7 @@ use proto::v1;
 use proto::v1::console_server::Console;
 use tonic::{Request, Response, Status};
 
-use super::{Answer, Api, Flow, changes};
+use super::{Answer, Api, Flow, admit_and_call, changes};
 use crate::access::rights::right;
 use crate::access::{Caller, admit, admit_change};
 use crate::engine::model::console::ConsoleChange;
@@ -22,6 +22,13 @@ pub(super) use terminal::Terminals;
 impl Console for Api {
     type OpenTerminalStream = Flow<v1::TerminalFrame>;
     type RestoreBackupsStream = Flow<v1::CopyProgress>;
+
+    admit_and_call! {
+        open_terminal(v1::OpenTerminalRequest) -> Self::OpenTerminalStream = start_terminal;
+        plan_restore(v1::PlanRestoreRequest) -> v1::PlanRestoreResponse = restore_plan;
+        create_link(v1::CreateLinkRequest) -> v1::CreateLinkResponse = make_link;
+        sign_in(v1::SignInRequest) -> v1::SignInResponse = open_session;
+    }
 
     async fn get_caller(&self, request: Request<v1::GetCallerRequest>) -> Answer<v1::GetCallerResponse> {
         let (call, _) = admit_change(request)?;
@@ -34,11 +41,6 @@ impl Console for Api {
         Ok(Response::new(v1::GetReleasesResponse { releases, at_unix_ms: self.clock.wall().0 }))
     }
 
-    async fn open_terminal(&self, request: Request<v1::OpenTerminalRequest>) -> Answer<Self::OpenTerminalStream> {
-        let (call, request) = admit_change(request)?;
-        self.start_terminal(&call, request).await.map(Response::new)
-    }
-
     async fn write_terminal(&self, request: Request<v1::WriteTerminalRequest>) -> Answer<v1::WriteTerminalResponse> {
         let (call, request) = admit_change(request)?;
         self.terminals.write(call.caller(), request).await?;
@@ -47,11 +49,6 @@ impl Console for Api {
 
     async fn plan_promotion(&self, request: Request<v1::PlanPromotionRequest>) -> Answer<v1::Confirmation> {
         self.promotion_plan(admit(request)?).await.map(Response::new)
-    }
-
-    async fn plan_restore(&self, request: Request<v1::PlanRestoreRequest>) -> Answer<v1::PlanRestoreResponse> {
-        let (call, request) = admit_change(request)?;
-        self.restore_plan(&call, request).await.map(Response::new)
     }
 
     async fn restore_backups(&self, request: Request<v1::RestoreBackupsRequest>) -> Answer<Self::RestoreBackupsStream> {
@@ -70,19 +67,9 @@ impl Console for Api {
         Ok(Response::new(self.publication()))
     }
 
-    async fn create_link(&self, request: Request<v1::CreateLinkRequest>) -> Answer<v1::CreateLinkResponse> {
-        let (call, request) = admit_change(request)?;
-        self.make_link(&call, request).await.map(Response::new)
-    }
-
     async fn begin_sign_in(&self, request: Request<v1::BeginSignInRequest>) -> Answer<v1::BeginSignInResponse> {
         admit(request)?;
         self.sign_in_options().await.map(Response::new)
-    }
-
-    async fn sign_in(&self, request: Request<v1::SignInRequest>) -> Answer<v1::SignInResponse> {
-        let (call, request) = admit_change(request)?;
-        self.open_session(&call, request).await.map(Response::new)
     }
 
     async fn sign_out(&self, request: Request<v1::SignOutRequest>) -> Answer<v1::ChangeResponse> {

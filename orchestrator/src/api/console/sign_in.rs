@@ -17,6 +17,7 @@ use crate::engine::model::console::{ConsoleChange, SignInProof};
 use crate::engine::model::{Asker, ConsoleUser, Grant, Token};
 use crate::engine::projection::console::{self, LINK_IS_OVER, NOT_PUBLISHED};
 use crate::enrolment::draw;
+use crate::errors::not_initialized;
 use crate::openid::{Login, claims};
 use crate::pki::salt::unsalted;
 
@@ -69,10 +70,7 @@ impl Api {
             true => self.user_of_provider(call, &request).await?,
             false => self.user_of_link(&request.code).ok_or_else(|| Status::failed_precondition(LINK_IS_OVER))?,
         };
-        let cluster = self
-            .present()
-            .cluster()
-            .ok_or_else(|| Status::unavailable("the cluster has not been initialized yet; try again in a moment"))?;
+        let cluster = self.present().cluster().ok_or_else(not_initialized)?;
         let by = Asker { who: format!("console/{}", user.name), ..call.asker() };
         let (session, secret) = self.new_token(Grant::ConsoleSession { user, from_provider }, SESSION_MS)?;
         let (pin, expires_at_unix_ms) = (self.authority.now()?.pin(), session.expires.0);

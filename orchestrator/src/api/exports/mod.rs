@@ -33,8 +33,7 @@ impl Exports for Api {
     async fn get_exports(&self, request: Request<v1::GetExportsRequest>) -> Answer<v1::GetExportsResponse> {
         let (call, request) = admit_change(request)?;
         let projects = call.projects(&request.project);
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let mut exports = summaries(&state);
         exports.retain(|export| projects.has(&export.project));
         Ok(Response::new(v1::GetExportsResponse { exports, revision: state.revision().0 }))
@@ -51,8 +50,7 @@ impl Exports for Api {
         new.settings.receiver = self.seal(&call, new.blob).await?;
         let change = Box::new(ExportChange::Put { settings: new.settings, origin: new.origin, replace });
         self.change(&call, id, Command::ChangeExport { name: name.clone(), change }).await?;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let stored = state.export(&name).ok_or_else(|| {
             Status::not_found(
                 "the export was added, but was then removed by another request; add the export again if you need it",

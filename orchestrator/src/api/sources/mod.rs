@@ -25,8 +25,7 @@ impl Sources for Api {
     async fn get_sources(&self, request: Request<v1::GetSourcesRequest>) -> Answer<v1::GetSourcesResponse> {
         let (call, request) = admit_change(request)?;
         check_project_filter(&request.project)?;
-        self.read_barrier().await?;
-        let (state, wall, projects) = (self.present(), self.clock.wall(), call.projects(&request.project));
+        let (state, wall, projects) = (self.fresh_state().await?, self.clock.wall(), call.projects(&request.project));
         let sources = state.sources().filter(|(project, _)| projects.has(project.as_str()));
         let sources = sources.map(|(project, source)| view::summary(&state, project, source, wall)).collect();
         Ok(Response::new(v1::GetSourcesResponse { sources, revision: state.revision().0, at_unix_ms: wall.0 }))

@@ -68,8 +68,7 @@ impl Api {
         });
         let change = SourceChange::Put { settings, replace: request.replace };
         self.change_source(call, request.request, &request.project, change).await?;
-        self.read_barrier().await?;
-        let state = self.present();
+        let state = self.fresh_state().await?;
         let stored = state.source(&project).ok_or_else(|| {
             Status::not_found(
                 "the source was added, but was then removed by another request; add it again if you need it",
