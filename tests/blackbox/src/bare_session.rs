@@ -22,12 +22,7 @@ use proto::v1::{self, agents_client::AgentsClient};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 /// Runs until the session ends. `containers` is kept at the number of tasks that it says it runs.
-pub async fn run(
-    node: NodeId,
-    server: String,
-    token: String,
-    containers: Arc<AtomicUsize>,
-) -> anyhow::Result<()> {
+pub async fn run(node: NodeId, server: String, token: String, containers: Arc<AtomicUsize>) -> anyhow::Result<()> {
     let token = JoinToken::read(&token, TokenKind::Agent)?;
     let identity = enrol(vec![server.clone()], &token, &PrivateKey::generate()?, &node.to_string()).await?;
     // A follower learns of the enrolment a moment later. The agent would try again.
