@@ -2,6 +2,7 @@
 //!
 //! The numbers are the page's, and not the code's constants. Most tests have no node, so nothing is run or contacted.
 
+mod features;
 mod messages;
 mod projects;
 mod settings;

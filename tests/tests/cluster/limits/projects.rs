@@ -65,7 +65,7 @@ async fn routes_with_their_steps_and_headers() {
     site.shutdown().await;
 }
 
-fn with_volumes(name: &str, count: usize) -> v1::ProjectSpec {
+pub(super) fn with_volumes(name: &str, count: usize) -> v1::ProjectSpec {
     let volumes = names("v", count);
     let mount = |name: &String| v1::Mount {
         target: format!("/{name}"),
