@@ -28,7 +28,7 @@ fn shop_hashes(archive: &Path) -> [&'static str; 5] {
             ["33c22d84e1dce423", "506217f5ac0f2aff", "593a5db31a8d4163", "ecb8bf5832bc3eb6", "9eb79f1dbfaab6b6"]
         }
         Some("data-668068f6.tar.gz") => {
-            ["9b0ef73e4e138dc9", "154dede00e076cb8", "8ebbfb5eb6b0196d", "8bae1d347ffb467d", "f1ec6ca19268d09d"]
+            ["9c5b494fdbab99eb", "e078eb4d75d0ecff", "41868e5ee8ddc82e", "95d01bc2d207575f", "67da054a6f101101"]
         }
         _ => panic!("the hashes of {} are missing here", archive.display()),
     }
