@@ -337,4 +337,5 @@ fn links_and_sessions_of_the_console() {
 fn the_route_of_the_console_limits_bodies() {
     let table = gateway::table(&with_console().state);
     assert!(table.routes[0].route.middlewares.contains(&Middleware::BodyLimit(BODY_MAX_BYTES)));
+    assert!(BODY_MAX_BYTES >= u64::try_from(proto::source::WEBHOOK_MAX_BYTES).expect("it fits"), "webhooks must pass");
 }
