@@ -2,6 +2,7 @@
 
 import { currentPath, filter, serviceAddress, setFilters, withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
+import { isReasonRolloutCause } from "../data/compat.js";
 import { toneOf } from "../data/states.js";
 import { button } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
@@ -56,7 +57,7 @@ function isAboutFailedUpdate({ alert, service }) {
   if (alert.kind === "rolled-back" || alert.kind === "rollout-stuck") return true;
   // The log of a rollback is that of the release before it.
   if (!service?.rollout?.cause || Number(service.rollout.failed_release) > 0) return false;
-  return service.reason_is_rollout_cause;
+  return isReasonRolloutCause(service);
 }
 
 /** @param {Problem} problem @param {string[]} detail */
