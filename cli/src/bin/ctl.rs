@@ -9,7 +9,11 @@ fn main() -> ExitCode {
 
     let mut words = std::env::args_os();
     let name = words.next().unwrap_or_else(|| "ctl".into());
-    let own = std::env::current_exe().unwrap_or_default();
+    let Ok(own) = std::env::current_exe() else {
+        eprintln!("error: cannot find the program `wherry`, because /proc/self/exe cannot be read");
+        eprintln!("hint: mount /proc, or run `wherry` with the same arguments");
+        return ExitCode::FAILURE;
+    };
     let wherry = own.with_file_name("wherry");
     let error = if own == wherry.canonicalize().unwrap_or_default() {
         std::io::Error::other("that file is only ctl's launcher")
