@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::identity::OperatorName;
+use proto::identity::{OperatorName, OperatorRole};
 use proto::join_token::TokenKind;
 use proto::v1;
 
@@ -15,7 +15,7 @@ pub async fn name_first_admin(
     mut token: v1::CreateTokenRequest,
 ) -> Result<v1::CreateTokenRequest, CallError> {
     let operator = TokenKind::Operator.as_str();
-    let is_for_one_admin = token.kind == operator && token.role == "admin" && token.uses == 1;
+    let is_for_one_admin = token.kind == operator && token.role == OperatorRole::Admin.as_str() && token.uses == 1;
     if is_for_one_admin
         && token.name.is_empty()
         && client.socket().is_some()

@@ -1,6 +1,7 @@
 //! The audit log API: who changed what, which nodes received which secrets, and which calls were denied.
 
 use proto::limits::{AUDIT_ANSWER_MAX, AUDIT_CHANGES_KEPT, AUDIT_READS_KEPT, AUDIT_REFUSALS_KEPT};
+use proto::states::AuditCategory;
 use proto::v1;
 
 use super::Api;
@@ -27,14 +28,14 @@ impl Api {
         };
         let lost = audit.lost();
         let loss =
-            |kind: &str, lost: u64, kept: usize| v1::AuditLoss { kind: kind.to_owned(), lost, kept: kept as u64 };
+            |kind: AuditCategory, lost, kept: usize| v1::AuditLoss { kind: kind.to_string(), lost, kept: kept as u64 };
         v1::GetAuditResponse {
             records,
             made: audit.made(),
             losses: vec![
-                loss("changes", lost.changes, AUDIT_CHANGES_KEPT),
-                loss("reads", lost.reads, AUDIT_READS_KEPT),
-                loss("refusals", lost.refusals, AUDIT_REFUSALS_KEPT),
+                loss(AuditCategory::Changes, lost.changes, AUDIT_CHANGES_KEPT),
+                loss(AuditCategory::Reads, lost.reads, AUDIT_READS_KEPT),
+                loss(AuditCategory::Refusals, lost.refusals, AUDIT_REFUSALS_KEPT),
             ],
             at_unix_ms: self.clock.wall().max(state.wall()).0,
             revision: state.revision().0,

@@ -5,7 +5,7 @@ use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::revision::Wall;
 use proto::roles::{Roles, ScopedRole};
-use proto::states::TokenState;
+use proto::states::{ConsoleTokenKind, TokenState};
 use proto::v1;
 use std::str::FromStr;
 use tonic::Status;
@@ -199,28 +199,22 @@ fn more_roles_view(grant: &Grant) -> Vec<String> {
 
 /// Kind, role, project and name as words; empty where there is none.
 fn words(grant: &Grant) -> [String; 4] {
-    match grant {
-        Grant::Agent | Grant::Node(_) => ["agent".to_owned(), String::new(), String::new(), String::new()],
-        Grant::Program { name, role, project, .. } => [
-            "program".to_owned(),
-            role.map_or("", OperatorRole::as_str).to_owned(),
-            project.as_ref().map(ToString::to_string).unwrap_or_default(),
-            name.to_string(),
-        ],
-        Grant::ConsoleLink(user) | Grant::ConsoleSession { user, .. } => [
-            if matches!(grant, Grant::ConsoleLink(_)) { "console-link" } else { "console-session" }.to_owned(),
-            user.role.as_str().to_owned(),
-            user.project.as_ref().map(ToString::to_string).unwrap_or_default(),
-            user.name.clone(),
-        ],
-        Grant::Server => ["server".to_owned(), String::new(), String::new(), String::new()],
-        Grant::Operator { role, project, name, .. } => [
-            "operator".to_owned(),
-            role.as_str().to_owned(),
-            project.as_ref().map(ToString::to_string).unwrap_or_default(),
-            name.to_string(),
-        ],
-    }
+    let (kind, role, project, name) = match grant {
+        Grant::Agent | Grant::Node(_) => (TokenKind::Agent.as_str(), None, &None, String::new()),
+        Grant::Server => (TokenKind::Server.as_str(), None, &None, String::new()),
+        Grant::Operator { role, project, name, .. } => {
+            (TokenKind::Operator.as_str(), Some(*role), project, name.to_string())
+        }
+        Grant::Program { role, project, name, .. } => (TokenKind::Program.as_str(), *role, project, name.to_string()),
+        Grant::ConsoleLink(user) => {
+            (ConsoleTokenKind::Link.as_str(), Some(user.role), &user.project, user.name.clone())
+        }
+        Grant::ConsoleSession { user, .. } => {
+            (ConsoleTokenKind::Session.as_str(), Some(user.role), &user.project, user.name.clone())
+        }
+    };
+    let project = project.as_ref().map(ToString::to_string).unwrap_or_default();
+    [kind.to_owned(), role.map_or("", OperatorRole::as_str).to_owned(), project, name]
 }
 
 fn token_view(token: &Token, now: Wall) -> v1::Token {

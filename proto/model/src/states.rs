@@ -121,6 +121,10 @@ states! {
     RotationState { Spreading = "spreading", Resealing = "resealing", Forgetting = "forgetting", Done = "done" }
     /// The kind of identity that a token can enrol. `Program` enrols nobody: a program shows it with each request.
     TokenKind { Agent = "agent", Operator = "operator", Server = "server", Program = "program" }
+    /// The kinds of the console's tokens, which `ctl token list` shows beside those.
+    ConsoleTokenKind { Link = "console-link", Session = "console-session" }
+    /// Each has its own limit in the audit log.
+    AuditCategory { Changes = "changes", Reads = "reads", Refusals = "refusals" }
     /// Of a join token.
     TokenState { Valid = "valid", Expired = "expired", UsedUp = "used-up" }
     /// What an apply does to a service. `Replaced` makes new containers, `Updated` does not.

@@ -30,6 +30,9 @@ accessors! {
     Server.role: ServerRole,
     CreateTokenRequest.kind: TokenKind,
     EnrolRequest.kind: TokenKind,
+    Token.kind: TokenKind,
+    Identity.kind: TokenKind,
+    AuditLoss.kind: AuditCategory,
     RotateSealingKeyResponse.phase: RotationState,
     ServiceChange.change: ServiceChange,
 }

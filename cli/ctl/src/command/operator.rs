@@ -1,5 +1,6 @@
 //! `ctl operator`: list and revoke the users who have remote access.
 
+use proto::states::TokenKind;
 use proto::v1;
 use serde::Serialize;
 
@@ -12,7 +13,8 @@ use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
 pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> {
-    let request = v1::RevokeIdentityRequest { request: None, kind: "operator".to_owned(), name: name.to_owned() };
+    let request =
+        v1::RevokeIdentityRequest { request: None, kind: TokenKind::Operator.to_string(), name: name.to_owned() };
     session.client().await?.call(request).await?;
     session.terminal.say(&format!("operator {name} can no longer access the cluster"));
     Ok(Exit::Done)
@@ -33,7 +35,7 @@ struct Operator {
 
 pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
     let mut answer = session.client().await?.call(v1::GetIdentitiesRequest {}).await?;
-    answer.identities.retain(|identity| identity.kind == "operator");
+    answer.identities.retain(|identity| identity.kind() == Some(TokenKind::Operator));
     let operator = |o: &v1::Identity| Operator {
         name: o.name.clone(),
         state: "valid",

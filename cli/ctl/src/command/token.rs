@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use proto::command;
-use proto::v1;
+use proto::states::{ConsoleTokenKind, TokenKind};
+use proto::{command, v1};
 use serde::Serialize;
 
 use super::roles::{self, RoleFields};
@@ -26,14 +26,14 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
         _ => role.as_str(),
     };
     let kind = match args.kind {
-        Joining::Agent => "agent",
-        Joining::Operator => "operator",
-        Joining::Server => "server",
-        Joining::Program => "program",
+        Joining::Agent => TokenKind::Agent,
+        Joining::Operator => TokenKind::Operator,
+        Joining::Server => TokenKind::Server,
+        Joining::Program => TokenKind::Program,
     };
     let usual = Duration::from_secs(if args.kind == Joining::Program { 365 * 86_400 } else { 3_600 });
     let asked = v1::CreateTokenRequest {
-        kind: kind.to_owned(),
+        kind: kind.to_string(),
         uses: args.uses,
         valid_ms: u64::try_from(args.expires.unwrap_or(usual).as_millis()).unwrap_or(u64::MAX),
         role: role.to_owned(),
@@ -77,16 +77,10 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
              only local connections. For access from other machines, set up the cluster \
              with `ctl cluster init`"
             .to_owned(),
-        (address, Joining::Agent) => format!(
+        (address, Joining::Agent | Joining::Server) => format!(
             "save the token in FILE on the other host, and run there: {}",
             command!("wherry cluster join {} --token-file FILE", address)
         ),
-        (address, Joining::Server) => {
-            format!(
-                "save the token in FILE on the other host, and run there: {}",
-                command!("wherry cluster join {} --token-file FILE", address)
-            )
-        }
         (address, Joining::Operator) => {
             format!(
                 "save the token in FILE on the other machine, and run there: {}",
@@ -102,7 +96,7 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
 
 pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
     let client = session.client().await?;
-    let is_bearer = |token: &v1::Token| token.kind == "program" || token.kind.starts_with("console-");
+    let is_bearer = |t: &v1::Token| t.kind() == Some(TokenKind::Program) || ConsoleTokenKind::parse(&t.kind).is_some();
     let is_bearer = client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && is_bearer(t)));
     client.call(v1::RevokeTokenRequest { request: None, id: id.to_owned() }).await?;
     let effect = if is_bearer {

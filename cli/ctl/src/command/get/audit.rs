@@ -1,6 +1,7 @@
 //! `ctl get audit`: who changed what, which secrets went to whom, what was refused.
 
 use proto::limits::AUDIT_ANSWER_MAX;
+use proto::states::AuditCategory;
 use proto::v1;
 use serde::Serialize;
 
@@ -90,9 +91,9 @@ impl<'a> From<&'a v1::GetAuditResponse> for AuditList<'a> {
     fn from(answer: &'a v1::GetAuditResponse) -> AuditList<'a> {
         let mut lost = LostRecords::default();
         for loss in &answer.losses {
-            match loss.kind.as_str() {
-                "changes" => lost.changes = loss.lost,
-                "reads" => lost.reads = loss.lost,
+            match loss.kind() {
+                Some(AuditCategory::Changes) => lost.changes = loss.lost,
+                Some(AuditCategory::Reads) => lost.reads = loss.lost,
                 _ => lost.refusals = loss.lost,
             }
         }
