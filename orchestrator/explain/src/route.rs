@@ -9,6 +9,7 @@ use proto_model::states::RouteState;
 use proto_model::zone::is_in_zone;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::Next;
 use super::gateway_ports::{blocked_challenge, needs_http, remedy};
 use orchestrator_engine::model::gateway::ManagedCertificate;
 use orchestrator_engine::networking::certificates::{directory, hosts_with_secret, is_kept_from_staging};
@@ -184,7 +185,7 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
                 )
             })
         })
-        .unwrap_or_else(|| verdict(RouteState::Ready, "", "nothing; it is in the desired state"))
+        .unwrap_or_else(|| verdict(RouteState::Ready, "", &Next::Nothing.to_string()))
 }
 
 fn is_asleep(state: &State, key: &ServiceKey) -> bool {

@@ -282,6 +282,9 @@ fn capacity(free_capacity: &FreeCapacity, spec: &ServiceSpec, node: &Node) -> Re
 // === impl Refusal ===
 
 impl Refusal {
+    pub(crate) const CPU: &str = "cpu";
+    pub(crate) const MEMORY: &str = "memory";
+
     /// A stable name for grouping rejections; each constraint is its own group.
     pub fn kind(&self) -> Cow<'static, str> {
         Cow::Borrowed(match self {
@@ -295,8 +298,8 @@ impl Refusal {
             Refusal::Constraint { constraint, .. } => return Cow::Owned(Written(constraint).to_string()),
             Refusal::Platform { .. } | Refusal::ImagePlatform { .. } => "platform",
             Refusal::MaxPerNode(_) => "max-per-node",
-            Refusal::Cpu { .. } => "cpu",
-            Refusal::Memory { .. } => "memory",
+            Refusal::Cpu { .. } => Refusal::CPU,
+            Refusal::Memory { .. } => Refusal::MEMORY,
             Refusal::HostPort(_) => "host-port",
             Refusal::Data(refusal) => refusal.kind(),
             Refusal::Affinity(AffinityRefusal::Without(_)) => "beside",

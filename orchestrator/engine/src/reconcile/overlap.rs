@@ -13,6 +13,7 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at, is_on_live_node};
 use crate::liveness::failover;
 use crate::model::Service;
+use crate::placement::Refusal;
 use crate::placement::slot_set::SlotSet;
 use crate::plan::Unplaced;
 use crate::reason::Reason;
@@ -53,7 +54,7 @@ pub(super) fn next_slot(
 pub(super) fn pass(draft: &mut Draft<'_>) {
     // Small tasks would take each bit of capacity that is freed, and a larger one would wait until its deadline.
     let lacks_capacity =
-        |slot: &Unplaced| ["cpu", "memory"].iter().any(|filter| slot.why.refusals.contains_key(*filter));
+        |slot: &Unplaced| [Refusal::CPU, Refusal::MEMORY].iter().any(|filter| slot.why.refusals.contains_key(*filter));
     let is_scarce = draft.plan.unplaced.iter().any(lacks_capacity);
     for (key, slot) in std::mem::take(&mut draft.overlapping) {
         let is_obsolete = draft.rolling_back.contains(&key.project)

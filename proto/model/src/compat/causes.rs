@@ -126,6 +126,11 @@ pub fn has_command(message: &str) -> bool {
     message.contains("`ctl ")
 }
 
+/// For a line that `wherry cluster install` has printed on another host.
+pub fn is_about_restic(line: &str) -> bool {
+    line.contains("restic")
+}
+
 /// For the event of a stopping task.
 pub fn is_preemption(message: &str) -> bool {
     message.starts_with(MAKES_ROOM_FOR)

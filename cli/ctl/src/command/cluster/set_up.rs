@@ -6,6 +6,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use proto::compat::causes::is_about_restic;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{OPERATORS_PORT, with_port};
 use proto::states::{NodeState, ServerState};
@@ -215,7 +216,7 @@ async fn join(
 fn install(session: &mut Session, host: &RemoteHost) -> Result<String, Failure> {
     if !host.report.is_member() || !host.report.is_installed {
         let said = host.change(&host.copy(), &["cluster", "install"], &[], "")?.err;
-        for line in said.lines().filter(|line| line.contains("restic")) {
+        for line in said.lines().filter(|line| is_about_restic(line)) {
             session.terminal.say(&format!("{}: {line}", host.name()));
         }
     }
