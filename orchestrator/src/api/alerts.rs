@@ -6,13 +6,12 @@ use proto::compat::versions::INCIDENTS;
 use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::states::{AlertState, ChannelType};
-use proto::syntax::is_docker_name;
 use proto::v1;
 use proto::v1::alerts_server::Alerts;
 use tonic::{Request, Response, Status};
 
 use super::changes::{changed, invalid};
-use super::refusal::{check_project_filter, wrong_field};
+use super::refusal::{NAME_MAX_BYTES, check_name, check_project_filter, wrong_field};
 use super::{Answer, Api, incidents};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
@@ -21,7 +20,6 @@ use crate::engine::{Command, State};
 use crate::explain::alerts::{conditions, is_ending, is_listed, state_of};
 use crate::pki::salt::salted;
 
-const NAME_MAX_BYTES: usize = 63;
 const SILENCE_MAX_MS: u64 = 366 * 86_400_000;
 
 #[tonic::async_trait]
@@ -64,13 +62,7 @@ impl Alerts for Api {
     async fn put_channel(&self, request: Request<v1::PutChannelRequest>) -> Answer<v1::AlertChannel> {
         let (call, request) = admit_change(request)?;
         let (name, project) = (request.name, project(&request.project)?);
-        if name.len() > NAME_MAX_BYTES || !is_docker_name(&name) {
-            return Err(wrong_field(
-                "name",
-                "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
-                "",
-            ));
-        }
+        check_name(&name)?;
         let unknown = || wrong_field("type", "is not a known alert channel type", "see `ctl alert add --help`");
         let asked = Some(&request.r#type).filter(|word| !word.is_empty());
         let asked = asked.map(|word| ChannelType::parse(word).ok_or_else(unknown)).transpose()?;

@@ -1,5 +1,6 @@
 //! Maps engine rejections and failed proposals to gRPC statuses.
 
+use proto::syntax::is_docker_name;
 use proto::v1;
 use tonic::{Code, Status};
 
@@ -7,6 +8,9 @@ use super::field_paths;
 use crate::engine::Rejection;
 use crate::errors;
 use crate::raft::ProposeError;
+
+/// Of an alert channel, an export or a backup target.
+pub(super) const NAME_MAX_BYTES: usize = 63;
 
 /// The status for a command of `call` that the engine rejected.
 pub(super) fn rejected(rejection: &Rejection, call: &str) -> Status {
@@ -57,6 +61,11 @@ pub(super) fn wrong_field(path: &str, message: &str, hint: &str) -> Status {
 
 pub(super) fn missing(path: &str) -> Status {
     wrong_field(path, "is missing", "")
+}
+
+pub(super) fn check_name(name: &str) -> Result<(), Status> {
+    let why = "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`";
+    if name.len() <= NAME_MAX_BYTES && is_docker_name(name) { Ok(()) } else { Err(wrong_field("name", why, "")) }
 }
 
 /// Two parts of a request, or the problems of both.

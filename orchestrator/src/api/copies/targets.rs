@@ -2,7 +2,6 @@
 
 use proto::convert::{parsed, required};
 use proto::spec::Cron;
-use proto::syntax::is_docker_name;
 use proto::v1;
 use proto_schedule::Schedule;
 use std::sync::Arc;
@@ -11,7 +10,7 @@ use tonic::Status;
 use super::Progressing;
 use crate::access::CallContext;
 use crate::api::changes::invalid;
-use crate::api::refusal::{missing, wrong_field};
+use crate::api::refusal::{check_name, missing, wrong_field};
 use crate::api::{Answer, Api};
 use crate::copies::sealed_text;
 use crate::engine::Command;
@@ -19,7 +18,6 @@ use crate::engine::copies::backup::NETWORK_SCHEMES;
 use crate::engine::model::copies::{BackupTarget, CopyChange};
 use crate::pki::salt::salted;
 
-const NAME_MAX_BYTES: usize = 63;
 const LOCATION_MAX_BYTES: usize = 1_024;
 const REPOSITORY_MAX_BYTES: usize = 32 << 10;
 const PROJECTS_MAX: usize = 1_000;
@@ -84,13 +82,8 @@ fn check(name: &str, repository: &v1::Repository) -> Result<(), Status> {
             key.bytes().all(|b| b.is_ascii_uppercase() || b.is_ascii_digit() || b == b'_') && !key.ends_with("_FILE");
         is_plain && VARIABLES.iter().any(|prefix| key.starts_with(prefix))
     };
-    if name.len() > NAME_MAX_BYTES || !is_docker_name(name) {
-        Err(wrong_field(
-            "name",
-            "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
-            "",
-        ))
-    } else if !is_known || location.len() > LOCATION_MAX_BYTES || location.contains(char::is_control) {
+    check_name(name)?;
+    if !is_known || location.len() > LOCATION_MAX_BYTES || location.contains(char::is_control) {
         Err(wrong_field(
             "repository.location",
             "is not a restic repository",

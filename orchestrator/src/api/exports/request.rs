@@ -6,17 +6,15 @@ use proto::convert::{enumerated_set, parsed, required};
 use proto::export::{EXCLUDED_MAX, Export, RECEIVER_BYTES_MAX, Receiver, SAMPLE_ALL_PPM, SAMPLE_DEFAULT_PPM, Signal};
 use proto::id::BlobDigest;
 use proto::revision::Wall;
-use proto::syntax::is_docker_name;
 use proto::v1;
 use proto_otlp::Client;
 use serde_json::json;
 use tonic::Status;
 
 use crate::api::changes::invalid;
-use crate::api::refusal::wrong_field;
+use crate::api::refusal::{check_name, wrong_field};
 use crate::pki::salt::salted;
 
-const NAME_MAX_BYTES: usize = 63;
 const PATHS: [(&str, &[Signal]); 3] = [
     ("/v1/logs", &[Signal::Logs, Signal::Events]),
     ("/v1/metrics", &[Signal::Metrics]),
@@ -34,13 +32,7 @@ pub(super) struct NewExport {
 
 impl NewExport {
     pub(super) fn of(request: &v1::PutExportRequest) -> Result<NewExport, Status> {
-        if request.name.len() > NAME_MAX_BYTES || !is_docker_name(&request.name) {
-            return Err(wrong_field(
-                "name",
-                "must be at most 63 characters long and contain only letters, digits, `.`, `_` and `-`",
-                "",
-            ));
-        }
+        check_name(&request.name)?;
         let asked = enumerated_set("signals", request.signals.clone()).map_err(invalid)?;
         let (url, signals) = base_and_signals(&request.url, asked)?;
         let aws = request.aws.clone().map(TryInto::try_into).transpose().map_err(invalid)?;
