@@ -7,7 +7,7 @@ use proto_model::assignment::Desired;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto_model::inventory::Inventory;
 use proto_model::revision::{Time, Wall};
-use proto_model::spec::{DependencyCondition, HealthSpec};
+use proto_model::spec::HealthSpec;
 use proto_model::states::ServiceState;
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::collections::BTreeMap;
@@ -256,9 +256,7 @@ impl StateCopy<'_> {
 
     /// Whether to simulate a successful exit: another service waits for this one to complete.
     fn is_to_complete(&self, service: &Service) -> bool {
-        let waits = |s: &Service| {
-            s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
-        };
+        let waits = |s: &Service| s.awaits_completion_of(&service.key.service);
         !service.spec.restart.never_completes() && self.copy.services_of(self.project).any(|s| waits(s))
     }
 }

@@ -3,8 +3,8 @@
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::revision::{Revision, Uid, Wall};
 use proto_model::spec::{
-    Collision, Dependency, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec, UpdateOrder,
-    UpdateSpec, VolumeSpec,
+    Collision, Dependency, DependencyCondition, HealthSpec, MountSource, PortMode, PortSpec, ServiceMode, ServiceSpec,
+    UpdateOrder, UpdateSpec, VolumeSpec,
 };
 use proto_model::task_state::Phase;
 use serde::{Deserialize, Serialize};
@@ -102,6 +102,10 @@ impl Service {
 
     pub fn is_one_off(&self) -> bool {
         matches!(self.lifecycle, Lifecycle::OneOff { .. })
+    }
+
+    pub fn awaits_completion_of(&self, other: &ServiceName) -> bool {
+        self.spec.depends_on.get(other).is_some_and(|dependency| dependency.condition == DependencyCondition::Completed)
     }
 
     /// Whether it has one task on each eligible node instead of a number of replicas.

@@ -3,7 +3,7 @@
 //! They are replaced like the tasks of a lost node. A container that runs on is not stranded, so an engine that only
 //! hangs, or restarts with live-restore, costs none.
 
-use proto_model::spec::{DependencyCondition, RestartPolicy};
+use proto_model::spec::RestartPolicy;
 use proto_model::task_state::Phase;
 
 use super::State;
@@ -28,9 +28,7 @@ impl State {
 
     /// Whether another service waits for this one to complete.
     pub fn must_complete(&self, service: &Service) -> bool {
-        let waits = |s: &Service| {
-            s.spec.depends_on.get(&service.key.service).is_some_and(|d| d.condition == DependencyCondition::Completed)
-        };
+        let waits = |s: &Service| s.awaits_completion_of(&service.key.service);
         matches!(service.spec.restart, RestartPolicy::No | RestartPolicy::OnFailure { .. })
             && self.services_of(&service.key.project).any(|s| !s.removing && waits(s))
     }
