@@ -51,6 +51,7 @@ pub const CHANGE_DEADLINE: Duration = Duration::from_secs(30);
 const REFUSAL_TRAILER: &str = "wherry-refusal-bin";
 const RETRY_FIRST: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(1);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 /// Time left for the last server that is asked for a stream, so that the error is its answer and not a timeout.
 const LAST_ATTEMPT: Duration = Duration::from_secs(4);
 
@@ -250,6 +251,20 @@ impl Client {
                 return Err(self.call_error(what, self.read_deadline, false, &status));
             }
         }
+    }
+
+    /// Pauses before a broken watch is opened again. Fails if the problem will not pass, or has lasted too long.
+    pub async fn pause_to_reconnect(
+        &self,
+        problem: CallError,
+        lost_since: &mut Option<Instant>,
+    ) -> Result<(), CallError> {
+        let may_pass = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
+        if !may_pass || lost_since.get_or_insert_with(Instant::now).elapsed() >= self.read_deadline {
+            return Err(problem);
+        }
+        sleep(RECONNECT_PAUSE).await;
+        Ok(())
     }
 
     /// The error for a watch stream that ended unexpectedly.

@@ -2,8 +2,6 @@
 //!
 //! Each event is shown once and in order, even across reconnects. Missed events are reported.
 
-use std::time::Duration;
-
 use proto::v1;
 use tokio::time::Instant;
 
@@ -21,7 +19,6 @@ const TAIL: u32 = 200;
 /// Events searched for traces of a deleted project.
 const EVENTS_READ: u32 = 1_000;
 const WATCHING: &str = "watching events";
-const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 
 pub async fn run(session: &mut Session, args: &EventsArgs) -> Result<Exit, Failure> {
     let client = session.client().await?;
@@ -90,24 +87,16 @@ async fn follow(
     mut request: v1::WatchEventsRequest,
     args: &EventsArgs,
 ) -> Result<Exit, Failure> {
-    let interrupt = tokio::signal::ctrl_c();
-    tokio::pin!(interrupt);
-    let mut lost_since: Option<Instant> = None;
-    loop {
-        let told = tell(session, client, &mut request, args, &mut lost_since);
-        let problem = tokio::select! {
-            told = told => match told { Ok(problem) => problem, Err(failure) => return Err(failure) },
-            _ = &mut interrupt => return Ok(Exit::Done),
-        };
-        let since = *lost_since.get_or_insert_with(Instant::now);
-        let passes = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
-        if !passes || since.elapsed() >= client.read_deadline {
-            return Err(problem.into());
+    let mut lost_since = None;
+    let following = async {
+        loop {
+            let problem = tell(session, client, &mut request, args, &mut lost_since).await?;
+            client.pause_to_reconnect(problem, &mut lost_since).await?;
         }
-        tokio::select! {
-            () = tokio::time::sleep(RECONNECT_PAUSE) => {}
-            _ = &mut interrupt => return Ok(Exit::Done),
-        }
+    };
+    tokio::select! {
+        ended = following => ended,
+        _ = tokio::signal::ctrl_c() => Ok(Exit::Done),
     }
 }
 

@@ -33,7 +33,6 @@ const TICK: Duration = Duration::from_millis(200);
 /// Events searched for containers that had to be killed.
 const EVENTS_READ: u32 = 100;
 const WATCHING: &str = "watching the cluster's state";
-const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 
 #[derive(Debug)]
 pub enum WaitOutcome {
@@ -88,13 +87,10 @@ async fn read(client: Client, project: String, events: u32, sender: mpsc::Sender
             },
             Err(problem) => problem,
         };
-        let since = *lost_since.get_or_insert_with(Instant::now);
-        let passes = matches!(problem, CallError::Unreachable { .. } | CallError::Deadline { .. });
-        if !passes || since.elapsed() >= client.read_deadline {
+        if let Err(problem) = client.pause_to_reconnect(problem, &mut lost_since).await {
             let _ = sender.send(Err(problem)).await;
             return;
         }
-        tokio::time::sleep(RECONNECT_PAUSE).await;
     }
 }
 
