@@ -5,7 +5,7 @@ use tests_blackbox::docker::dev::project;
 use tests_blackbox::docker::engine_kind::Engines;
 use tests_blackbox::docker::quorum::eventually;
 
-use super::setup::{database, host_of, hosts, in_volume, mounting, put_row, row, until_says};
+use super::setup::{database, host_of, hosts, in_volume, mounting, put_row, row, seed_volume, until_says};
 
 #[test]
 fn a_service_runs_where_its_data_is() {
@@ -20,8 +20,7 @@ fn a_service_runs_where_its_data_is() {
 fn a_volume_that_exists_decides(cluster: &Cluster) {
     let first = &cluster.hosts[0];
     for (name, volume, in_docker, at) in [("acme", "{}", "acme_data", 2), ("outer", "{external: true}", "data", 1)] {
-        in_volume(&cluster.hosts[at], in_docker, "echo old >row");
-        until_says(first, "ctl volume list", in_docker);
+        seed_volume(cluster, at, in_docker, "old");
         let plan = first.submit("plan", &database(name, "data", volume)).expect(0);
         assert!((plan.out + &plan.err).contains(&format!("exists on {}", Cluster::node_name(at))), "{name}");
         first.apply(&database(name, "data", volume));
@@ -32,9 +31,8 @@ fn a_volume_that_exists_decides(cluster: &Cluster) {
 
 fn the_user_chooses_between_copies(cluster: &Cluster) {
     let first = &cluster.hosts[0];
-    in_volume(&cluster.hosts[0], "twin_data", "echo stale >row");
-    in_volume(&cluster.hosts[1], "twin_data", "echo current >row");
-    until_says(first, "ctl volume list | grep -c twin_data", "2");
+    seed_volume(cluster, 0, "twin_data", "stale");
+    seed_volume(cluster, 1, "twin_data", "current");
     let refused = first.submit("apply", &database("twin", "data", "{}")).expect(1).err;
     assert!(refused.contains("ctl volume use twin/"), "{refused}");
     first.ok("ctl volume use twin/twin_data --node pi-2 --yes");

@@ -43,6 +43,20 @@ pub fn in_volume(host: &Host, volume: &str, script: &str) -> String {
     host.engine.docker(&[&run[..], &[IMAGE, "-ec", script]].concat())
 }
 
+/// Gives a volume a row, and waits until the servers know that its writer is gone. Before that, they refuse an apply.
+///
+/// A node's inventories arrive in order, and each lists the containers after the volumes. So one with a later volume
+/// cannot have the writer.
+#[track_caller]
+pub fn seed_volume(cluster: &Cluster, at: usize, volume: &str, row: &str) {
+    let host = &cluster.hosts[at];
+    in_volume(host, volume, &format!("echo {row} >row"));
+    let marker = format!("after-{volume}-on-{at}");
+    host.engine.docker(&["volume", "create", &marker]);
+    until_says(&cluster.hosts[0], "ctl volume list", &marker);
+    host.engine.docker(&["volume", "rm", &marker]);
+}
+
 /// Removes the containers that `docker ps -a FILTER` lists, and then the volume. The agent may create a holder in
 /// between, so this can take several tries.
 #[track_caller]
