@@ -35,15 +35,15 @@ type Sets = watch::Receiver<Option<Arc<AssignmentSet>>>;
 
 /// What the servers want of this task.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Request {
+struct WantedData {
     identity: Identity,
     asked: BTreeSet<String>,
     hold: BTreeSet<String>,
 }
 
-impl Request {
-    fn of(set: &AssignmentSet) -> Request {
-        Request { identity: Identity::of(set), asked: set.asked_data.clone(), hold: set.hold_volumes.clone() }
+impl WantedData {
+    fn of(set: &AssignmentSet) -> WantedData {
+        WantedData { identity: Identity::of(set), asked: set.asked_data.clone(), hold: set.hold_volumes.clone() }
     }
 }
 
@@ -81,34 +81,34 @@ impl Watcher {
     async fn follow(&mut self) -> Result<(), RuntimeError> {
         let mut hints = self.runtime.data_hints().await?;
         loop {
-            let Some(request) = self.sets.borrow_and_update().as_deref().map(Request::of) else { return Ok(()) };
+            let Some(wanted) = self.sets.borrow_and_update().as_deref().map(WantedData::of) else { return Ok(()) };
             let begun = Instant::now();
-            self.hold(&request).await;
-            let inventory = match self.runtime.inventory(&request.identity, &request.asked, Scope::All).await {
+            self.hold(&wanted).await;
+            let inventory = match self.runtime.inventory(&wanted.identity, &wanted.asked, Scope::All).await {
                 // A broken volume plugin must not keep the node from answering for the other volumes.
                 Err(RuntimeError::Refused { .. } | RuntimeError::Nonsense { .. }) => {
-                    self.runtime.inventory(&request.identity, &request.asked, Scope::Asked).await?
+                    self.runtime.inventory(&wanted.identity, &wanted.asked, Scope::Asked).await?
                 }
                 other => other?,
             };
             publish(&self.inventories, Some(Arc::new(inventory)));
             let pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
             if let Some(began) = self.began.take()
-                && let Err(error) = self.runtime.clear_unfinished_copies(&request.identity, began).await
+                && let Err(error) = self.runtime.clear_unfinished_copies(&wanted.identity, began).await
             {
                 tracing::warn!(%error, "cannot remove the unfinished copies of volumes, \
                     so they still take up disk space");
             }
-            if !self.until_due(&request, &mut hints, Instant::now() + pause).await {
+            if !self.until_due(&wanted, &mut hints, Instant::now() + pause).await {
                 return Ok(());
             }
         }
     }
 
-    async fn hold(&mut self, request: &Request) {
-        if self.has_holders || !request.hold.is_empty() {
-            let held = self.runtime.hold_volumes(&request.identity, &request.hold).await;
-            self.has_holders = held.is_err() || !request.hold.is_empty();
+    async fn hold(&mut self, wanted: &WantedData) {
+        if self.has_holders || !wanted.hold.is_empty() {
+            let held = self.runtime.hold_volumes(&wanted.identity, &wanted.hold).await;
+            self.has_holders = held.is_err() || !wanted.hold.is_empty();
             held.unwrap_or_else(|error| {
                 tracing::warn!(%error, "cannot protect idle volumes from pruning; do not prune Docker's \
                     volumes until this error is fixed")
@@ -117,14 +117,19 @@ impl Watcher {
     }
 
     /// Waits until the next scan is due. Returns false if a source has ended.
-    async fn until_due(&mut self, last: &Request, hints: &mut BoxStream<'static, DataHint>, earliest: Instant) -> bool {
+    async fn until_due(
+        &mut self,
+        last: &WantedData,
+        hints: &mut BoxStream<'static, DataHint>,
+        earliest: Instant,
+    ) -> bool {
         let has_paths = last.asked.iter().any(|name| is_path(name));
         let mut due = Instant::now() + if has_paths { PATHS_EVERY } else { ALL_EVERY };
         loop {
             tokio::select! {
                 changed = self.sets.changed() => match changed {
                     Err(_) => return false,
-                    Ok(()) if self.sets.borrow().as_deref().map(Request::of).as_ref() != Some(last) => return true,
+                    Ok(()) if self.sets.borrow().as_deref().map(WantedData::of).as_ref() != Some(last) => return true,
                     // A new task may be refused for its path, which the servers must then know to be missing.
                     Ok(()) if has_paths => due = due.min(earliest),
                     Ok(()) => {}

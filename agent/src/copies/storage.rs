@@ -78,7 +78,7 @@ impl Storage {
         self.dir.join("restic.cache")
     }
 
-    fn queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
+    fn lock_live_queues(&self) -> MutexGuard<'_, BTreeMap<String, Queue>> {
         let mut queues = self.turns.0.lock();
         queues.retain(|_, queue| Arc::strong_count(&queue.turn) > 1);
         queues
@@ -92,7 +92,7 @@ impl Storage {
             )));
         }
         let turn = {
-            let mut queues = self.queues();
+            let mut queues = self.lock_live_queues();
             let queue = queues.entry(name.to_owned()).or_default();
             if purpose != Purpose::Other {
                 // Its sender's host may be dead.
@@ -106,7 +106,7 @@ impl Storage {
     }
 
     fn try_turn(&self, name: &str) -> Option<OwnedMutexGuard<()>> {
-        Arc::clone(&self.queues().entry(name.to_owned()).or_default().turn).try_lock_owned().ok()
+        Arc::clone(&self.lock_live_queues().entry(name.to_owned()).or_default().turn).try_lock_owned().ok()
     }
 
     pub async fn temporary(&self) -> Result<Mirror> {
@@ -145,7 +145,7 @@ impl Storage {
 
     fn remove_if_empty(&self) {
         // While this is locked, no step begins to create its directory.
-        let queues = self.queues();
+        let queues = self.lock_live_queues();
         if queues.is_empty() {
             let _ = self.dir.ancestors().take(2).try_for_each(fs::remove_dir);
         }

@@ -104,7 +104,7 @@ fn periods() -> (Duration, Duration) {
 }
 
 /// Collects unused images, artifacts, logs of Git sources and histories of previews periodically until `stop`.
-pub async fn keep(
+pub async fn collect_periodically(
     data_dir: PathBuf,
     runtime: Arc<dyn ContainerRuntime>,
     link: Link,

@@ -322,8 +322,8 @@ impl Node {
 
     fn start_image_collection(&self, config: &Config, history: NodeHistory, tasks: &mut Tasks) {
         let (dir, runtime, link) = (config.data_dir.clone(), Arc::clone(&self.runtime), self.link.clone());
-        let keep = |stop| garbage_collection::keep(dir, runtime, link, self.id, history, stop);
-        tasks.spawn_graceful("image collection", keep);
+        let collect = |stop| garbage_collection::collect_periodically(dir, runtime, link, self.id, history, stop);
+        tasks.spawn_graceful("image collection", collect);
     }
 
     /// Stops the containers while DNS still answers them, then the agent's tasks, then the data plane.

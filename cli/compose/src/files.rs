@@ -1,4 +1,4 @@
-//! Finds and reads manifests, env files, configs and secrets: the only file system access in `manifest`.
+//! Finds and reads manifests, env files, configs and secrets: the only file system access in this crate.
 //!
 //! Reads are size-limited and never block on a pipe. The commands pass `Disk` to `load`.
 

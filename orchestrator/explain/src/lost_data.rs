@@ -21,7 +21,7 @@ const STEPS_SHOWN: usize = 3;
 /// What to do if a node is lost for good: recover its data, and then remove it.
 pub(super) fn node_hint(state: &State, node: NodeId) -> String {
     let (host, volumes) = (state.node_name(node), awaited(state, node));
-    let steps = BTreeSet::from_iter(volumes.iter().map(|volume| step(state, volume)));
+    let steps = BTreeSet::from_iter(volumes.iter().map(|volume| ranked_recovery_step(state, volume)));
     let steps = Vec::from_iter(steps.into_iter().map(|(_, step)| step));
     let first = match steps.len() {
         0 => return super::removal_hint(&host),
@@ -93,7 +93,7 @@ fn awaited(state: &State, node: NodeId) -> Vec<&Volume> {
 
 /// How to recover one volume, with the step's rank. Promotions come first, because a restore is refused while a standby
 /// copy could take over.
-fn step(state: &State, volume: &Volume) -> (u8, String) {
+fn ranked_recovery_step(state: &State, volume: &Volume) -> (u8, String) {
     let promote = |volume: &Volume| format!("run `{}`", command!("ctl volume promote {}", volume.key.title()));
     let standby_node = volume.standby.present_mirror().and_then(|mirror| state.node(mirror.node));
     let is_outdated = volume.is_outdated(CopyKind::Standby);

@@ -53,7 +53,7 @@ mod volume_view;
 mod words;
 mod zone;
 
-pub use spec::check_project;
+pub use spec::feature_problems;
 
 use proto::id::RequestId;
 use proto::v1;

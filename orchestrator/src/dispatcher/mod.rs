@@ -221,7 +221,7 @@ impl Agents for Dispatcher {
             Status::not_found(format!("the cluster has no config, secret or uploaded file with digest {digest}"))
         })?;
         if let Some(task) = variable_of {
-            let record = self.inner.variable_audit.record_of(task, tokio::time::Instant::now());
+            let record = self.inner.variable_audit.audited_flag(task, tokio::time::Instant::now());
             record.get_or_try_init(|| self.inner.note_secret(&call, note)).await?;
         } else if blob.kind == BlobKind::Secret {
             self.inner.note_secret(&call, note).await?;

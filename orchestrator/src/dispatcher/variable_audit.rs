@@ -14,16 +14,16 @@ use tokio::time::Instant;
 const COVERED_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(super) struct VariableAudit(Mutex<BTreeMap<TaskId, (Instant, Record)>>);
+pub(super) struct VariableAudit(Mutex<BTreeMap<TaskId, (Instant, AuditedFlag)>>);
 
 /// It is set once the record has been committed.
-pub(super) type Record = Arc<OnceCell<()>>;
+pub(super) type AuditedFlag = Arc<OnceCell<()>>;
 
 impl VariableAudit {
-    pub(super) fn record_of(&self, task: TaskId, now: Instant) -> Record {
+    pub(super) fn audited_flag(&self, task: TaskId, now: Instant) -> AuditedFlag {
         let mut recent = self.0.lock();
         recent.retain(|_, (at, _)| now < *at + COVERED_FOR);
-        Arc::clone(&recent.entry(task).or_insert_with(|| (now, Record::default())).1)
+        Arc::clone(&recent.entry(task).or_insert_with(|| (now, AuditedFlag::default())).1)
     }
 }
 
@@ -34,8 +34,8 @@ mod tests {
     #[test]
     fn a_record_covers_one_task_for_a_while() {
         let (audit, now) = (VariableAudit::default(), Instant::now());
-        audit.record_of(TaskId(1), now).set(()).unwrap();
-        let is_covered = |task, after| audit.record_of(TaskId(task), now + after).initialized();
+        audit.audited_flag(TaskId(1), now).set(()).unwrap();
+        let is_covered = |task, after| audit.audited_flag(TaskId(task), now + after).initialized();
         assert!(is_covered(1, COVERED_FOR / 2) && !is_covered(2, COVERED_FOR / 2) && !is_covered(1, COVERED_FOR));
     }
 }

@@ -129,8 +129,8 @@ pub struct Forwarding<S> {
 }
 
 /// The service that answers a call on this server.
-trait Handler: Service<Request<Body>, Response = Response<Body>> + Clone {}
-impl<S: Service<Request<Body>, Response = Response<Body>> + Clone> Handler for S {}
+trait LocalService: Service<Request<Body>, Response = Response<Body>> + Clone {}
+impl<S: Service<Request<Body>, Response = Response<Body>> + Clone> LocalService for S {}
 
 type Handled<E> = Result<Response<Body>, E>;
 type Answering<E> = Pin<Box<dyn Future<Output = Handled<E>> + Send>>;
@@ -174,13 +174,18 @@ where
 }
 
 /// Answers a stream as long as this server leads.
-async fn here<S: Handler>(forward: Forward, mut inner: S, request: Request<Body>, term: RaftTerm) -> Handled<S::Error> {
+async fn here<S: LocalService>(
+    forward: Forward,
+    mut inner: S,
+    request: Request<Body>,
+    term: RaftTerm,
+) -> Handled<S::Error> {
     let response = inner.call(request).await?;
     Ok(response.map(|body| RevocableBody::response(body, forward.no_longer(term))))
 }
 
 /// Runs a unary call on the leader, retrying across leader changes.
-async fn once<S: Handler>(
+async fn once<S: LocalService>(
     forward: Forward,
     inner: S,
     request: Request<Body>,
@@ -221,7 +226,7 @@ async fn once<S: Handler>(
 }
 
 /// Authorizes the call again and handles it on this server.
-async fn by_this<S: Handler>(inner: S, kept: &relay::BufferedRequest) -> Handled<S::Error> {
+async fn by_this<S: LocalService>(inner: S, kept: &relay::BufferedRequest) -> Handled<S::Error> {
     if let Err(status) = kept.still() {
         return Ok(status.into_http());
     }
@@ -230,7 +235,12 @@ async fn by_this<S: Handler>(inner: S, kept: &relay::BufferedRequest) -> Handled
 }
 
 /// Runs a streaming call on the current leader, without retries.
-async fn stream<S: Handler>(forward: Forward, inner: S, request: Request<Body>, route: CallRoute) -> Handled<S::Error> {
+async fn stream<S: LocalService>(
+    forward: Forward,
+    inner: S,
+    request: Request<Body>,
+    route: CallRoute,
+) -> Handled<S::Error> {
     match forward.leader(wait_until(&request)).await {
         Err(status) => Ok(status.into_http()),
         Ok(Leader::Here(term)) => match CallContext::of(request.extensions()).and_then(|call| call.still()) {

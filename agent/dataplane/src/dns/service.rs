@@ -238,7 +238,7 @@ impl Service {
     }
 
     /// The state of the endpoint with `address`; `None` when there is none.
-    pub fn state_at(&self, address: IpAddr) -> Option<EndpointState> {
+    pub fn endpoint_state(&self, address: IpAddr) -> Option<EndpointState> {
         self.states
             .get(&address)
             .copied()

@@ -24,7 +24,7 @@ pub struct ClusterNames {
 }
 
 /// Queries the cluster that the command line being completed selects.
-pub fn known(line: &[String]) -> Option<ClusterNames> {
+pub fn fetch_cluster_names(line: &[String]) -> Option<ClusterNames> {
     let target = Target {
         socket: value(line, &["--socket"]).or_else(|| environment("WHERRY_SOCKET")).map(PathBuf::from),
         cluster: value(line, &["--cluster"]).or_else(|| environment("WHERRY_DEV")),

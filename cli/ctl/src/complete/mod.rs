@@ -104,7 +104,9 @@ fn completer(want: NameKind) -> ArgValueCompleter {
             .collect();
         let offered = match want {
             NameKind::DevClusters => names::among(typed, ask::dev_clusters()),
-            _ => ask::known(&line).map(|known| names::offered(want.on(&line), typed, &known)).unwrap_or_default(),
+            _ => ask::fetch_cluster_names(&line)
+                .map(|known| names::offered(want.on(&line), typed, &known))
+                .unwrap_or_default(),
         };
         offered.into_iter().map(|(name, state)| CompletionCandidate::new(name).help(help(state))).collect()
     })

@@ -11,7 +11,7 @@ use crate::state::IMAGES;
 use crate::state::State;
 
 /// Copies the current release's pin to each unpinned service whose image name and platform are unchanged.
-pub(super) fn keep(state: &State, present: Option<&Project>, spec: &mut ProjectSpec) {
+pub(super) fn carry_over_pins(state: &State, present: Option<&Project>, spec: &mut ProjectSpec) {
     let Some(before) = present.filter(|_| state.version >= IMAGES).map(Project::spec) else { return };
     for (name, service) in &mut spec.services {
         let Some(known) = before.services.get(name).map(|s| &s.container) else { continue };

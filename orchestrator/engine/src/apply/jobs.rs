@@ -1,4 +1,4 @@
-//! Records the scheduled times of jobs, and creates and ends their runs. `crate::jobs` decides.
+//! Records the scheduled times of jobs, and creates and ends their runs. `crate::jobs` says which are due.
 
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;

@@ -44,7 +44,7 @@ pub(super) fn put(
         },
         None => with_kept_services(present.as_deref(), spec, omitted == Omitted::Pruned),
     };
-    image::keep(state, present.as_deref(), &mut spec);
+    image::carry_over_pins(state, present.as_deref(), &mut spec);
     let name = spec.name.clone();
     let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
     if matches!(outcome, Outcome::Project { .. }) {

@@ -80,7 +80,7 @@ pub(super) fn admit(
         problems.extend(field_paths::located(&unnamed, field_paths::APPLY));
         return Err(errors::invalid(problems));
     }
-    problems.extend(check_project(&spec, state, prune));
+    problems.extend(feature_problems(&spec, state, prune));
     if problems.is_empty() {
         notices.extend(copies::notices::of(state, &spec));
         notices.extend(schedules::without_node(&spec, state));
@@ -148,7 +148,7 @@ fn omitted(prune: bool, partial: bool) -> Result<Omitted, Status> {
 }
 
 /// What is wrong with the jobs, copies, discovery and scaling of a project, whoever applies it.
-pub fn check_project(spec: &ProjectSpec, state: &State, prune: bool) -> Vec<v1::FieldProblem> {
+pub fn feature_problems(spec: &ProjectSpec, state: &State, prune: bool) -> Vec<v1::FieldProblem> {
     let mut problems = schedules::check(spec);
     problems.extend(field_paths::located(&discovery::check(spec, state, prune), field_paths::APPLY));
     problems.extend(field_paths::located(&scaling::check(spec, state), field_paths::APPLY));

@@ -233,8 +233,8 @@ fn the_forwarder_gets_one_address_of_each_ready_endpoint_and_their_states() {
     let zone = zone();
     let web = zone.service(&key("shop/web")).expect("known");
     assert_eq!(web.targets(), [&[][..], &[ip("10.210.1.1"), ip("10.210.1.2")]]);
-    assert_eq!(web.state_at(ip("10.210.1.4")), Some(Draining));
-    assert_eq!(web.state_at(ip("10.210.1.9")), None);
+    assert_eq!(web.endpoint_state(ip("10.210.1.4")), Some(Draining));
+    assert_eq!(web.endpoint_state(ip("10.210.1.9")), None);
     let here = Zone::new(&table(), NodeId(1), &OwnView::default());
     assert_eq!(here.service(&key("blog/web")).expect("known").targets(), [&[ip("10.210.2.9")][..], &[]]);
     assert!(zone.service(&key("shop/none")).is_none());

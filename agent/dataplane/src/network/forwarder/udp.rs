@@ -128,7 +128,7 @@ impl Port {
     fn still_takes(&self, endpoint: SocketAddr) -> bool {
         let route = self.shared.route.borrow();
         let zone = self.shared.zone.borrow();
-        let state = zone.service(&route.service).and_then(|service| service.state_at(endpoint.ip()));
+        let state = zone.service(&route.service).and_then(|service| service.endpoint_state(endpoint.ip()));
         let takes = matches!(state, Some(EndpointState::Ready | EndpointState::Draining));
         takes && route.target == endpoint.port()
     }

@@ -1,6 +1,6 @@
 //! What a seed stands for: hosts, a project, and what happens to them. Any part can be left out to reduce a failure.
 
-use orchestrator::api::check_project;
+use orchestrator::api::feature_problems;
 use orchestrator::engine::{Command, STATE_VERSION, Stamped, State, admission, apply};
 use proto::id::ClusterId;
 use proto::revision::{Time, Wall};
@@ -144,7 +144,7 @@ impl Case {
 }
 
 fn is_admitted(state: &State, spec: &ProjectSpec) -> bool {
-    admission::admit(state, spec).is_empty() && check_project(spec, state, true).is_empty()
+    admission::admit(state, spec).is_empty() && feature_problems(spec, state, true).is_empty()
 }
 
 impl fmt::Display for Case {
