@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use tests_blackbox::docker::dev::{Dev, gone};
 use tests_blackbox::docker::until_true;
 use tests_blackbox::docker::wire::{free_port, get_local};
+use tests_blackbox::programs;
 
 /// The shop in a directory, and so a project, of its own.
 fn shop(dev: &Dev) -> (String, String) {
@@ -36,7 +37,8 @@ fn another_build_takes_over_and_no_container_is_restarted() {
         Some(old) => old.into(),
         None => {
             let copy = dev.dir.join("ctl-before");
-            std::fs::copy(&today, &copy).expect("ctl can be copied");
+            // The `ctl` that Cargo builds only starts this program.
+            std::fs::copy(programs::path("wherry"), &copy).expect("the program can be copied");
             copy
         }
     };
