@@ -21,6 +21,7 @@ fn a_volume_that_exists_decides(cluster: &Cluster) {
     let first = &cluster.hosts[0];
     for (name, volume, in_docker, at) in [("acme", "{}", "acme_data", 2), ("outer", "{external: true}", "data", 1)] {
         seed_volume(cluster, at, in_docker, "old");
+        until_says(first, "ctl volume list", in_docker);
         let plan = first.submit("plan", &database(name, "data", volume)).expect(0);
         assert!((plan.out + &plan.err).contains(&format!("exists on {}", Cluster::node_name(at))), "{name}");
         first.apply(&database(name, "data", volume));
@@ -33,6 +34,7 @@ fn the_user_chooses_between_copies(cluster: &Cluster) {
     let first = &cluster.hosts[0];
     seed_volume(cluster, 0, "twin_data", "stale");
     seed_volume(cluster, 1, "twin_data", "current");
+    until_says(first, "ctl volume list | grep -c twin_data", "2");
     let refused = first.submit("apply", &database("twin", "data", "{}")).expect(1).err;
     assert!(refused.contains("ctl volume use twin/"), "{refused}");
     first.ok("ctl volume use twin/twin_data --node pi-2 --yes");

@@ -51,7 +51,7 @@ pub fn in_volume(host: &Host, volume: &str, script: &str) -> String {
 pub fn seed_volume(cluster: &Cluster, at: usize, volume: &str, row: &str) {
     let host = &cluster.hosts[at];
     in_volume(host, volume, &format!("echo {row} >row"));
-    let marker = format!("after-{volume}-on-{at}");
+    let marker = format!("marker-{row}-{at}");
     host.engine.docker(&["volume", "create", &marker]);
     until_says(&cluster.hosts[0], "ctl volume list", &marker);
     host.engine.docker(&["volume", "rm", &marker]);
