@@ -80,7 +80,7 @@ pub struct Args {
     /// The memory that a build of a Git source can use [default: half of the host's, or less if less is available]
     #[arg(long, value_name = "MIB", env = "WHERRY_BUILD_MEMORY_MIB", value_parser = clap::value_parser!(u32).range(32..))]
     pub build_memory_mib: Option<u32>,
-    /// The disk space that the cache of those builds can use
+    /// The disk space that the cache of those builds can use, if the disk has room for it
     #[arg(long, value_name = "MIB", env = "WHERRY_BUILD_CACHE_MIB", default_value_t = BuildLimits::default().cache_mib)]
     pub build_cache_mib: u32,
 }

@@ -24,13 +24,16 @@ impl CacheLedger {
         Ok(CacheLedger { file: file.to_owned(), foreign })
     }
 
-    /// After it. A record stays while others are built on it, so this goes on to newer ones until the budget is met.
-    pub(super) async fn trim(self, engine: &Engine, budget_bytes: u64) -> Result<(), EngineError> {
+    /// Prunes to the budget that follows from the cache's present size. A record stays while others are built on it, so
+    /// this goes on to newer ones until the budget is met.
+    pub(super) async fn trim(&self, engine: &Engine, budget: impl FnOnce(u64) -> u64) -> Result<(), EngineError> {
         let mut own = engine.build_cache().await?;
         own.retain(|(id, _)| !self.foreign.contains(id));
-        tokio::fs::write(&self.file, String::from_iter(own.iter().map(|(id, _)| format!("{id}\n")))).await?;
-        let (mut left, mut chosen) = (own.clone(), 0);
-        while let excess @ 1.. = left.iter().map(|(_, bytes)| bytes).sum::<u64>().saturating_sub(budget_bytes)
+        let size = |records: &[(String, u64)]| records.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        let (mut left, mut chosen, budget_bytes) = (own.clone(), 0, budget(size(&own)));
+        // This fails on a full disk, where pruning matters most.
+        let _ = self.save(&left).await;
+        while let excess @ 1.. = size(&left).saturating_sub(budget_bytes)
             && chosen < own.len()
         {
             chosen += count_for(&own[chosen..], excess).max(chosen / 4).min(own.len() - chosen);
@@ -38,7 +41,13 @@ impl CacheLedger {
             let present = BTreeSet::from_iter(engine.build_cache().await?.into_iter().map(|(id, _)| id));
             left.retain(|(id, _)| present.contains(id));
         }
-        Ok(())
+        Ok(self.save(&left).await?)
+    }
+
+    async fn save(&self, own: &[(String, u64)]) -> std::io::Result<()> {
+        let new = self.file.with_extension("new");
+        tokio::fs::write(&new, String::from_iter(own.iter().map(|(id, _)| format!("{id}\n")))).await?;
+        tokio::fs::rename(&new, &self.file).await
     }
 }
 

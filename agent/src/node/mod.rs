@@ -275,11 +275,13 @@ impl Node {
                 copies.clone().resume_installs(Arc::clone(&self.runtime), self.id, marks),
             );
         }
+        let build_slot = Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits));
+        tasks.spawn("build cache", Arc::clone(&build_slot).watch_disk(Arc::clone(&self.runtime)));
         let streams = Streams {
             sampler: sampler.clone(),
             copies,
             quotas: Default::default(),
-            build_slot: Arc::new(BuildSlot::new(self.id, &config.data_dir, config.build_limits)),
+            build_slot,
             sources: SourceSteps::new(self.id, &config.data_dir),
             rescan,
             image_limit,

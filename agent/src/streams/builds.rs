@@ -61,7 +61,7 @@ impl Streams {
     async fn hold_build_slot(&self, inputs: &mut Inputs, outputs: &Outputs) -> Result<(), StreamError> {
         let queued = Some(self.build_slot.is_taken());
         outputs.send(Output::Ready(v1::StreamReady { queued, ..Default::default() })).await?;
-        let (slot, _turn) = self.build_slot.take(self.engine()?).await;
+        let (slot, _turn) = self.build_slot.clone().take(self.engine()?, self.runtime.data_dir().await).await;
         outputs.send(Output::BuildSlot(slot)).await?;
         let late = || problem(format!("the build has not finished within {} minutes", SLOT_HELD_MAX.as_secs() / 60));
         tokio::time::timeout(SLOT_HELD_MAX, inputs.discard()).await.map_err(|_| late())?
@@ -71,6 +71,14 @@ impl Streams {
         if !matches!(action.step, Some(v1::source_action::Step::ReadLog(_))) {
             self.require_builds().await?;
         }
-        outputs.send(Output::SourceResult(Box::pin(self.sources.take(action)).await?)).await
+        let (began, is_attempt) =
+            (tokio::time::Instant::now(), matches!(action.step, Some(v1::source_action::Step::Deploy(_))));
+        let mut result = Box::pin(self.sources.take(action)).await?;
+        if is_attempt && !result.problem.is_empty() && self.build_slot.has_filled_disk_since(began) {
+            let full =
+                "Docker's disk on the node was full during the build; free some space there (see `docker system df`)";
+            result.problem = format!("{full}: {}", result.problem);
+        }
+        outputs.send(Output::SourceResult(result)).await
     }
 }

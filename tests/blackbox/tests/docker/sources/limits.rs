@@ -79,3 +79,28 @@ fn builds_are_limited_with_the_classic_store() {
 fn builds_are_limited_with_the_containerd_store() {
     builds_are_limited(EngineKind::Containerd);
 }
+
+#[test]
+fn the_build_cache_gives_way_before_the_disk_fills() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let dockerfile = |bytes: u64| {
+        let stage = format!("FROM {IMAGE} AS deps\nCOPY word /\nRUN head -c {bytes} /dev/urandom >/modules\n");
+        stage + &super::dockerfile("true").replace("# syntax", "#").replace("COPY word", "COPY --from=deps /word")
+    };
+    push_shop(&shop, "0", "true");
+    add(host, &gitea, &shop, "");
+    // Together, these stages are larger than the disk of 512 MiB.
+    for number in 1..=9 {
+        shop.push(&[("Dockerfile", &dockerfile(60_000_000)), ("word", &number.to_string())]);
+        host.ok("ctl source sync shop");
+    }
+    assert!(cached(host, "/modules") > 0);
+    let filler = host.engine.fill();
+    eventually("the cache is given up", || cached(host, "/modules") == 0);
+    std::fs::remove_file(filler).expect("the filler exists");
+
+    shop.push(&[("Dockerfile", &dockerfile(600_000_000).replace(">/modules", ">/modules || ! sleep 1"))]);
+    host.refuses("ctl source sync shop", "Docker's disk on the node was full");
+    assert_eq!(super::served(&cluster, 0), "9");
+}
