@@ -72,7 +72,13 @@ pub async fn import(
     let images = vec![saved.manifest.clone()];
     let manifest = match is_build {
         true => Manifest::of_images(name, ArtifactOrigin::Built, images),
-        false => Manifest { id: reference.to_owned(), name: name.to_owned(), origin: ArtifactOrigin::Imported, images },
+        false => Manifest {
+            id: reference.to_owned(),
+            name: name.to_owned(),
+            origin: ArtifactOrigin::Imported,
+            images,
+            inputs: None,
+        },
     };
     manifest.check().map_err(|e| text(&e))?;
     if let Err(error) = copy_layers(saved, store, &manifest, quota).await {

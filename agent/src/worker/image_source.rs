@@ -66,7 +66,17 @@ impl ImageSource {
     pub async fn get(&self, request: ImageRequest<'_>, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
         let image = self.own_image(request, policy).await?;
         self.mounted_images(request).await.map_err(|error| step_failure(&error))?;
+        for (id, name) in request.spec.mounted_builds() {
+            self.load(request, id, name).await?;
+        }
         Ok(image)
+    }
+
+    async fn load(&self, request: ImageRequest<'_>, id: &str, name: &str) -> Result<(), StepFailure> {
+        let _permit = self.permit(request).await;
+        let remedy = "to upload the image again, run `ctl apply` on a machine that has the image";
+        let lacking = |why| StepFailure::Fetch(format!("image `{name}` {NOT_SHIPPED}: {why}; {remedy}"));
+        self.artifacts.load_image(request.project, id).await.map_err(lacking)
     }
 
     async fn own_image(&self, request: ImageRequest<'_>, policy: PullPolicy) -> Result<ImageInfo, StepFailure> {
@@ -88,10 +98,7 @@ impl ImageSource {
         if spec.image_id.is_empty() {
             self.pull(request, &spec.image, reference, spec.platform.as_deref()).await.map_err(failed)?;
         } else {
-            let _permit = self.permit(request).await;
-            let remedy = "to upload the image again, run `ctl apply` on a machine that has the image";
-            let lacking = |why| StepFailure::Fetch(format!("image `{}` {NOT_SHIPPED}: {why}; {remedy}", spec.image));
-            self.artifacts.load_image(project, &spec.image_id).await.map_err(lacking)?;
+            self.load(request, &spec.image_id, &spec.image).await?;
         }
         if !spec.image_digest.is_empty() {
             // The tag is cosmetic; the digest decides which image runs.

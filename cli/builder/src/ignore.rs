@@ -102,7 +102,7 @@ impl Ignore {
     }
 
     /// Whether a `!` pattern could re-include something in an ignored directory.
-    pub(crate) fn may_reinclude_inside(&self, directory: &str) -> bool {
+    pub fn may_reinclude_inside(&self, directory: &str) -> bool {
         let start = format!("{directory}/");
         self.patterns.iter().any(|pattern| pattern.takes_back && matches(&pattern.parts, &start, MatchExtent::Start))
     }

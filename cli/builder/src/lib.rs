@@ -12,6 +12,7 @@ pub mod content;
 mod files;
 mod heredocs;
 pub mod ignore;
+pub mod inputs;
 mod progress;
 mod session;
 mod solve;
@@ -129,6 +130,8 @@ struct Recipe {
 
 /// Builds an image, and gives it the names in `spec.tags`. `progress` is called for every line.
 ///
+/// Returns the paths of the context that the build has used; none if it has used all.
+///
 /// # Errors
 /// `BuildError`; a failed step comes with the last lines of its output.
 pub async fn build_image(
@@ -136,7 +139,7 @@ pub async fn build_image(
     spec: &BuildSpec,
     logins: Option<Arc<dyn Logins>>,
     progress: &mut (dyn FnMut(BuildLine) + Send),
-) -> Result<(), BuildError> {
+) -> Result<Vec<String>, BuildError> {
     let version = engine.version().await?;
     let mut recipe = recipe(spec)?;
     let mut heredocs = Vec::new();

@@ -18,6 +18,7 @@ use proto_model::build::BuildSecret;
 use proto_model::image_name::normal_registry;
 use proto_model::limits::BUILD_CONTEXT_MAX_BYTES;
 use proto_model::login::TOKEN_USER;
+use proto_model::sync::Mutex;
 use shipping::platform;
 use std::collections::BTreeMap;
 use std::io;
@@ -45,7 +46,11 @@ pub struct FileService {
     pub trees: BTreeMap<String, Arc<Tree>>,
     /// Set once the build has asked for all of a tree, with a `.git` directory that is not ignored.
     pub has_sent_git: Arc<AtomicBool>,
+    pub asked: Arc<Mutex<Vec<Asked>>>,
 }
+
+/// The name of a tree, and the paths in it that BuildKit has asked for. None means all.
+pub type Asked = (String, Vec<String>);
 
 /// The build's secrets, by id.
 #[derive(Debug)]
@@ -73,6 +78,7 @@ impl FileSync for FileService {
             ))
         })?;
         let (tree, wanted) = (tree.clone(), wanted(options)?);
+        self.asked.lock().push((name, wanted.paths.clone()));
         let has_git = tree.root.as_ref().is_some_and(|root| root.join(".git").is_dir());
         if has_git && wanted.paths.is_empty() && !wanted.ignore.ignores(".git/index") {
             self.has_sent_git.store(true, Ordering::Relaxed);

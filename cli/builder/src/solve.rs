@@ -4,7 +4,7 @@
 
 use super::files::Tree;
 use super::progress::Progress;
-use super::session::{FileService, RegistryAuth, SecretStore, SshAgents};
+use super::session::{Asked, FileService, RegistryAuth, SecretStore, SshAgents};
 use super::{BuildEngine, BuildError, BuildLine, IMAGE_SCHEME, Logins, Recipe, familiar, frontend};
 use bollard_buildkit_proto::moby::buildkit::secrets::v1::secrets_server::SecretsServer;
 use bollard_buildkit_proto::moby::buildkit::v1::control_client::ControlClient;
@@ -22,7 +22,7 @@ use proto_model::build::{BuildContext, BuildNetwork, BuildSpec, CacheEntry};
 use proto_model::image_name::repository;
 use shipping::engine::BuildSession;
 use shipping::platform::LocalStream;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -59,7 +59,7 @@ pub(super) async fn solve(
     (recipe, texts): (Option<Recipe>, Vec<(String, String)>),
     logins: Option<Arc<dyn Logins>>,
     say: &mut (dyn FnMut(BuildLine) + Send),
-) -> Result<(), BuildError> {
+) -> Result<Vec<String>, BuildError> {
     let session = identity()?;
     let request = request(spec, recipe.as_ref(), &session);
     let syntax =
@@ -68,7 +68,7 @@ pub(super) async fn solve(
     let _end = ended.clone().drop_guard();
     let stream = open_session(engine, spec, &session).await?;
     let files = trees(spec, recipe, texts);
-    let has_sent_git = Arc::clone(&files.has_sent_git);
+    let (has_sent_git, asked) = (Arc::clone(&files.has_sent_git), Arc::clone(&files.asked));
     tokio::spawn(serve(stream, files, spec.clone(), RegistryAuth(logins), ended));
     let control = control(engine).await?;
     let mut progress = Progress::default();
@@ -78,13 +78,21 @@ pub(super) async fn solve(
                     add .git to .dockerignore unless the build needs it";
         say(BuildLine::Notice(crate::NoticeKind::CopiesGit, text.to_owned()));
     }
-    let Err(status) = solved else { return Ok(()) };
+    let Err(status) = solved else { return Ok(used_paths(&asked.lock())) };
     if std::error::Error::source(&status).is_some() {
         return Err(BuildError::Broken(format!("the connection to the Docker Engine was lost: {}", status.message())));
     }
     let (step, tail) = progress.failure();
     let cause = cause(status.message(), syntax.as_deref().filter(|_| step.is_empty()));
     Err(BuildError::Failed { tag: spec.tag().to_owned(), cause, step, tail })
+}
+
+fn used_paths(asked: &[Asked]) -> Vec<String> {
+    let of_context = || asked.iter().filter(|(tree, _)| tree == CONTEXT).map(|(_, paths)| paths);
+    if of_context().any(Vec::is_empty) {
+        return Vec::new();
+    }
+    Vec::from_iter(BTreeSet::from_iter(of_context().flatten().cloned().chain([".dockerignore".to_owned()])))
 }
 
 type BuildStatus = bollard_buildkit_proto::moby::buildkit::v1::StatusResponse;
@@ -196,7 +204,7 @@ fn trees(spec: &BuildSpec, recipe: Option<Recipe>, texts: Vec<(String, String)>)
         let texts = ignore.into_iter().chain([(recipe.name, recipe.text.into_bytes())]).collect();
         trees.insert(DOCKERFILE.to_owned(), Arc::new(Tree { root: None, texts }));
     }
-    FileService { trees, has_sent_git: Arc::default() }
+    FileService { trees, has_sent_git: Arc::default(), asked: Arc::default() }
 }
 
 /// Prefixes an additional context's name, so that it cannot clash with `context` or `dockerfile`.

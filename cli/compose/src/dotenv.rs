@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::encoding;
 use super::interpolate::{Unset, Variables, expand};
-use super::tree::{Fault, Mark, shorten};
+use super::tree::{Fault, Mark};
 use super::typography::{plain_quote, without_fences};
 use crate::context::Context;
 use crate::notice_kind::NoticeKind;
@@ -170,11 +170,9 @@ impl<'t> Reader<'t> {
         if let Some(remark) = remark.filter(|_| value.is_empty()).map(|at| &line[at..])
             && remark[1..].starts_with(|c: char| c.is_alphanumeric())
         {
-            let message = format!(
-                "`{key}` is empty, because `{}` follows a space and is read as a comment; put the value \
-                     in quotes",
-                shorten(remark)
-            );
+            // The text may be a password.
+            let message =
+                format!("`{key}` is empty, because a `#` after a space begins a comment; put the value in quotes");
             self.found.remarks.push((NoticeKind::ValueReadAsComment, self.mark(start), message));
         }
         self.substitute(key, value.to_owned(), start, value);
@@ -361,10 +359,7 @@ mod tests {
         check("A= # later\nB=\"a # b\" # c\nC=1\t#x # y", &[("A", ""), ("B", "a # b"), ("C", "1\t#x")]);
         let found = read("A=1\nB = #fff\n");
         let said: Vec<_> = found.remarks.iter().map(|(_, at, text)| format!("{}:{} {text}", at.line, at.col)).collect();
-        assert_eq!(
-            said,
-            ["2:5 `B` is empty, because `#fff` follows a space and is read as a comment; put the value in quotes"]
-        );
+        assert_eq!(said, ["2:5 `B` is empty, because a `#` after a space begins a comment; put the value in quotes"]);
     }
 
     #[test]

@@ -54,7 +54,7 @@ pub use problem::{Notice, Position, Problem};
 pub use project::absolute;
 pub use schema::schema;
 pub use spans::Spans;
-pub use variables::{EnvFileUse, Stored, VariableSource, VariableUse};
+pub use variables::{CommittedEnv, EnvFileUse, Stored, VariableSource, VariableUse};
 pub use words::{bytes, cpu_millis, duration_ms, split_command};
 
 use context::Context;
@@ -65,6 +65,11 @@ pub trait Sources {
 
     /// The project's stored variables, if it has any.
     fn stored(&self) -> Option<&Stored> {
+        None
+    }
+
+    /// The content of a `.env` as it is committed to Git, if it is and the project's stored variables let it count.
+    fn committed(&self, _path: &Path) -> Option<Vec<u8>> {
         None
     }
 }

@@ -21,6 +21,20 @@ pub struct Stored {
     pub variables: BTreeMap<String, StoredVariable>,
     /// How hints call ctl for this cluster.
     pub ctl: CommandLine,
+    /// Identifies their last change.
+    pub revision: u64,
+    pub committed_env: CommittedEnv,
+}
+
+/// Whether a `.env` counts below the stored variables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CommittedEnv {
+    /// For previews, and for projects that have stored variables with version 0.4.0.
+    Ignored,
+    /// If Git says that it is committed.
+    AskGit,
+    /// The files are those of a commit.
+    Always,
 }
 
 impl Stored {
@@ -70,6 +84,8 @@ impl fmt::Display for VariableSource {
 pub struct VariableUse {
     /// Whether stored variables can change the result: the manifest has variables, env files or profiles.
     pub matters: bool,
+    /// `Stored::revision`, also if the project stores none any more.
+    pub revision: u64,
     /// The variables that the manifest uses. Empty if the project stores none.
     pub sources: BTreeMap<String, VariableSource>,
     /// The stored variables that it does not use.

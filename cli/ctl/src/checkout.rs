@@ -1,7 +1,7 @@
-//! Finds the Git commit that a project's directory is at. Never fails: what cannot be found out stays unknown.
+//! Finds the Git commit that a project's directory is at, and what it has committed. Never fails: what cannot be found out stays unknown.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use proto::release_source::{ReleaseSource, is_commit};
@@ -39,16 +39,37 @@ fn root<'a>(dir: &'a Path, env: &Environment) -> Option<&'a Path> {
     dir.ancestors().take_while(|path| !is_ceiling(path)).find(|path| path.join(".git").exists())
 }
 
+/// The content that a file has in the commit; `None` if it is not committed. A link counts as its target.
+pub fn committed(path: &Path) -> Option<Vec<u8>> {
+    let (path, env) = (path.canonicalize().ok()?, Environment::new());
+    let root = root(path.parent()?, &env)?;
+    let name = path.strip_prefix(root).ok()?.to_str()?.replace('\\', "/");
+    if output_of_git(root, &env, &["rev-parse", "--git-dir"]).is_some() {
+        return output_of_git(root, &env, &["cat-file", "--filters", &format!("HEAD:{name}")]);
+    }
+    // Without Git, the index must do. An entry has the length of its path, the path, and a zero.
+    let entry = [&u16::try_from(name.len()).ok()?.to_be_bytes(), name.as_bytes(), &[0]].concat();
+    let index = std::fs::read(git_dir(root).join("index")).ok()?;
+    index.windows(entry.len()).any(|part| part == entry).then(|| std::fs::read(&path).ok())?
+}
+
+fn output_of_git(root: &Path, env: &Environment, words: &[&str]) -> Option<Vec<u8>> {
+    let mut command = Command::new("git");
+    // Under sudo, a refreshed index would belong to root.
+    command.args(words).current_dir(root).envs(env).env("GIT_OPTIONAL_LOCKS", "0").stdin(Stdio::null());
+    // In a Git hook, these name the hook's repository.
+    command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
+    command.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
+}
+
+/// In a linked working tree, `.git` is a file that names it.
+fn git_dir(root: &Path) -> PathBuf {
+    let link = std::fs::read_to_string(root.join(".git")).unwrap_or_default();
+    root.join(link.trim().strip_prefix("gitdir: ").unwrap_or(".git"))
+}
+
 fn from_git(root: &Path, env: &Environment) -> Option<ReleaseSource> {
-    let git = |words: &[&str]| {
-        let mut command = Command::new("git");
-        // Under sudo, a refreshed index would belong to root.
-        command.args(words).current_dir(root).envs(env).env("GIT_OPTIONAL_LOCKS", "0").stdin(Stdio::null());
-        // In a Git hook, these name the hook's repository.
-        command.env_remove("GIT_DIR").env_remove("GIT_WORK_TREE").env_remove("GIT_INDEX_FILE");
-        let output = command.output().ok().filter(|output| output.status.success())?;
-        Some(String::from_utf8_lossy(&output.stdout).trim().to_owned())
-    };
+    let git = |words: &[&str]| Some(String::from_utf8_lossy(&output_of_git(root, env, words)?).trim().to_owned());
     Some(ReleaseSource {
         commit: git(&["rev-parse", "--verify", "HEAD"])?,
         branch: git(&["symbolic-ref", "--short", "HEAD"]).unwrap_or_default(),
@@ -61,8 +82,7 @@ fn from_git(root: &Path, env: &Environment) -> Option<ReleaseSource> {
 /// For a machine without Git, and for another user's checkout, in which Git runs nothing. Both are common in CI.
 fn from_files(root: &Path) -> Option<ReleaseSource> {
     let read = |dir: &Path, name: &str| Some(std::fs::read_to_string(dir.join(name)).ok()?.trim().to_owned());
-    let link = read(root, ".git");
-    let own = root.join(link.as_deref().and_then(|link| link.strip_prefix("gitdir: ")).unwrap_or(".git"));
+    let own = git_dir(root);
     let (head, common) = (read(&own, "HEAD")?, own.join(read(&own, "commondir").unwrap_or_default()));
     let Some(branch) = head.strip_prefix("ref: refs/heads/") else {
         return Some(ReleaseSource { commit: head, ..ReleaseSource::default() });
@@ -113,5 +133,15 @@ mod tests {
         sh("touch app/new; git worktree add -q second main; git pack-refs --all");
         assert_eq!(words("app", &[]), "C with uncommitted changes, \"Fix the cart\"");
         assert_eq!(words("second", &without_git), "C on main, not checked for changes");
+
+        sh(
+            "echo A=1 >app/.env; git add app/.env; git -c user.name=Ada -c user.email=ada@example.com commit -qm Settings",
+        );
+        sh("echo A=2 >app/.env; echo A=3 >own; ln -s own .env; git add .env");
+        let of = |path: &str| committed(&dir.path().join(path)).map(|bytes| String::from_utf8(bytes).unwrap());
+        assert_eq!([of("app/.env").as_deref(), of(".env").as_deref()], [Some("A=1\n"), None]);
+        // Git no longer takes it for a repository.
+        sh("rm .git/HEAD");
+        assert_eq!([of("app/.env").as_deref(), of("app/new").as_deref()], [Some("A=2\n"), None]);
     }
 }

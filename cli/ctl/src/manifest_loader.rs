@@ -7,11 +7,12 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use compose::{Disk, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
+use compose::{CommittedEnv, Disk, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
 use proto::id::ProjectName;
 use proto::limits::MANIFEST_MAX_BYTES;
 
 use crate::args::{InProject, ManifestArgs};
+use crate::checkout;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::name::{Scope, plural};
@@ -32,6 +33,14 @@ impl Sources for Checkout {
 
     fn stored(&self) -> Option<&Stored> {
         self.0.as_ref().filter(|stored| !stored.variables.is_empty())
+    }
+
+    fn committed(&self, path: &Path) -> Option<Vec<u8>> {
+        match self.stored()?.committed_env {
+            CommittedEnv::Ignored => None,
+            CommittedEnv::AskGit => checkout::committed(path).filter(|bytes| bytes.len() <= MANIFEST_MAX_BYTES),
+            CommittedEnv::Always => Disk.read(path, MANIFEST_MAX_BYTES).ok(),
+        }
     }
 }
 
@@ -61,7 +70,12 @@ impl Checkout {
 
     /// The failure lists all errors.
     pub fn load(&self, options: &LoadOptions) -> Result<Loaded, Failure> {
-        compose::load(options, self).map_err(|problems| refuse(&problems))
+        compose::load(options, self).map(|loaded| self.with_revision(loaded)).map_err(|problems| refuse(&problems))
+    }
+
+    fn with_revision(&self, mut loaded: Loaded) -> Loaded {
+        loaded.variables.revision = self.0.as_ref().map_or(0, |stored| stored.revision);
+        loaded
     }
 }
 
@@ -93,7 +107,7 @@ impl Manifest {
         let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
         match checkout.stored() {
             Some(_) => checkout.load(&self.options),
-            None => self.local.map(|loaded| *loaded).map_err(|problems| refuse(&problems)),
+            None => self.local.map(|loaded| checkout.with_revision(*loaded)).map_err(|problems| refuse(&problems)),
         }
     }
 
@@ -123,7 +137,8 @@ pub async fn connect(session: &Session, args: &ManifestArgs) -> Result<(Loaded, 
 pub async fn stored_variables(session: &Session, client: &Client, project: ProjectName) -> Result<Stored, Failure> {
     let settings = client.deployment(project.as_str()).await?.and_then(|answer| answer.settings).unwrap_or_default();
     let variables = settings.variables.into_iter().map(|(name, variable)| (name, variable.into())).collect();
-    Ok(Stored { project, variables, ctl: session.ctl() })
+    let committed_env = if settings.reads_committed_env { CommittedEnv::AskGit } else { CommittedEnv::Ignored };
+    Ok(Stored { project, variables, ctl: session.ctl(), revision: settings.variables_revision, committed_env })
 }
 
 fn depends_on_variables(options: &LoadOptions) -> bool {

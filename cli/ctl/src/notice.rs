@@ -1,4 +1,6 @@
-//! The kinds of the notes and warnings of `ctl apply`, `plan` and `check`, and which of them stop a Git source.
+//! The kinds of the notes and warnings of `ctl apply`, `plan` and `check`, and what each does when a Git source deploys.
+
+use proto::source::Unattended;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoticeKind {
@@ -11,11 +13,12 @@ pub enum NoticeKind {
     TakeOver,
     StoredVariablesUnread,
     ChangedForPreview,
-    /// The commit has submodules, whether or not they are used.
-    EmptySubmodules,
-    /// A build context or a relative path lies in one.
-    SubmoduleUsed,
-    LfsPointers,
+    /// A submodule or a Git LFS file was not fetched, and nothing uses it.
+    NotFetched,
+    /// It lies below a build context or an upload.
+    NotFetchedButUsed,
+    /// A build context or a relative path lies in such a submodule, or another try may fetch the file.
+    NotFetchedButNeeded,
     /// A volume's `device` is in the project's directory, which no node has.
     LocalDevice,
     HostPathMissing,
@@ -34,7 +37,7 @@ pub enum NoticeKind {
     /// A plan says what an apply would build or upload.
     ImagePlanned,
     JobImageMissing,
-    /// Servers send their notices as text.
+    /// The servers have kinds of their own, and have acted on them already.
     Server,
     AwaitsExit,
     Canary,
@@ -47,36 +50,39 @@ pub enum NoticeKind {
 }
 
 impl NoticeKind {
-    /// A person sees such a notice and presses Ctrl-C. Nobody reads the log of an attempt that succeeds.
+    /// A person sees a notice and can press Ctrl-C, but nobody reads the log of an attempt that succeeds. A source that
+    /// is not `is_strict` is from before some of these stopped one, and keeps deploying.
     ///
     /// The match has no wildcard, so that each new kind needs a decision.
     #[rustfmt::skip]
-    pub fn stops_source(self) -> bool {
+    pub fn unattended(self, is_strict: bool) -> Unattended {
         use NoticeKind::*;
         use builder::NoticeKind::*;
         use compose::NoticeKind::*;
         match self {
-            Compose(UnsetVariable) | SubmoduleUsed | LocalDevice => true,
+            Compose(UnsetVariable) | NotFetchedButNeeded | LocalDevice | Obstacle => Unattended::Stop,
+            Compose(RouteRejectsRequests) | NotFetchedButUsed if is_strict => Unattended::Stop,
             Compose(
-                NoEffect | IgnoredSetting | MisplacedSetting | Reinterpreted | LikelyMistake | NotPortable
-                | LogsDiscarded | SocketWithoutLogins | StartFirstIgnored | LabelsWithoutRoute
-                | RouteRejectsRequests | JobFromLabels | LabelsWithoutJob | Typography
-                | VariableWithoutValue | ValueReadAsComment | UnquotedValue | DuplicateEntry
-                | StoredVariableOverridden | EnvFileIgnored | OnlyInIgnoredEnvFile | IgnoredEnvFileMounted
-                | NothingToReset | UnknownProfile | InactiveProfile | DependencyIgnored
-                | DefaultRestartPolicy | SurprisingContent | BuildPrerequisite | GatewayPrerequisite
-                | ComposeProjectLabel | LabelsNotRead | JobNeverStarts | ErrorsNotWatched
-                | AnonymousVolume | HomePathOnNode,
-            ) => false,
-            Build(OptionIgnored | Retried | CopiesGit) => false,
-            Obstacle | OldCluster | FlagIgnored | TakeOver | StoredVariablesUnread | ChangedForPreview
-            | EmptySubmodules | LfsPointers | HostPathMissing | VolumeUnmounted | VolumeReused
-            | UploadMayHoldSecrets | LinkNotUploaded | ChangesNotUploaded | BuildsOnNode | BuildUnlimited
-            | BasesNotPulled | LoginUnreadable | RegistrySilent | LocalImageUnused | ImageNotRebuilt
-            | ImagePlanned | JobImageMissing => false,
-            // These come when the release has been made, so they cannot stop it.
+                RouteRejectsRequests | IgnoredSetting | MisplacedSetting | LikelyMistake | StartFirstIgnored
+                | LabelsWithoutRoute | LabelsWithoutJob | VariableWithoutValue | ValueReadAsComment | UnquotedValue
+                | StoredVariableOverridden | OnlyInIgnoredEnvFile | IgnoredEnvFileMounted | UnknownProfile
+                | DependencyIgnored | SurprisingContent | JobNeverStarts | ErrorsNotWatched,
+            )
+            | Build(OptionIgnored) | NotFetchedButUsed | OldCluster | FlagIgnored | StoredVariablesUnread
+            | HostPathMissing | VolumeUnmounted | UploadMayHoldSecrets | LinkNotUploaded | ChangesNotUploaded
+            | LoginUnreadable | RegistrySilent | LocalImageUnused | ImageNotRebuilt | JobImageMissing => Unattended::Warn,
+            // What runs is what the file says, and there is nothing that a commit should correct.
+            Compose(
+                NoEffect | Reinterpreted | NotPortable | LogsDiscarded | SocketWithoutLogins | JobFromLabels
+                | Typography | DuplicateEntry | EnvFileIgnored | NothingToReset | InactiveProfile
+                | DefaultRestartPolicy | BuildPrerequisite | GatewayPrerequisite | ComposeProjectLabel
+                | LabelsNotRead | AnonymousVolume | HomePathOnNode,
+            )
+            | Build(Retried | CopiesGit) | NotFetched | TakeOver | ChangedForPreview | VolumeReused | BuildsOnNode
+            | BuildUnlimited | BasesNotPulled | ImagePlanned => Unattended::Continue,
+            // These come when the release has been made, and describe the cluster and not the commit.
             Server | AwaitsExit | Canary | NetworkProblem | RouteProblem | RequestsFail | TaskKilled
-            | DataInAnonymousVolume | NoFailover => false,
+            | DataInAnonymousVolume | NoFailover => Unattended::Continue,
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use compose::{Input, LoadOptions, Loaded, Stored};
+use compose::{CommittedEnv, Input, LoadOptions, Loaded, Stored};
 use proto::id::{ProjectName, ServiceName};
 use proto::preview::{PreviewTerms, Violation, adapt, group_of, name_of, urls, violations};
 use proto::revision::Wall;
@@ -44,7 +44,7 @@ pub async fn load(
     let mut stored = manifest_loader::stored_variables(session, client, project.clone()).await?;
     let group = group_of(parent).map_err(Failure::refused)?;
     // Hints name it as the place to store variables.
-    stored.project = group.clone();
+    (stored.project, stored.committed_env) = (group.clone(), CommittedEnv::Ignored);
     set(&mut stored, [(NAME_VARIABLE.to_owned(), name_of(parent, project).to_owned())]);
     options.project_name = Some(project.to_string());
     let hint = if add_override_file(&mut options) { OVERRIDE_HINT } else { Violation::HINT };

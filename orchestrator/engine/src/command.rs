@@ -23,14 +23,14 @@ use super::model::preview::PreviewChange;
 use super::model::source::SourceChange;
 use super::model::{
     AlertChange, ArtifactChange, Asker, AuditNote, Authority, Content, Grant, Grantee, LifecycleAction, LoadStep,
-    Ranges, RecoveryStep, RunOptions, SealedPart, ServerInfo, SettingsChange, Token, VolumeKey, as_bytes,
+    Ranges, RecoveryStep, RunOptions, SealedPart, ServerInfo, SettingsChange, Token, VolumeKey, as_bytes, is_default,
 };
 use super::plan::Plan;
 use proto_model::compat::versions::{
-    ALERTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE, FIRST_VERSION, GATEWAY,
-    IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS, PREVIEWS, PROGRAM_TOKENS,
-    RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, SOURCES,
-    UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
+    ALERTS, BUILD_INPUTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE,
+    FIRST_VERSION, GATEWAY, IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS,
+    PREVIEWS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS,
+    SLOT_VOLUMES, SOURCES, UNATTENDED, UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -48,6 +48,18 @@ impl Omitted {
     pub fn of_prune(prune: bool) -> Omitted {
         if prune { Omitted::Pruned } else { Omitted::Kept }
     }
+}
+
+/// What an apply knows besides its spec. Since State version 13.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ApplyContext {
+    /// That of the stored variables when ctl read them; `None` if it did not say.
+    pub variables_revision: Option<Revision>,
+    /// With `Omitted::Untouched`: the services that the whole file lacks.
+    pub leftovers: BTreeSet<ServiceName>,
+    /// Present if a Git source applies: the warnings that ctl and the API have found.
+    pub source_warnings: Option<Vec<String>>,
 }
 
 /// A command with the time it was accepted at.
@@ -100,6 +112,8 @@ pub enum Command {
         /// The id of the preview that it is meant for.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         preview: Option<Revision>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        context: Box<ApplyContext>,
     },
     /// Stops all services of a project, then removes it.
     DeleteProject {
@@ -317,6 +331,11 @@ impl Command {
             Command::Recover { step: RecoveryStep::Rehearse } => CONTENTS,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
+            Command::ChangeArtifact { change: ArtifactChange::AddHolder { manifest, .. }, .. }
+                if manifest.inputs.is_some() =>
+            {
+                BUILD_INPUTS
+            }
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {
                 POOLS
             }
@@ -333,6 +352,7 @@ impl Command {
                 SCALING
             }
             Command::ChangeAlerts { .. } => ALERTS,
+            Command::ChangeSource { change, .. } if change.needs_state_13() => UNATTENDED,
             Command::ChangeSource { .. } => SOURCES,
             Command::ChangePreview { .. } => PREVIEWS,
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
@@ -394,6 +414,7 @@ impl Command {
             | Command::NoteLeader { .. }
             | Command::ChangeVolume { .. } => FAILOVER,
             Command::PutProject { spec, .. } => spec.version().unwrap_or(FIRST_VERSION),
+            Command::PutRelease { context, .. } if !is_default(context) => UNATTENDED,
             Command::PutRelease { spec, .. } => spec.version().unwrap_or_default().max(RELEASE_SOURCES),
             Command::ApplyPlan { plan } => plan.version(),
             Command::Bootstrap { .. }

@@ -8,7 +8,7 @@
 //! # Layers
 //! The modules form no import cycles. A module imports only from its own layer and the layers before it:
 //!
-//! 1. Data: `model`, `outcome`, `words` and `state`; and `liveness`.
+//! 1. Data: `model`, `notice`, `outcome`, `words` and `state`; and `liveness`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `networking`, `dependency`, `jobs`, `copies`, `load`
 //!    and `git`.
@@ -28,6 +28,7 @@ pub mod liveness;
 pub mod load;
 pub mod model;
 pub mod networking;
+pub mod notice;
 pub mod outcome;
 pub mod placement;
 pub mod plan;

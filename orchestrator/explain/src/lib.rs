@@ -50,6 +50,7 @@ mod stopped;
 mod tests;
 pub mod undo;
 mod unplaced;
+pub mod warnings;
 mod why;
 pub mod zone;
 pub use global::NODES_LISTED_MAX;
@@ -328,6 +329,10 @@ fn has_outdated(state: &State, service: &Service) -> bool {
 }
 
 fn removing_reason(state: &State, service: &Service) -> String {
+    if service.is_standing_in() {
+        let names = orchestrator_engine::words::first_few(service.successors.iter().map(|name| format!("`{name}`")), 3);
+        return format!("serves until its successors can take over: {names}");
+    }
     let dependant = state
         .services_of(&service.key.project)
         .find(|s| s.removing && s.spec.depends_on.contains_key(&service.key.service));

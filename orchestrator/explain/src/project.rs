@@ -94,6 +94,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     super::migrations::add_to_project(&mut told, state, name);
     super::source::add_to_project(&mut told, state, name, wall);
     super::preview::add_to_project(&mut told, state, name, wall);
+    super::warnings::add_to_project(&mut told, state, name);
     Some(told)
 }
 

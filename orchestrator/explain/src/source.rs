@@ -23,8 +23,13 @@ pub struct SourceStatus {
 
 pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> SourceStatus {
     let branch = &source.settings.branch;
-    let (word, cause, next) = match (&source.head, source.attempts.last()) {
-        (_, Some(last)) if source.running().is_some() => of_attempt(state, project, last),
+    let (word, cause, next) = match (&source.head, source.head_attempt()) {
+        _ if let Some(running) = source.running() => of_attempt(state, project, running),
+        _ if let Some(commit) = &source.redeploy => (
+            SourceState::Waiting,
+            format!("commit {commit:.7} is to be deployed again: {}", wait_for_node(state, project, source)),
+            "it will be deployed as soon as that changes".to_owned(),
+        ),
         _ if source.is_paused => (
             SourceState::Paused,
             match source.head.as_ref().map(|head| &head.status) {
@@ -65,14 +70,21 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
 }
 
 fn delay(state: &State, project: &ProjectName, source: &Source, head: &BranchHead) -> String {
-    match (build_nodes(state, Some(source)).first(), source.attempts.last()) {
-        (None, _) => NO_BUILD_NODE.to_owned(),
+    match source.attempts.last() {
+        _ if build_nodes(state, Some(source)).is_empty() => NO_BUILD_NODE.to_owned(),
         _ if !head.awaited.is_empty() => head.awaited.clone(),
-        (_, Some(last)) if head.interruptions > 0 => format!("attempt {} was interrupted: {}", last.number, last.cause),
-        (Some(node), _) if !has_build_slot_for(state, project, *node) => {
+        Some(last) if head.interruptions > 0 => format!("attempt {} was interrupted: {}", last.number, last.cause),
+        _ => wait_for_node(state, project, source),
+    }
+}
+
+fn wait_for_node(state: &State, project: &ProjectName, source: &Source) -> String {
+    match build_nodes(state, Some(source)).first() {
+        None => NO_BUILD_NODE.to_owned(),
+        Some(node) if !has_build_slot_for(state, project, *node) => {
             format!("{} is busy with other builds", state.node_name(*node))
         }
-        _ => "its attempt has not begun".to_owned(),
+        Some(_) => "its attempt has not begun".to_owned(),
     }
 }
 
@@ -108,7 +120,13 @@ fn of_attempt(state: &State, project: &ProjectName, attempt: &Attempt) -> (Sourc
         AttemptState::Failed if attempt.release.is_some() => (
             SourceState::Failed,
             format!("{commit} is release {release}, which is not ready and has not been rolled back: {cause}"),
-            format!("it may still become ready; see `{}`", command!("ctl ps -p {}", project)),
+            match state.project(project).and_then(|own| own.before_pruning(release)) {
+                Some(_) => format!(
+                    "it may still become ready; to bring back the services that it has removed, run `{}`",
+                    command!("ctl rollout undo -p {}", project)
+                ),
+                None => format!("it may still become ready; see `{}`", command!("ctl ps -p {}", project)),
+            },
         ),
         AttemptState::Failed => (SourceState::Failed, format!("{commit} was not deployed: {cause}"), retry),
         AttemptState::Superseded | AttemptState::Cancelled | AttemptState::Interrupted => (

@@ -36,6 +36,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     super::incidents::add_to(&mut explained, state, service, wall);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
+    explained.detail.extend(super::warnings::leftover(state, key).map(|text| format!("warning: {text}")));
     super::copies::add_to(&mut explained, state, service, wall);
     super::scaling::add_to(&mut explained, service, wall);
     super::migrations::add_to_service(&mut explained, state, service);
@@ -131,6 +132,12 @@ fn of_removed(state: &State, service: &Service) -> Explanation {
         format!("{} is being removed; tasks remaining: {}", service.key, left.len()),
         format!("the service was deleted or pruned; {}", super::removing_reason(state, service)),
         match grace_max {
+            _ if service.is_standing_in() => {
+                format!(
+                    "it stops when they are ready; to stop it now, run `{}`",
+                    proto_model::command!("ctl delete service {}", service.key)
+                )
+            }
             Some(grace) => {
                 format!(
                     "containers that have not exited {} after the stop signal are killed; then the service is removed",

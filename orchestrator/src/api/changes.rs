@@ -75,7 +75,6 @@ impl Api {
             ));
         }
         let (command, mut notices) = spec::admit(request, &self.present(), call, self.place.dev)?;
-        notices.extend(spec::advice(&command, &self.present(), self.place.dev));
         notices.extend(source_notice(&self.present(), call, &command));
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
         response.notices.extend(notices);

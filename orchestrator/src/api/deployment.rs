@@ -1,5 +1,6 @@
 //! Answers `GetDeployment` and `GetSettings`: what ctl must know before it turns a Compose file into a spec.
 
+use proto::compat::versions::VARIABLE_CHANGES;
 use proto::id::ProjectName;
 use proto::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
 use proto::v1;
@@ -98,7 +99,16 @@ pub(super) fn settings_view(
     let Quota { priority, replicas, cpu_millis, memory_bytes } = settings.quota;
     let variables = settings.variables.iter().filter(|_| with_variables);
     let limited = project.filter(|_| settings.quota != Quota::default());
+    let own = state.settings_of(project).filter(|_| with_variables && project.is_some());
+    let has_none = own.is_none_or(|own| own.variables.is_empty());
     v1::ProjectSettings {
+        variables_revision: own.map_or(0, |own| own.variables_revision().0),
+        undeployed_variables: project
+            .filter(|_| with_variables)
+            .map(|it| state.undeployed_variables(it))
+            .unwrap_or_default(),
+        reads_committed_env: own.is_some_and(|own| own.reads_committed_env)
+            || has_none && state.version() >= VARIABLE_CHANGES,
         quota: limited.map(|_| v1::Quota { priority, replicas, cpu_millis, memory_bytes }),
         used: limited.map(|project| {
             let [replicas, cpu_millis, memory_bytes] = quota::used(state, project).map(Some);

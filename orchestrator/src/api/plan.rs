@@ -45,8 +45,7 @@ impl Api {
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
         let named = request.project.as_ref().and_then(|spec| spec.name.parse().ok());
         request.preview_id = named.and_then(|project| state.preview(&project)).map_or(0, |preview| preview.id.0);
-        let (command, mut notices) = spec::admit(request, &state, call, self.place.dev)?;
-        notices.extend(spec::advice(&command, &state, self.place.dev));
+        let (command, notices) = spec::admit(request, &state, call, self.place.dev)?;
         let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = &command else {
             return Err(errors::unexpected(&"not a project"));
         };

@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::Driver;
-use crate::engine::git::sources::build_nodes;
+use crate::engine::git::sources::{build_nodes, running_attempt};
 use crate::engine::model::source::{Attempt, AttemptToken, Ending, Source, SourceChange};
 use crate::enrolment::draw;
 
@@ -74,6 +74,7 @@ impl Driver {
 
     async fn deploy(&self, source: &Source, attempt: &Attempt, node: NodeId, api_token: String) -> v1::SourceResult {
         let (control, settings) = (&self.control, &source.settings);
+        let running = running_attempt(&control.state(), &self.project, source);
         let step = v1::DeployStep {
             attempt_id: attempt.id.0,
             commit: attempt.commit.clone(),
@@ -81,6 +82,10 @@ impl Driver {
             files: settings.files.clone(),
             profiles: settings.profiles.clone(),
             directory_modes: settings.directory_modes.clone(),
+            submodules: settings.submodules.clone(),
+            ignored_paths: settings.ignored_paths.clone(),
+            is_strict: settings.is_strict,
+            rebuilds: !attempt.is_redeploy && running.is_some_and(|running| running.commit == attempt.commit),
             api_token,
             servers: self.own_address().into_iter().collect(),
             node: control.state().node_name(node),

@@ -50,6 +50,7 @@ pub struct SourceControl {
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
     triggers: Arc<Mutex<BTreeMap<ProjectName, Arc<PollTriggers>>>>,
+    forges: Arc<forge::Memory>,
 }
 
 /// Each makes a source's task poll now, instead of at its next interval.
@@ -74,7 +75,7 @@ impl SourceControl {
         authority: AuthorityWatch,
         clock: Arc<dyn Clock>,
     ) -> SourceControl {
-        SourceControl { raft, switchboard, sealer, authority, clock, triggers: Arc::default() }
+        SourceControl { raft, switchboard, sealer, authority, clock, triggers: Arc::default(), forges: Arc::default() }
     }
 
     pub async fn run(self, stop: CancellationToken) {

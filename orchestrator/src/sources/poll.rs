@@ -14,10 +14,12 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
 use super::Driver;
-use super::forge::Forge;
+use super::forge::{Awaited, Forge};
 use crate::engine::State;
 use crate::engine::git::previews::{commit_of, poll_of_preview};
-use crate::engine::git::sources::{build_nodes, can_begin, differs_beyond_numbers, is_news, poll_in_ms, retry_in_ms};
+use crate::engine::git::sources::{
+    POLL_EVERY_MS, build_nodes, can_begin, differs_beyond_numbers, is_news, poll_in_ms, retry_in_ms,
+};
 use crate::engine::model::source::{Source, SourceChange};
 
 /// Between the starts of two polls, however many webhooks arrive.
@@ -37,14 +39,22 @@ impl Driver {
             let was_paused = is_paused(&state, &before);
             let named = commit_of(&state, &self.project).cloned();
             drop(state);
-            let polled = if was_paused { None } else { self.poll(&before).await };
+            let polled = match &before.redeploy {
+                Some(commit) => self.node_to_redeploy(&before).map(|node| (node, commit.clone())),
+                None if was_paused => None,
+                None => self.poll(&before).await,
+            };
+            let mut has_failed_check = false;
             // The node for which something other than time or checks holds the commit back.
             let mut held_on = None;
             if let Some((node, commit)) = polled {
                 let state = self.control.state();
                 match state.source(&self.project).filter(|source| can_begin(&state, &self.project, source, node)) {
                     Some(source) if source.configured == before.configured => {
-                        _attempt = self.begin(source, node, commit).await.or(_attempt);
+                        match self.begin(source, node, commit).await {
+                            Ok(begun) => _attempt = begun.or(_attempt),
+                            Err(awaited) => has_failed_check = awaited.has_failed,
+                        }
                     }
                     _ => held_on = Some(node),
                 }
@@ -52,15 +62,18 @@ impl Driver {
             let is_changed = |state: &State, source: &Source| {
                 source.configured != before.configured
                     || source.sync.is_some()
+                    || source.redeploy != before.redeploy
                     || commit_of(state, &self.project) != named.as_ref()
                     || is_paused(state, source) != was_paused
                     || held_on.is_some_and(|node| can_begin(state, &self.project, source, node))
             };
             let was_running = self.source().is_some_and(|source| source.running().is_some());
             let pause_ms = self.source().map_or(0, |source| poll_in_ms(&source, self.control.clock.wall()));
+            // A check that has failed passes only if somebody runs it again.
+            let pause_ms = if has_failed_check { POLL_EVERY_MS } else { pause_ms };
             let needs_retry = |source: &Source| was_running && source.running().is_none() && source.due().is_some();
             tokio::select! {
-                () = sleep(Duration::from_millis(pause_ms)), if !was_paused => {}
+                () = sleep(Duration::from_millis(pause_ms)), if !was_paused || before.redeploy.is_some() => {}
                 () = trigger.notified() => {}
                 () = self.until(|state, source| is_changed(state, source) || needs_retry(source)) => {}
             }
@@ -95,25 +108,40 @@ impl Driver {
         }
     }
 
-    async fn begin(&self, source: &Source, node: NodeId, commit: String) -> Option<AbortOnDropHandle<()>> {
-        if retry_in_ms(source, self.control.clock.wall()) > 0 {
-            return None;
-        }
-        if let Some(awaited) = self.awaited_checks(source, &commit).await {
-            if source.due().is_some_and(|head| differs_beyond_numbers(&awaited, &head.awaited)) {
-                self.commit(SourceChange::Await { commit, awaited }).await;
+    /// No poll has to find its commit.
+    fn node_to_redeploy(&self, source: &Source) -> Option<NodeId> {
+        build_nodes(&self.control.state(), Some(source)).first().copied()
+    }
+
+    /// Begins an attempt, unless it is too early or the commit's checks have not passed.
+    async fn begin(
+        &self,
+        source: &Source,
+        node: NodeId,
+        commit: String,
+    ) -> Result<Option<AbortOnDropHandle<()>>, Awaited> {
+        if source.redeploy.is_none() {
+            if retry_in_ms(source, self.control.clock.wall()) > 0 {
+                return Ok(None);
             }
-            return None;
+            if let Some(awaited) = self.awaited_checks(source, &commit).await {
+                if source.due().is_some_and(|head| differs_beyond_numbers(&awaited.text, &head.awaited)) {
+                    self.commit(SourceChange::Await { commit, awaited: awaited.text.clone() }).await;
+                }
+                return Err(awaited);
+            }
         }
-        let (token, text) = self.new_token().ok()?;
-        self.commit(SourceChange::Begin { configured: source.configured, commit, node, token }).await.then_some(())?;
-        Some(self.spawn_attempt(self.source()?.running()?.id, Some(text)))
+        let Ok((token, text)) = self.new_token() else { return Ok(None) };
+        let is_begun = self.commit(SourceChange::Begin { configured: source.configured, commit, node, token }).await;
+        let id = self.source().filter(|_| is_begun).and_then(|source| Some(source.running()?.id));
+        Ok(id.map(|id| self.spawn_attempt(id, Some(text))))
     }
 
     /// `None` if all checks have passed.
-    async fn awaited_checks(&self, source: &Source, commit: &str) -> Option<String> {
+    async fn awaited_checks(&self, source: &Source, commit: &str) -> Option<Awaited> {
         let checks = &source.settings.forge.as_ref().filter(|forge| !forge.checks.is_empty())?.checks;
         let asked = async { Forge::of(&self.control, &source.settings)?.awaited(commit, checks).await };
-        Box::pin(asked).await.unwrap_or_else(|error| Some(format!("its checks cannot be read: {error}")))
+        let unread = |error| Some(Awaited { text: format!("its checks cannot be read: {error}"), has_failed: false });
+        Box::pin(asked).await.unwrap_or_else(unread)
     }
 }

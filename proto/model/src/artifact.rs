@@ -15,6 +15,8 @@ use crate::limits::{ARTIFACT_LAYERS_MAX, ARTIFACT_PLATFORMS_MAX};
 pub const REGISTRY: &str = "wherry.invalid";
 /// Bytes of an image's name or platform in a manifest.
 const TEXT_MAX_BYTES: usize = 512;
+/// A build that asks for more paths counts as using its whole context.
+pub const INPUT_PATHS_MAX_BYTES: usize = 4 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -26,6 +28,27 @@ pub struct Manifest {
     pub origin: ArtifactOrigin,
     /// One for each platform. A directory has none: its only layer is `id`.
     pub images: Vec<ImageManifest>,
+    /// Of an image that a Git source has built. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub inputs: Option<BuildInputs>,
+}
+
+/// What an image was built from. A later build with the same inputs is skipped.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct BuildInputs {
+    /// A digest of the Dockerfile, the build's options, and the inputs of the project's images that it uses.
+    pub recipe: String,
+    /// What BuildKit has asked for in the build context, perhaps with wildcards. Empty means all of it.
+    pub paths: Vec<String>,
+    /// A digest of those files, and of all other contexts.
+    pub files: String,
+}
+
+impl BuildInputs {
+    pub fn paths_fit(paths: &[String]) -> bool {
+        paths.iter().map(|path| path.len() + 1).sum::<usize>() <= INPUT_PATHS_MAX_BYTES
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,12 +89,12 @@ impl Manifest {
                 format!("sha256:{}", sha256_hex(configs.as_bytes()))
             }
         };
-        Manifest { id, name: name.to_owned(), origin, images }
+        Manifest { id, name: name.to_owned(), origin, images, inputs: None }
     }
 
     pub fn of_directory(name: &str, digest: &str) -> Manifest {
         let origin = ArtifactOrigin::Uploaded;
-        Manifest { id: digest.to_owned(), name: name.to_owned(), origin, images: Vec::new() }
+        Manifest { id: digest.to_owned(), name: name.to_owned(), origin, images: Vec::new(), inputs: None }
     }
 
     /// All that a node must have to hold it.
@@ -108,7 +131,11 @@ impl Manifest {
         if texts.any(|text| text.len() > TEXT_MAX_BYTES || text.contains(char::is_control)) {
             return Err(format!("names may have at most {TEXT_MAX_BYTES} bytes, and no control characters"));
         }
+        if self.inputs.as_ref().is_some_and(|inputs| !BuildInputs::paths_fit(&inputs.paths)) {
+            return Err(format!("the paths of a build's inputs may have at most {INPUT_PATHS_MAX_BYTES} bytes"));
+        }
         let ids = self.images.iter().map(|image| image.engine_id.as_str()).chain([self.id.as_str()]);
+        let ids = ids.chain(self.inputs.iter().flat_map(|inputs| [inputs.recipe.as_str(), inputs.files.as_str()]));
         match self.layers().into_iter().chain(ids).all(is_sha256) {
             true => Ok(()),
             false => Err("a digest must be `sha256:` followed by 64 hexadecimal digits".to_owned()),

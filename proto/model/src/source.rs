@@ -5,13 +5,18 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::command;
+use crate::hint::CommandLine;
+use crate::id::ProjectName;
 use crate::spec::DirectoryMode;
-use crate::states::states;
+use crate::states::{ForgeKind, states};
 
 /// In one cluster. Each costs a poll every minute.
 pub const SOURCES_MAX: usize = 100;
 /// For each source, with their logs.
 pub const ATTEMPTS_KEPT: usize = 10;
+/// For one commit. The attempt's log has all of them.
+pub const WARNINGS_MAX: usize = 10;
 /// Of a URL, a branch, a path, or the name of a check.
 pub const SOURCE_NAME_MAX_BYTES: usize = 500;
 /// The first argument with which an agent starts ctl for a step of a source.
@@ -23,6 +28,17 @@ pub const WEBHOOK_MAX_BYTES: usize = 512 << 10;
 
 states! {
     Scheme { Https = "https", Http = "http", Ssh = "ssh" }
+}
+
+/// What a notice of an apply does when a Git source deploys, and nobody reads it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unattended {
+    /// It is only in the attempt's log.
+    Continue,
+    /// The commit is deployed, and the notice is shown for as long as that commit runs.
+    Warn,
+    /// The commit is not deployed.
+    Stop,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +62,48 @@ impl GitUrl {
     pub fn origin(&self) -> String {
         let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
         format!("{}://{}{port}", self.scheme.as_str(), self.host)
+    }
+
+    /// Whether both name one repository, perhaps by different protocols.
+    pub fn is_same_repository(&self, other: &GitUrl) -> bool {
+        self.host == other.host && self.repository().eq_ignore_ascii_case(other.repository())
+    }
+
+    /// The URL of a submodule of this repository, as `.gitmodules` has it. It may begin with `./` or `../`.
+    pub fn of_submodule(&self, mut written: &str) -> Option<GitUrl> {
+        if !written.starts_with('.') {
+            return written.parse().ok();
+        }
+        let mut parts = Vec::from_iter(self.path.trim_end_matches('/').split('/'));
+        while let Some((step @ ("." | ".."), rest)) = written.split_once('/') {
+            if step == ".." {
+                parts.pop()?;
+            }
+            written = rest;
+        }
+        parts.push(written);
+        Some(GitUrl { path: parts.join("/"), ..self.clone() })
+    }
+
+    /// For the hosts that need no `--forge`.
+    pub fn known_forge(&self) -> Option<ForgeKind> {
+        match self.host.as_str() {
+            "github.com" => Some(ForgeKind::GitHub),
+            "gitlab.com" => Some(ForgeKind::GitLab),
+            "codeberg.org" => Some(ForgeKind::Gitea),
+            _ => None,
+        }
+    }
+
+    /// Where a forge of this kind has its API, unless it is served below a path.
+    pub fn usual_api_url(&self, kind: ForgeKind) -> String {
+        let origin = if self.scheme == Scheme::Ssh { format!("https://{}", self.host) } else { self.origin() };
+        match kind {
+            ForgeKind::GitHub if self.host == "github.com" => "https://api.github.com".to_owned(),
+            ForgeKind::GitHub => format!("{origin}/api/v3"),
+            ForgeKind::GitLab => format!("{origin}/api/v4"),
+            ForgeKind::Gitea => format!("{origin}/api/v1"),
+        }
     }
 }
 
@@ -126,6 +184,14 @@ pub fn directory_mode(text: &str) -> Result<(Option<String>, DirectoryMode), Str
     Ok((path, word.parse()?))
 }
 
+/// The `ctl apply` that does in a clone what a source with these options does.
+pub fn apply_command(project: &ProjectName, files: &[String], profiles: &[String], modes: &[String]) -> CommandLine {
+    let options = files.iter().map(|file| command!("--file {}", file));
+    let options = options.chain(profiles.iter().map(|profile| command!("--profile {}", profile)));
+    let options = options.chain(modes.iter().map(|mode| command!("--directory {}", mode)));
+    CommandLine::from_iter([command!("ctl apply -p {}", project)].into_iter().chain(options))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -141,6 +207,21 @@ mod tests {
         ] {
             let url: GitUrl = text.parse().unwrap();
             assert_eq!((url.origin().as_str(), url.repository()), (origin, repository));
+        }
+    }
+
+    #[test]
+    fn a_submodule_is_found_by_any_spelling_of_its_url() {
+        let theme: GitUrl = "https://host/ada/theme".parse().unwrap();
+        for parent in ["https://host/ada/shop.git", "git@host:ada/shop"] {
+            let is_theme = |written| {
+                let found = parent.parse::<GitUrl>().unwrap().of_submodule(written);
+                found.is_some_and(|found| found.is_same_repository(&theme))
+            };
+            assert!(["../theme.git", "../../ada/theme", "git@host:Ada/theme.git"].into_iter().all(is_theme));
+            assert!(
+                !["./theme", "../../../../theme", "https://other/ada/theme", "/ada/theme"].into_iter().any(is_theme)
+            );
         }
     }
 

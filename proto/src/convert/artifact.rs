@@ -3,7 +3,7 @@
 use zeroize::Zeroizing;
 
 use super::ConvertError;
-use crate::artifact::{ArtifactOrigin, ImageManifest, Manifest};
+use crate::artifact::{ArtifactOrigin, BuildInputs, ImageManifest, Manifest};
 use crate::image_name::normal_registry;
 use crate::login::{Login, RegistryAccess};
 use crate::spec::{Directory, DirectoryMode, Upload};
@@ -12,7 +12,8 @@ use crate::v1;
 enumeration!(ArtifactOrigin { Built, Uploaded, Imported });
 enumeration!(DirectoryMode { Send, Fill, Empty, Host });
 
-mirror!(Manifest { id: same, name: same, origin: word, images: list });
+mirror!(Manifest { id: same, name: same, origin: word, images: list, inputs: message_if });
+mirror!(BuildInputs { recipe: same, paths: same, files: same });
 mirror!(ImageManifest { platform: same, config: same, layers: same, engine_id: same, created_ms: same });
 mirror!(Upload { name: same, digest: same, times: same });
 mirror!(Directory { mode: word, fingerprint: same, seed: message_if, path: same, node: same });

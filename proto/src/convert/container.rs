@@ -109,7 +109,8 @@ impl From<&Mount> for v1::Mount {
             MountSource::Bind { path, create, propagation } => {
                 Source::Bind(Bind { path: path.clone(), create: *create, propagation: propagation.clone() })
             }
-            MountSource::Image { reference, subpath } => {
+            MountSource::Image { reference, subpath, image_id } => {
+                wire.image_id.clone_from(image_id);
                 wire.subpath.clone_from(subpath);
                 Source::Image(reference.clone())
             }
@@ -130,7 +131,7 @@ impl TryFrom<v1::Mount> for Mount {
             Source::Bind(v1::mount::Bind { path, create, propagation }) => {
                 MountSource::Bind { path, create, propagation }
             }
-            Source::Image(reference) => MountSource::Image { reference, subpath: w.subpath },
+            Source::Image(reference) => MountSource::Image { reference, subpath: w.subpath, image_id: w.image_id },
             Source::Upload(upload) => MountSource::Upload(upload.try_into()?),
             Source::Tmpfs(tmpfs) => MountSource::Tmpfs { size_bytes: tmpfs.size_bytes, mode: tmpfs.mode },
         };

@@ -31,6 +31,8 @@ const FOREIGN: &[&str] = &[
     // Shells, tar, setpriv, Git, ssh, clap and the ACME client.
     "sh -c", "export ", "NO_PIPEFAIL", "GNU tar", "Cannot set 'security.capability'", "--pdeathsig", "gitdir: ",
     "ref: refs/heads/", "hostname ", "Usage: ", "API error: ",
+    // curl, Git LFS and the forges.
+    "returned error: ", "curl: ({code})", "VERSION_LINE", "rate limit",
     // Stack traces in containers' logs.
     "Traceback (most recent call last):", "Caused by: ",
     // Protocols and file formats.

@@ -98,8 +98,11 @@ fn is_deployed(state: &mut State, wishes: &[&str], is_adapted: bool) -> bool {
         adapt(&mut spec, &terms);
     }
     let (omitted, preview) = (Omitted::Pruned, Some(terms.id));
-    let outcome =
-        say(state, None, Command::PutRelease { spec, expected_release: None, omitted, source: None, preview });
+    let outcome = say(
+        state,
+        None,
+        Command::PutRelease { spec, expected_release: None, omitted, source: None, preview, context: Box::default() },
+    );
     println!("{wishes:?}: {outcome:.300?}");
     !matches!(outcome, Outcome::Rejected(_))
 }

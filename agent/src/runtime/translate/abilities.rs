@@ -6,8 +6,13 @@ use proto::needs::{Ability, Permission};
 use std::collections::BTreeSet;
 
 /// The minimum Docker API version (1.MINOR) for each ability.
-const SINCE: [(Ability, u32); 4] =
-    [(Ability::VolumeSubpath, 45), (Ability::Annotations, 43), (Ability::MacAddress, 44), (Ability::ImageMounts, 48)];
+const SINCE: [(Ability, u32); 5] = [
+    (Ability::VolumeSubpath, 45),
+    (Ability::Annotations, 43),
+    (Ability::MacAddress, 44),
+    (Ability::ImageMounts, 48),
+    (Ability::MountedBuilds, 48),
+];
 
 /// The node's features, given its `--allow` list and Docker's API version, such as `1.41`.
 pub fn features(allowed: &BTreeSet<Permission>, api_version: &str) -> BTreeSet<String> {
@@ -36,7 +41,10 @@ mod tests {
         assert_eq!(of(&[], "1.41"), keys);
         assert_eq!(of(&[], "1.43"), format!("annotations {keys}"));
         assert_eq!(of(&[], "1.45"), format!("annotations {keys} mac-address volume-subpath"));
-        assert_eq!(of(&[], "1.48"), format!("annotations {keys} image-mounts mac-address volume-subpath"));
+        assert_eq!(
+            of(&[], "1.48"),
+            format!("annotations {keys} image-mounts mac-address mounted-builds volume-subpath")
+        );
         assert_eq!(of(&[], ""), keys);
         assert_eq!(of(&[Permission::Devices], "1.41"), format!("allow.devices {keys}"));
     }

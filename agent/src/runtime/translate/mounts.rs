@@ -118,9 +118,12 @@ fn docker_mount(mount: &Mount, request: &CreateRequest) -> Result<DockerMount, R
             DockerMount { typ: Some(MountType::VOLUME), source: given.map(|(_, name)| name.clone()), ..plain }
         }
         MountSource::Bind { path, propagation, .. } => bind_mount(path.clone(), propagation.as_deref(), plain)?,
-        MountSource::Image { reference, subpath } => {
+        MountSource::Image { reference, subpath, image_id } => {
             let options = subpath.clone().map(|subpath| MountImageOptions { subpath: Some(subpath) });
-            let source = Some(reference.clone());
+            let source = Some(match image_id.is_empty() {
+                true => reference.clone(),
+                false => proto::artifact::local_name(&request.assignment.service.project, image_id),
+            });
             DockerMount { typ: Some(MountType::IMAGE), source, image_options: options, ..plain }
         }
         MountSource::Upload(upload) => return Err(not_here(&upload.name, &mount.target)),

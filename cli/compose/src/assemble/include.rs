@@ -127,7 +127,10 @@ impl Assembly<'_, '_> {
             let is_local = key == ".env" || self.cx.ignores(&path);
             // `outer` has the stored variables.
             if self.cx.sources.stored().is_some_and(|stored| is_local || !stored.replacing_env_file(&key).is_empty()) {
-                self.ignore_dotenv(&key, &path);
+                match is_local {
+                    true => found.extend(self.committed_dotenv(&key, &path, &outer)),
+                    false => self.ignore_dotenv(&key, &path),
+                }
                 continue;
             }
             let more = self.dotenv(&self.shown(&path), &path, Some(*at), &outer, &found);

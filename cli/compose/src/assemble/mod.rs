@@ -152,7 +152,8 @@ impl<'c, 's> Assembly<'c, 's> {
     }
 
     /// The variables for interpolation. By precedence: the process environment, then the `--env-file` files or, without
-    /// any, `.env` in the working directory and then `.env` next to the manifest. Stored variables replace `.env`.
+    /// any, `.env` in the working directory and then `.env` next to the manifest. Stored variables replace a
+    /// `.env`, unless it is committed: then it counts below them.
     fn variables(&mut self, options: &LoadOptions, dir: &Path, dotenv: &Path) -> Option<Environment> {
         self.cx.home = options.env.get("HOME").cloned();
         let Some(stored) = self.cx.sources.stored() else {
@@ -161,10 +162,15 @@ impl<'c, 's> Assembly<'c, 's> {
         };
         let shell = stored::of_shell(stored, &options.env);
         let (above, below) = stored::overrides_and_fallbacks(stored, &shell);
-        let mut local = self.of_files(options, dir, dotenv, &Arc::new(above), below)?;
+        let has_named = !files::env_files(&options.env).is_empty();
+        let mut local = match has_named {
+            true => self.of_files(options, dir, dotenv, &Arc::new(above), below)?,
+            false => BTreeMap::new(),
+        };
         self.cx.variables.sources.extend(shell.keys().map(|name| (name.clone(), VariableSource::Shell)));
         local.extend(shell);
-        Some(stored::combined(self.cx, stored, local))
+        let all = stored::combined(self.cx, stored, local);
+        if has_named { Some(all) } else { self.of_files(options, dir, dotenv, &all, BTreeMap::new()).map(Arc::new) }
     }
 
     /// The variables of `--env-file` or `.env`. Their values see `outer`, each other, and then `earlier`.
@@ -305,11 +311,25 @@ impl<'c, 's> Assembly<'c, 's> {
     /// Adds the variables of an optional `.env` file to `outer`, which takes precedence.
     fn with_dotenv(&mut self, name: &str, path: &Path, outer: &Environment) -> Environment {
         if self.cx.sources.stored().is_some() {
-            self.ignore_dotenv(name, path);
-            return outer.clone();
+            let found = self.committed_dotenv(name, path, outer);
+            return over(outer, found);
         }
         let found = self.dotenv(name, path, None, outer, &BTreeMap::new());
         over(outer, found)
+    }
+
+    /// What a `.env` adds to the stored variables, which `outer` has.
+    fn committed_dotenv(&mut self, name: &str, path: &Path, outer: &Environment) -> BTreeMap<String, String> {
+        let Some(bytes) = self.cx.committed_env_file(name, path) else {
+            self.ignore_dotenv(name, path);
+            return BTreeMap::new();
+        };
+        let found = dotenv::variables(self.cx, name, &bytes, false, &|key| outer.get(key).cloned(), &BTreeMap::new());
+        self.cx.variables.dotenv_files.insert(path.to_owned());
+        for key in found.keys().filter(|key| !outer.contains_key(*key)) {
+            self.cx.variables.sources.insert(key.clone(), VariableSource::File(name.to_owned()));
+        }
+        found
     }
 
     /// Stored variables replace this file, which would have filled `${NAME}`.

@@ -168,6 +168,17 @@ impl Context<'_> {
         }
     }
 
+    /// The committed content of a `.env`, if that counts. Says so if the local file differs.
+    pub fn committed_env_file(&mut self, name: &str, path: &Path) -> Option<Vec<u8>> {
+        let committed = self.sources.committed(path)?;
+        let local = self.sources.read(path, proto_model::limits::MANIFEST_MAX_BYTES);
+        if local.is_ok_and(|local| local != committed) && self.ignored.insert(path.to_owned()) {
+            let text = "only the committed content of this file counts, because the project has stored variables";
+            self.notice_in(NoticeKind::EnvFileIgnored, name, Mark::default(), text.to_owned());
+        }
+        Some(committed)
+    }
+
     /// Says that a local env file is not read, if it exists.
     pub fn ignore_env_file(&mut self, name: &str, path: &Path) {
         if self.sources.read(path, proto_model::limits::MANIFEST_MAX_BYTES).is_ok()

@@ -185,8 +185,17 @@ fn stored_or_read(
     let Some(stored) = cx.sources.stored() else { return read(cx, "env_file", file, own, earlier) };
     let (names, hint) = (stored.replacing_env_file(&key), stored.hint_to_import(&key));
     let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
-    // The `.env` beside a Compose file has a developer's own values, even if a service names it.
-    if names.is_empty() && !is_missing && !cx.ignores(&file.path) && file.path != cx.dir(file.at).join(".env") {
+    let is_dotenv = cx.variables.dotenv_files.contains(&file.path) || file.path == cx.dir(file.at).join(".env");
+    if let Some(bytes) = is_dotenv.then(|| cx.committed_env_file(&key, &file.path)).flatten() {
+        let mut found = parse(cx, file, &bytes, own, earlier);
+        let overridden = Vec::from_iter(stored.variables.keys().filter(|name| found.contains_key(*name)));
+        found.extend(
+            overridden.into_iter().chain(names).filter_map(|name| Some((name.clone(), cx.variable(file.at, name)?))),
+        );
+        return found;
+    }
+    // Otherwise the `.env` beside a Compose file has a developer's own values, even if a service names it.
+    if names.is_empty() && !is_missing && !cx.ignores(&file.path) && !is_dotenv {
         let found = read(cx, "env_file", file, own, earlier);
         for (name, value) in &found {
             if cx.variables.sealed.contains_key(name) && cx.env(file.at).get(name) != Some(value) {
@@ -205,7 +214,25 @@ fn stored_or_read(
     names.into_iter().filter_map(|name| Some((name.clone(), cx.variable(file.at, name)?))).collect()
 }
 
-/// Reads an env file. Interpolation looks in ctl's environment, then in the service's `own`, then in `earlier`.
+/// Interpolation looks in ctl's environment, then in the service's `own`, then in `earlier`.
+fn parse(
+    cx: &mut Context<'_>,
+    file: &EnvFile,
+    bytes: &[u8],
+    own: &Written,
+    earlier: &BTreeMap<String, String>,
+) -> BTreeMap<String, String> {
+    let (env, used) = (cx.env(file.at), cx.used.clone());
+    let ignored = BTreeSet::from_iter(cx.variables.only_in_dotenv.keys().cloned());
+    let outer = |name: &str| {
+        if env.contains_key(name) || ignored.contains(name) {
+            used.borrow_mut().insert(name.to_owned());
+        }
+        env.get(name).or_else(|| own.get(name)?.as_ref()).cloned()
+    };
+    dotenv::variables(cx, &file.written, bytes, file.raw, &outer, earlier)
+}
+
 fn read(
     cx: &mut Context<'_>,
     key: &str,
@@ -214,17 +241,7 @@ fn read(
     earlier: &BTreeMap<String, String>,
 ) -> BTreeMap<String, String> {
     match cx.sources.read(&file.path, MANIFEST_MAX_BYTES) {
-        Ok(bytes) => {
-            let (env, used) = (cx.env(file.at), cx.used.clone());
-            let ignored = BTreeSet::from_iter(cx.variables.only_in_dotenv.keys().cloned());
-            let outer = |name: &str| {
-                if env.contains_key(name) || ignored.contains(name) {
-                    used.borrow_mut().insert(name.to_owned());
-                }
-                env.get(name).or_else(|| own.get(name)?.as_ref()).cloned()
-            };
-            dotenv::variables(cx, &file.written, &bytes, file.raw, &outer, earlier)
-        }
+        Ok(bytes) => parse(cx, file, &bytes, own, earlier),
         Err(ReadError::NotFound) if !file.required => BTreeMap::new(),
         Err(e) => {
             let hint = match (&e, key) {

@@ -134,7 +134,9 @@ fn lower_sections(
     let blobs = blobs::contents(cx, &services, &origins);
     let copies = copies::policies(cx, sections.volumes.as_ref(), &services, &declared);
     let builds = services.iter_mut().filter_map(|s| Some((s.name.clone(), s.build.take()?))).collect();
-    let builds = service_contexts::resolve(cx, root, builds, &declared);
+    let mounted = services.iter().flat_map(|s| s.spec.container.mounted_images());
+    let mounted = mounted.map(|image| image.trim_end_matches(":latest").to_owned()).collect();
+    let builds = service_contexts::resolve(cx, root, builds, &mounted, &declared);
     let services: BTreeMap<_, _> = services.into_iter().map(|s| (s.name, s.spec)).collect();
     let used = services.values().flat_map(|s| s.networks.iter().cloned());
     let networks = declared.networks.iter().map(|name| (*name).to_owned()).chain(used).collect();

@@ -10,15 +10,30 @@ use proto_model::limits::SERVICES_PER_PROJECT_MAX;
 
 use super::{Declared, build, images};
 use crate::context::{Context, Field};
-use crate::tree::{Mark, Node, shorten};
+use crate::tree::{Mark, Node, Value, shorten};
 
 type Builds = BTreeMap<ServiceName, BuildSpec>;
 /// The services whose images each build uses, and where that is written.
 type Uses = BTreeMap<ServiceName, Vec<(ServiceName, Mark)>>;
 
-/// Also adds the builds of the inactive services that are used.
-pub fn resolve(cx: &mut Context<'_>, root: &Node, mut builds: Builds, declared: &Declared<'_>) -> Builds {
+/// Also adds the builds of the inactive services that are used, or whose images are among the `mounted` ones.
+pub fn resolve(
+    cx: &mut Context<'_>,
+    root: &Node,
+    mut builds: Builds,
+    mounted: &BTreeSet<String>,
+    declared: &Declared<'_>,
+) -> Builds {
     let inactive = std::mem::take(&mut cx.left_out_builds);
+    for (name, node) in inactive.iter().filter_map(|(name, node)| Some((name.parse::<ServiceName>().ok()?, node))) {
+        let image = match node.child("image").map(|image| &image.value) {
+            Some(Value::Scalar(image)) => image.text.clone(),
+            _ => declared.project.map(|project| format!("{project}-{}", name.in_dns())).unwrap_or_default(),
+        };
+        if mounted.contains(name.as_str()) || mounted.contains(image.trim_end_matches(":latest")) {
+            builds.extend(of_inactive(cx, &name, node, declared).map(|build| (name, build)));
+        }
+    }
     let (mut uses, mut open) = (Uses::new(), Vec::from_iter(builds.keys().cloned()));
     while let Some(user) = open.pop() {
         let active = ["services", "jobs"].iter().find_map(|section| root.child(section)?.child(user.as_str()));

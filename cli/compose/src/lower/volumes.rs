@@ -309,7 +309,9 @@ fn long(cx: &mut Context<'_>, item: &Field<'_>, declared: &Declared<'_>) -> Opti
         Some(source) => long_source(cx, &source, &kind, create, declared)?,
     };
     let source = match source {
-        MountSource::Image { reference, .. } => MountSource::Image { reference, subpath: image_subpath },
+        MountSource::Image { reference, image_id, .. } => {
+            MountSource::Image { reference, subpath: image_subpath, image_id }
+        }
         other => other,
     };
     let Some(target) = target else {
@@ -360,7 +362,7 @@ fn long_source(
     match cx.text(kind)? {
         "volume" => volume(cx, source, text, declared),
         "bind" => bind(cx, source, text, create),
-        "image" => Some(MountSource::Image { reference: text.to_owned(), subpath: None }),
+        "image" => Some(MountSource::Image { reference: text.to_owned(), subpath: None, image_id: String::new() }),
         "tmpfs" => {
             cx.problem(source.at, format!("`{}`: a tmpfs mount cannot have a source", source.path), "remove this key");
             None

@@ -28,6 +28,8 @@ fn world() -> World {
         project: "shop".parse().expect("a name"),
         variables: variables.into(),
         ctl: proto_model::command!("ctl"),
+        revision: 0,
+        committed_env: crate::CommittedEnv::Ignored,
     };
     World { stored: Some(stored), ..World::default() }
 }

@@ -119,6 +119,11 @@ pub struct ShipArgs {
     /// The node on which this ctl deploys a Git source. The files are then untrusted, and in a temporary checkout.
     #[arg(skip)]
     pub source_node: Option<String>,
+    #[arg(skip)]
+    pub is_strict_source: bool,
+    /// A source builds even the images whose inputs have not changed.
+    #[arg(skip)]
+    pub rebuilds: bool,
 }
 
 impl ShipArgs {

@@ -18,6 +18,8 @@ pub struct SourceArgs {
 pub enum SourceCommand {
     /// Deploy a project from a branch, now and after each push
     Add(Box<SourceAddArgs>),
+    /// Change some options of a source, and keep the others
+    Set(Box<SourceSetArgs>),
     /// List the sources, and say which are behind their branch
     #[command(alias = "ls")]
     List(SettingsListArgs),
@@ -25,6 +27,9 @@ pub enum SourceCommand {
     Sync {
         #[command(flatten)]
         of: SourceName,
+        /// Deploy the commit that runs instead, with the stored variables of now; does not wait for checks
+        #[arg(long)]
+        keep_commit: bool,
         /// Return as soon as the cluster has accepted the request
         #[arg(long)]
         no_wait: bool,
@@ -65,9 +70,34 @@ pub struct SourceAddArgs {
     /// The repository: https://HOST/PATH, or USER@HOST:PATH for SSH with a generated deploy key
     #[arg(value_name = "URL")]
     pub url: String,
-    /// The branch to deploy
-    #[arg(long, value_name = "NAME", default_value = "main")]
-    pub branch: String,
+    #[command(flatten)]
+    pub options: SourceOptionArgs,
+    /// Replace the project's source. Give all options again; tokens, keys and --ca are kept for the same host
+    #[arg(long)]
+    pub replace: bool,
+}
+
+#[derive(Debug, ClapArgs)]
+#[command(after_help = SET_HELP)]
+pub struct SourceSetArgs {
+    #[command(flatten)]
+    pub of: SourceName,
+    /// Another URL for the repository; tokens, keys and --ca are kept only for the same host
+    #[arg(long, value_name = "URL")]
+    pub url: Option<String>,
+    #[command(flatten)]
+    pub options: SourceOptionArgs,
+    /// Return this option to its default; can be repeated
+    #[arg(long, value_name = "OPTION")]
+    #[arg(value_parser = ["path", "file", "profile", "directory", "submodule", "ignore", "wait-for"])]
+    pub unset: Vec<String>,
+}
+
+#[derive(Debug, ClapArgs)]
+pub struct SourceOptionArgs {
+    /// The branch to deploy [default: main]
+    #[arg(long, value_name = "NAME")]
+    pub branch: Option<String>,
     /// The directory of the repository that has the Compose file [default: its root]
     #[arg(long, value_name = "DIR")]
     pub path: Option<String>,
@@ -80,6 +110,18 @@ pub struct SourceAddArgs {
     /// How to deploy a writable directory such as ./data: `send`, `fill` or `empty`, as for `ctl apply`
     #[arg(long = "directory", value_name = "[PATH=]MODE")]
     pub directories: Vec<String>,
+    /// Remove the services that a commit drops, unless that would leave data behind
+    #[arg(long)]
+    pub prune: bool,
+    /// Leave such services running, with a warning [default, unless you agree on a terminal]
+    #[arg(long, conflicts_with = "prune")]
+    pub no_prune: bool,
+    /// Fetch this repository where a commit has it as a submodule; can be repeated
+    #[arg(long, value_name = "URL")]
+    pub submodule: Vec<String>,
+    /// Deploy without the submodules and Git LFS files at or below this path of the repository; can be repeated
+    #[arg(long, value_name = "PATH")]
+    pub ignore: Vec<String>,
     /// For HTTPS, a file with a token that may read the repository; `-` for standard input
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
@@ -104,9 +146,6 @@ pub struct SourceAddArgs {
     /// Deploy a commit only after the check with this name has passed; can be repeated
     #[arg(long, value_name = "CHECK")]
     pub wait_for: Vec<String>,
-    /// Replace the project's source. Give all options again; tokens, keys and --ca are kept for the same host
-    #[arg(long)]
-    pub replace: bool,
 }
 
 const SOURCE_HELP: &str = "\
@@ -115,3 +154,11 @@ EXAMPLES
   ctl source add shop git@github.com:ada/shop.git --branch production
   ctl source logs shop --follow
   ctl source list";
+
+const SET_HELP: &str = "\
+An option that you leave out stays as it is. One that can be repeated replaces its whole list.
+
+EXAMPLES
+  ctl source set shop --token-file new-token.txt
+  ctl source set shop --prune
+  ctl source set shop --unset wait-for";

@@ -244,12 +244,16 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
     let started =
         now.services.iter().filter(|s| !matches!(s.state(), Some(ServiceState::Stopped | ServiceState::Stopping)));
     let replicas = started.filter_map(|service| Some((service.key.clone()?.service, service.replicas)));
-    let services: BTreeMap<_, _> = replicas.filter(|(name, _)| undone.iter().any(|one| one.service == *name)).collect();
+    let (removed, restored): (Vec<_>, Vec<_>) =
+        undone.into_iter().partition(|one| one.change() == Some(ServiceChange::Removed));
+    let services: BTreeMap<_, _> =
+        replicas.filter(|(name, _)| restored.iter().any(|one| one.service == *name)).collect();
     let goal = WaitGoal {
         project: project.clone(),
         revision: answer.revision,
         release: Some(answer.release),
         services: services.clone(),
+        removed: removed.iter().map(|one| one.service.clone()).collect(),
         ..WaitGoal::default()
     };
     if let Some(format) = args.output.format {

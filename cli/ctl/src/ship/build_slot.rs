@@ -47,7 +47,7 @@ impl BuildSlot {
     }
 
     /// Abandons the build if the node takes the slot back.
-    pub async fn while_held(&mut self, build: impl Future<Output = Result<(), Failure>>) -> Result<(), Failure> {
+    pub async fn while_held<T>(&mut self, build: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         let Some(stream) = &mut self.stream else { return build.await };
         let built = tokio::select! {
             built = build => built,

@@ -8,14 +8,14 @@ use std::mem::take;
 use std::sync::{Arc, OnceLock};
 
 use builder::{BuildEngine, BuildError, BuildLine, build_image, familiar};
-use proto::artifact::{ArtifactOrigin, ImageManifest, Manifest, build_name, local_name};
+use proto::artifact::{ArtifactOrigin, BuildInputs, ImageManifest, Manifest, build_name, local_name};
 use proto::build::BuildSpec;
 use proto::command;
 use proto::id::ServiceName;
 use proto::image_name::architecture;
 use proto::needs::Permission;
 use proto::node::FEATURE_SOURCES;
-use proto::spec::ProjectSpec;
+use proto::spec::{ProjectSpec, ServiceSpec};
 use proto::v1;
 use shipping::engine::{Engine, EngineFacts, LocalImage};
 use shipping::platform::{ENDPOINT_KIND, SCHEME};
@@ -28,6 +28,7 @@ use super::logins::{BuildLogins, docker_config};
 use super::node_engine::NodeEngine;
 use super::policy::NodeBuilds;
 use super::preview_engine::PreviewEngine;
+use super::reuse::Inputs;
 use super::{Shipment, upload};
 use crate::exit::{Exit, Failure};
 use crate::notice::NoticeKind;
@@ -134,12 +135,21 @@ async fn build_and_send(
 ) -> Result<Vec<Option<String>>, Failure> {
     let mut ids = vec![None; builds.len()];
     let native = local.as_ref().map(|local| local.facts.arch.as_str()).ok();
-    let shipped = Vec::from_iter(builds.iter().map(|build| architectures(shipment, build, project, native)));
+    let mut shipped = Vec::from_iter(builds.iter().map(|build| architectures(shipment, build, project, native)));
+    let mut inputs = shipment.policy.reuses_builds.then(|| Inputs::of(builds, &shipped));
+    for (index, build) in builds.iter().enumerate() {
+        if let Some(inputs) = &mut inputs
+            && let Some(id) = Box::pin(inputs.find(shipment, index)).await
+        {
+            session.terminal.say(&format!("keeping {}, because none of its inputs has changed", build.spec.tag()));
+            (ids[index], shipped[index]) = (Some(id), BTreeSet::new());
+        }
+    }
     let needed = needed_architectures(builds, &shipped);
     let mut all = Vec::from_iter(BTreeSet::from_iter(shipped.iter().flatten()));
     // This machine's own comes last, so that the names mean those images here.
     all.sort_by_key(|arch| Some(arch.as_str()) == native);
-    let mut images = vec![(Vec::new(), Vec::new()); builds.len()];
+    let (mut images, mut used_paths) = (vec![(Vec::new(), Vec::new()); builds.len()], vec![Vec::new(); builds.len()]);
     // One architecture at a time, so that a build finds the right base image under its name.
     for arch in all {
         let due = Vec::from_iter((0..builds.len()).filter(|index| needed[*index].contains(arch)));
@@ -148,7 +158,11 @@ async fn build_and_send(
             let (build, shipped, (stored, saved)) = (&builds[index], &shipped[index], &mut images[index]);
             let (name, is_shipped) = (build.spec.tag(), shipped.contains(arch));
             match &mut builder {
-                Builder::Node(node) => stored.extend(is_shipped.then_some(on_node(session, node, build).await?)),
+                Builder::Node(node) => {
+                    let (image, paths) = on_node(session, node, build).await?;
+                    stored.extend(is_shipped.then_some(image));
+                    used_paths[index].push(paths);
+                }
                 Builder::Here(local) => {
                     let id = on_this_machine(session, shipment, local, preview.as_deref_mut(), build, arch).await?;
                     if is_shipped && shipped.len() == 1 {
@@ -160,8 +174,12 @@ async fn build_and_send(
                 }
             }
             if is_shipped && stored.len() + saved.len() == shipped.len() {
-                ids[index] =
-                    Some(send(session, shipment, name, ArtifactOrigin::Built, take(stored), take(saved)).await?);
+                let paths =
+                    if used_paths[index].iter().any(Vec::is_empty) { Vec::new() } else { used_paths[index].concat() };
+                let inputs = inputs.as_mut().and_then(|inputs| inputs.note_built(index, paths));
+                ids[index] = Some(
+                    send(session, shipment, name, ArtifactOrigin::Built, take(stored), take(saved), inputs).await?,
+                );
             }
         }
     }
@@ -226,9 +244,10 @@ pub async fn send(
     origin: ArtifactOrigin,
     stored: Vec<ImageManifest>,
     saved: Vec<SavedImage>,
+    inputs: Option<BuildInputs>,
 ) -> Result<String, Failure> {
     let images = stored.into_iter().chain(saved.iter().map(|image| image.manifest.clone())).collect();
-    let manifest = Manifest::of_images(name, origin, images);
+    let manifest = Manifest { inputs, ..Manifest::of_images(name, origin, images) };
     let sizes: BTreeMap<String, u64> = saved.iter().flat_map(SavedImage::sizes).collect();
     let write = Arc::new(move |digest: &str, out: &mut dyn std::io::Write| {
         saved.iter().find(|image| image.has(digest)).ok_or_else(|| left_out(digest))?.write_layer(digest, out)
@@ -244,14 +263,18 @@ fn architectures(
     project: &ProjectSpec,
     native: Option<&str>,
 ) -> BTreeSet<String> {
-    if !build.services.iter().any(|name| project.services.contains_key(name)) {
+    let mounts_it =
+        |service: &ServiceSpec| service.container.mounted_images().any(|image| build.spec.tags.contains(image));
+    let users = project.services.iter().filter(|(name, service)| build.services.contains(name) || mounts_it(service));
+    let users = Vec::from_iter(users.map(|(_, service)| service));
+    if users.is_empty() {
         return BTreeSet::new();
     }
     if let Some(arch) = build.spec.platform.as_deref().and_then(|platform| platform.split('/').nth(1)) {
         return [architecture(arch).to_owned()].into();
     }
     let is_wanted = |arch: &&String| {
-        build.services.iter().filter_map(|name| project.services.get(name)).any(|service| {
+        users.iter().any(|service| {
             let mut on_arch = service.placement.constraints.iter().filter(|c| c.attribute == "node.platform.arch");
             on_arch.all(|constraint| architecture(&constraint.value).eq_ignore_ascii_case(arch) == constraint.equal)
         })
@@ -314,11 +337,12 @@ async fn on_this_machine(
     Ok(local.built(&name).await?.id)
 }
 
+/// Returns the image, and the paths of the context that its build has used.
 async fn on_node(
     session: &mut Session,
     engine: &mut NodeEngine<'_>,
     build: &SharedBuild,
-) -> Result<ImageManifest, Failure> {
+) -> Result<(ImageManifest, Vec<String>), Failure> {
     let (shipment, node) = (engine.shipment, engine.node);
     // The image gets none of its own names there: they could be those of other projects' images.
     let project = &shipment.cluster.project;
@@ -328,7 +352,8 @@ async fn on_node(
         false => BuildSlot::default(),
     };
     let spec = BuildSpec { tags: vec![built_as.clone()], cgroup_parent: slot.cgroup_parent(), ..build.spec.clone() };
-    slot.while_held(Box::pin(run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)))).await?;
+    let paths =
+        slot.while_held(Box::pin(run(session, shipment, &*engine, build, spec, &format!(" on {}", node.name)))).await?;
     drop(slot);
     let (project, node, name) = (project.to_string(), node.name.clone(), build.spec.tag().to_owned());
     let artifact = shipment.client.call(v1::ImportBuildRequest { project, node, built_as, name }).await?;
@@ -341,7 +366,7 @@ async fn on_node(
     })?;
     let there = local_name(&shipment.cluster.project, &image.config);
     engine.renamed.extend(build.spec.tags.iter().map(|tag| (familiar(tag).to_owned(), there.clone())));
-    Ok(image)
+    Ok((image, paths))
 }
 
 #[cfg(target_os = "linux")]
@@ -376,7 +401,7 @@ async fn run(
     build: &SharedBuild,
     mut spec: BuildSpec,
     place: &str,
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let (client, project) = (shipment.client.clone(), shipment.cluster.project.to_string());
     let logins = Arc::new(BuildLogins { own: docker_config(session), client, project, problem: OnceLock::new() });
     let (terminal, name) = (&mut session.terminal, build.spec.tag());

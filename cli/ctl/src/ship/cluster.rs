@@ -109,9 +109,12 @@ impl Deployment {
 
     /// The artifact that has an engine's image. One that the present release uses comes first, so that nothing changes.
     pub fn artifact_with(&self, image_id: &str) -> Option<&Manifest> {
+        self.artifacts_in_use_first().find(|manifest| manifest.has_image(image_id))
+    }
+
+    pub fn artifacts_in_use_first(&self) -> impl Iterator<Item = &Manifest> {
         let services = self.release.iter().flat_map(|release| release.services.values());
-        let used = services.filter_map(|service| self.artifact(&service.container.image_id));
-        used.chain(&self.artifacts).find(|manifest| manifest.has_image(image_id))
+        services.filter_map(|service| self.artifact(&service.container.image_id)).chain(&self.artifacts)
     }
 
     /// The node on this very host.

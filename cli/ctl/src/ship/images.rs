@@ -16,7 +16,7 @@ use shipping::engine::{EngineError, LocalImage};
 use super::build_order::{self, SharedBuild};
 use super::builds::{self, LocalEngine};
 use super::logins::{self, docker_config};
-use super::{Purpose, Shipment};
+use super::{Purpose, Shipment, mounted_builds};
 use crate::exit::Failure;
 use crate::name::plural;
 use crate::notice::NoticeKind;
@@ -53,6 +53,11 @@ pub async fn pin(
     let needs_engine = shipment.cluster.can_ship || !loaded.builds.is_empty();
     let engine = if needs_engine { LocalEngine::find(session, shipment).await } else { Err(String::new()) };
     let mut pinning = Pinning { shipment, engine, shipped: BTreeMap::new(), built: BTreeSet::new() };
+    // No service of its own decides whether such an image is built.
+    let mut only_mounted = mounted_builds::resolve(loaded, spec);
+    let is_built =
+        |name: &ServiceName| !shipment.args.no_build || shipment.cluster.was_built(loaded.builds[name].tag());
+    only_mounted.retain(|name| !spec.services.contains_key(name) && is_built(name));
     let mut to_build = BTreeSet::new();
     for (name, service) in spec.services.iter().filter(|(name, _)| loaded.builds.contains_key(*name)) {
         to_build.extend(pinning.must_build(name, &service.container).await?.then(|| service.container.image.clone()));
@@ -102,11 +107,14 @@ pub async fn pin(
         }
     }
     let is_active = |name: &ServiceName| spec.services.contains_key(name);
-    let is_due = |name: &ServiceName| is_active(name) && to_build.contains(loaded.builds[name].tag());
+    let is_due = |name: &ServiceName| {
+        only_mounted.contains(name) || is_active(name) && to_build.contains(loaded.builds[name].tag())
+    };
     // A base whose service keeps its existing image is not built for others either.
     let all = build_order::ordered(loaded, &is_due, &|base| pinning.builds() && !is_active(base));
     build_order::refuse_one_name_for_two(&all)?;
     pinning.build(session, &all, spec).await?;
+    mounted_builds::pin(&mut session.terminal, shipment.cluster, &pinning.shipped, spec);
     for (name, service) in &mut spec.services {
         let shipped = pinning.shipped_id(name, &service.container.image).await.map(|id| (id, String::new()));
         let found =
@@ -298,8 +306,16 @@ impl Pinning<'_> {
                 match same {
                     Some(id) if self.is_kept(&id).await => id,
                     _ => {
-                        builds::send(session, self.shipment, name, ArtifactOrigin::Uploaded, Vec::new(), vec![saved])
-                            .await?
+                        builds::send(
+                            session,
+                            self.shipment,
+                            name,
+                            ArtifactOrigin::Uploaded,
+                            Vec::new(),
+                            vec![saved],
+                            None,
+                        )
+                        .await?
                     }
                 }
             }

@@ -2,7 +2,7 @@
 //!
 //! `cluster` is what the cluster has said about the project. `paths/` decides and uploads files and directories; `images`
 //! chooses where each image comes from, `build_order` what is built when, `builds` builds, `node_engine` on a node, and
-//! `upload` sends layers.
+//! `upload` sends layers. `reuse` skips builds, and `mounted_builds` covers `type: image` mounts.
 //! `permissions` and `logins` ask for what the project lacks, and `host_paths` finds what its nodes lack.
 //! `selection` leaves out the services that were not named, and `policy` says what differs for previews and sources.
 //! `submit` puts them in order, and `obstacles` collects their refusals.
@@ -16,12 +16,14 @@ pub mod conditions;
 mod host_paths;
 pub mod images;
 mod logins;
+mod mounted_builds;
 mod node_engine;
 pub mod obstacles;
 pub mod paths;
 pub mod permissions;
 pub mod policy;
 mod preview_engine;
+mod reuse;
 mod sealed;
 pub mod selection;
 pub(crate) mod submit;

@@ -11,6 +11,7 @@ use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, OVERLAP, RELEASE_SOU
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::release_source::ReleaseSource;
+use proto::source::{Unattended, WARNINGS_MAX};
 use proto::spec::{BlobKind, ProjectSpec};
 use proto::states::ServiceChange;
 use proto::{command, v1};
@@ -38,10 +39,10 @@ pub struct Prepared {
     pub grants: Grants,
     /// The missing permissions and host paths that only got a note, as they do in a plan.
     pub noted: Vec<Failure>,
-    /// The spec has only the services that were selected.
-    partial: bool,
     /// The cluster records commits and messages.
     takes_source: bool,
+    /// What the request carries besides the spec.
+    context: v1::ApplyProjectRequest,
 }
 
 impl Prepared {
@@ -54,7 +55,7 @@ impl Prepared {
         if let Some(source) = &source {
             session.terminal.say(&paint(DIM, &format!("source: {source}")));
         }
-        v1::ApplyProjectRequest { source: source.as_ref().map(Into::into), ..request(&self.spec, self.partial) }
+        v1::ApplyProjectRequest { source: source.as_ref().map(Into::into), ..request(&self.spec, &self.context) }
     }
 
     /// A dry run of the apply, as if the grants had been made.
@@ -65,13 +66,14 @@ impl Prepared {
         prune: bool,
         take_over: bool,
     ) -> Result<v1::PlanProjectResponse, Failure> {
-        let request = v1::ApplyProjectRequest { prune, take_over, ..request(&self.spec, self.partial) };
+        let request = v1::ApplyProjectRequest { prune, take_over, ..request(&self.spec, &self.context) };
         client.plan(request, &self.grants).await.map_err(|error| locate(error, loaded))
     }
 
     /// "Unchanged" would be misleading for a service that was not compared with the file.
     pub fn omit_unselected(&self, answer: &mut v1::ApplyProjectResponse) {
-        let is_selected = |name: &str| !self.partial || self.spec.services.keys().any(|own| own.as_str() == name);
+        let is_selected =
+            |name: &str| !self.context.partial || self.spec.services.keys().any(|own| own.as_str() == name);
         answer.services.retain(|one| is_selected(&one.service) || one.change() != Some(ServiceChange::Unchanged));
     }
 
@@ -88,8 +90,30 @@ impl Prepared {
     }
 }
 
-fn request(spec: &ProjectSpec, partial: bool) -> v1::ApplyProjectRequest {
-    v1::ApplyProjectRequest { project: Some(spec.into()), partial, ..Default::default() }
+fn request(spec: &ProjectSpec, context: &v1::ApplyProjectRequest) -> v1::ApplyProjectRequest {
+    v1::ApplyProjectRequest { project: Some(spec.into()), ..context.clone() }
+}
+
+/// The server cannot tell from a partial spec which services have left the `whole` file.
+fn context(cluster: &Deployment, whole: &Loaded, partial: bool) -> v1::ApplyProjectRequest {
+    let deployed = cluster.release.iter().flat_map(|release| release.services.keys());
+    let leftovers = deployed.filter(|name| partial && !whole.spec.services.contains_key(*name));
+    let (leftovers, variables_revision) =
+        (leftovers.map(ToString::to_string).collect(), Some(whole.variables.revision));
+    v1::ApplyProjectRequest { partial, leftovers, variables_revision, ..Default::default() }
+}
+
+/// For a source: fails for the first notice so far that stops it, or else returns its warnings.
+fn judge_notices(session: &Session, policy: ShipPolicy<'_>) -> Result<Vec<String>, Failure> {
+    let that = |choice| {
+        let noticed = session.terminal.noticed.iter().filter(|_| policy.is_unattended);
+        noticed.filter(move |(kind, _)| kind.unattended(policy.is_strict) == choice).map(|(_, text)| text.clone())
+    };
+    match that(Unattended::Stop).next() {
+        Some(text) => Err(Failure::refused(text)),
+        // One more than is kept, so that the server says that there are more.
+        None => Ok(that(Unattended::Warn).take(WARNINGS_MAX + 1).collect()),
+    }
 }
 
 /// `may_wait`: a task may be left waiting for an image that its registry refuses, or for a host path.
@@ -113,6 +137,8 @@ pub async fn prepare(
     cluster.nodes.iter_mut().for_each(|node| node.is_here &= policy.may_use_host);
     let cluster = &cluster;
     let shipment = Shipment { client, cluster, args, policy, purpose, take_over };
+    let context = context(cluster, whole, partial);
+    judge_notices(session, policy)?;
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
     let mut obstacles = Obstacles::default();
     obstacles.check(check_files_fit(cluster, loaded));
@@ -147,7 +173,7 @@ pub async fn prepare(
     let (grants, noted) = Box::pin(check_nodes(session, shipment, loaded, &outline, may_wait, &mut obstacles)).await;
     if !obstacles.is_empty() {
         obstacles.add(open_paths(&reports).map(Failure::refused));
-        let request = v1::ApplyProjectRequest { prune: !partial, ..request(&outline, partial) };
+        let request = v1::ApplyProjectRequest { prune: !partial, ..request(&outline, &context) };
         // The rules of a take-over compare all mounts with Compose's, and the outline lacks some.
         if !take_over && let Err(error @ CallError::Refused { .. }) = client.plan(request, &grants).await {
             obstacles.add([locate(error, loaded)]);
@@ -162,17 +188,12 @@ pub async fn prepare(
     if let Some(paths) = &mut paths {
         spec = Box::pin(paths.send(session, shipment, &spec)).await?;
     }
-    if policy.is_unattended
-        && let Some((_, text)) = session.terminal.noticed.iter().find(|(kind, _)| kind.stops_source())
-    {
-        return Err(Failure::refused(text));
-    }
     Ok(Prepared {
         spec,
         paths: reports,
         grants,
         noted,
-        partial,
+        context: v1::ApplyProjectRequest { source_warnings: judge_notices(session, policy)?, ..context },
         takes_source: cluster.state_version >= RELEASE_SOURCES,
     })
 }

@@ -1,25 +1,27 @@
 //! Applies the checkout as `ctl apply` does, with the attempt's token and with nobody to ask. Runs in the jail.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
+use compose::CommittedEnv;
 use proto::hint::CommandLine;
 use proto::id::ProjectName;
 use proto::join_token::{JoinToken, TokenKind};
 use proto::peer::{Remote, Trust};
 use proto::preview::group_of;
 use proto::release_source::ReleaseSource;
-use proto::source::directory_mode;
+use proto::source::{apply_command, directory_mode};
 use proto::{command, v1};
 
+use super::confine;
 use super::jail::of_node;
-use super::{confine, surprises};
+use super::surprises::{self, Checkout};
 use crate::args::{ManifestArgs, ShipArgs, Target, Waiting};
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
 use crate::exit::{Exit, Failure, FailureKind};
-use crate::manifest_loader::{self, Manifest};
+use crate::manifest_loader;
 use crate::output::Terminal;
 use crate::paths::Places;
 use crate::preview_loader;
@@ -28,13 +30,6 @@ use crate::wait;
 
 /// A newer commit waits for the rollout, so it cannot be much longer.
 const ROLLOUT_WITHIN: Duration = Duration::from_secs(30 * 60);
-
-#[derive(Debug)]
-pub(super) struct Checkout {
-    pub dir: PathBuf,
-    /// Relative to `dir`.
-    pub submodules: Vec<PathBuf>,
-}
 
 pub(super) fn run(
     terminal: Terminal,
@@ -46,7 +41,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let dir = compose::absolute(&checkout.dir, Path::new(&step.directory));
     if step.release.is_none() && !dir.is_dir() {
-        return Err(Failure::refused(format!("the commit has no directory {}", step.directory)));
+        return Err(checkout.explain(Failure::refused(format!("the commit has no directory {}", step.directory))));
     }
     // The Compose file can interpolate all that is here.
     let env = BTreeMap::from([("PWD".to_owned(), dir.display().to_string())]);
@@ -86,14 +81,14 @@ fn with_hints_for_admin(mut failure: Failure, project: &ProjectName, step: &v1::
             "close the pull request, and open it again, so that it gets a new preview".to_owned()
         }
         FailureKind::LeavesData => {
-            let options = step.files.iter().map(|file| command!("--file {}", file));
-            let options = options.chain(step.profiles.iter().map(|profile| command!("--profile {}", profile)));
-            let options = options.chain(step.directory_modes.iter().map(|mode| command!("--directory {}", mode)));
-            let apply = CommandLine::from_iter([command!("ctl apply -p {}", project)].into_iter().chain(options));
+            let apply = apply_command(project, &step.files, &step.profiles, &step.directory_modes);
             format!("an admin must decide this, with `{apply}` in a clone of this commit")
         }
         FailureKind::DirectoryMode => {
-            "an admin must decide this: repeat `ctl source add` with --replace and --directory PATH=MODE".to_owned()
+            let present = step.directory_modes.iter().map(|mode| command!("--directory {}", mode));
+            let source = if step.parent.is_empty() { project.as_str() } else { &step.parent };
+            let set = CommandLine::from_iter([command!("ctl source set {}", source)].into_iter().chain(present));
+            format!("an admin must decide this, with `{set} --directory PATH=MODE`")
         }
         _ => return failure,
     };
@@ -117,27 +112,37 @@ async fn apply(
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
     if step.files.is_empty() && manifest_loader::chosen(session).is_empty() {
-        return Err(Failure::refused("the commit has no Compose file")
-            .hint("add compose.yaml, or repeat `ctl source add` with --replace and --path or --file"));
+        let failure = checkout.explain(Failure::refused("the commit has no Compose file"));
+        return Err(failure.hint("add compose.yaml, or give `ctl source set` the option --path or --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
+    let options = manifest_loader::options(session, &manifest)?;
+    let explain = |failure| checkout.explain(failure);
     let (mut loaded, owner, preview_id) = match step.parent.parse::<ProjectName>() {
         Ok(parent) => {
-            let options = manifest_loader::options(session, &manifest)?;
-            let (loaded, terms) = Box::pin(preview_loader::load(session, client, options, &parent, project)).await?;
+            let (loaded, terms) =
+                Box::pin(preview_loader::load(session, client, options, &parent, project)).await.map_err(explain)?;
             (loaded, group_of(&parent).map_err(Failure::refused)?, Some(terms.id.0))
         }
-        Err(_) => (Manifest::read(session, &manifest)?.load(session, client).await?, project.clone(), None),
+        Err(_) => {
+            let mut stored = manifest_loader::stored_variables(session, client, project.clone()).await?;
+            if stored.committed_env == CommittedEnv::AskGit {
+                stored.committed_env = CommittedEnv::Always;
+            }
+            (manifest_loader::Checkout(Some(stored)).load(&options).map_err(explain)?, project.clone(), None)
+        }
     };
     confine::builds(&mut loaded, &owner)?;
-    surprises::refuse(&loaded, &owner, &checkout.dir, &checkout.submodules)?;
+    surprises::judge(&mut session.terminal, &loaded, &owner, checkout, step.is_strict)?;
     let directories = step.directory_modes.iter().map(|text| directory_mode(text)).collect::<Result<_, _>>();
     let ship = ShipArgs {
         // Otherwise an image of that name from a registry would win over the commit.
         build: true,
         limit_builds: true,
         source_node: Some(step.node.clone()),
+        is_strict_source: step.is_strict,
+        rebuilds: step.rebuilds,
         directories: directories.map_err(Failure::refused)?,
         ..Default::default()
     };

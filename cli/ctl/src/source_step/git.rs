@@ -1,8 +1,12 @@
 //! Reads a branch and fetches one commit with the real `git`.
 //!
 //! It gets none of the host's settings, so no hook, filter, submodule or credential helper runs. It may use only the
-//! source's own protocol, and follows no redirect, which could carry the token elsewhere.
+//! protocol of an admin's URL, sends the token only to the source's own server, and follows no redirect.
 
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::io::{BufRead, BufReader};
+use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -11,7 +15,8 @@ use proto::source::{GitUrl, Scheme, is_branch, is_full_commit};
 use proto::v1;
 
 use super::jail::{Scratch, of_node};
-use super::{ssh, tool, tree};
+use super::tree::Usage;
+use super::{ssh, tool};
 use crate::exit::{Exit, Failure};
 
 const SETTINGS: &str = "\
@@ -45,58 +50,84 @@ const REMEDIES: [(&str, &str); 7] = [
     ("Host key verification failed", NEW_HOST_KEY),
 ];
 const NEW_HOST_KEY: &str =
-    "if the host has a new key for a good reason, add the source again with --replace and --host-key-file";
+    "if the host has a new key for a good reason, give it with `ctl source set PROJECT --host-key-file FILE`";
 
-pub(super) struct Git<'a> {
-    scratch: &'a Scratch,
-    address: String,
-    protocol: &'static str,
-    branch: &'a str,
+/// What `git`, `ssh` and `curl` need to read from the source's server.
+#[derive(Debug)]
+pub(super) struct Access<'a> {
+    pub scratch: &'a Scratch,
+    pub url: &'a GitUrl,
+    /// The value of the header `Authorization`.
+    pub authorization: Option<String>,
+    pub ca: Option<PathBuf>,
+    pub ssh_options: Vec<String>,
 }
 
-impl<'a> Git<'a> {
-    pub(super) fn new(scratch: &'a Scratch, url: &GitUrl, remote: &'a v1::GitRemote) -> Result<Git<'a>, Failure> {
-        if !is_branch(&remote.branch) {
-            return Err(Failure::refused("the name of the branch is invalid"));
-        }
-        let mut settings = SETTINGS.to_owned();
-        let (address, protocol) = if url.scheme == Scheme::Ssh {
-            (ssh::address(scratch, url, remote)?, "ext")
-        } else {
-            if !remote.credential.is_empty() {
-                let login = format!("{}:{}", url.user.as_deref().unwrap_or(TOKEN_USER), remote.credential);
-                settings += &format!("extraHeader = Authorization: Basic {}\n", BASE64_STANDARD.encode(login));
-            }
-            if !remote.ca.is_empty() {
-                settings += &format!("sslCAInfo = {}\n", scratch.write("ca.pem", &remote.ca)?.display());
-            }
-            (url.to_string(), url.scheme.as_str())
-        };
+impl<'a> Access<'a> {
+    pub(super) fn new(scratch: &'a Scratch, url: &'a GitUrl, remote: &v1::GitRemote) -> Result<Access<'a>, Failure> {
+        let is_ssh = url.scheme == Scheme::Ssh;
+        let login = format!("{}:{}", url.user.as_deref().unwrap_or(TOKEN_USER), remote.credential);
+        let authorization =
+            (!is_ssh && !remote.credential.is_empty()).then(|| format!("Basic {}", BASE64_STANDARD.encode(login)));
+        let ca = (!remote.ca.is_empty()).then(|| scratch.write("ca.pem", &remote.ca)).transpose()?;
+        let origin = if is_ssh { format!("https://{}", url.host) } else { url.origin() };
+        let mut settings = format!("{SETTINGS}[http \"{origin}/\"]\n");
+        settings.extend(authorization.iter().map(|value| format!("extraHeader = Authorization: {value}\n")));
+        settings.extend(ca.iter().map(|file| format!("sslCAInfo = {}\n", file.display())));
         scratch.write(".gitconfig", &settings)?;
-        Ok(Git { scratch, address, protocol, branch: &remote.branch })
+        let ssh_options = if is_ssh { ssh::options(scratch, url, remote)? } else { Vec::new() };
+        Ok(Access { scratch, url, authorization, ca, ssh_options })
     }
 
+    pub(super) fn own(&'a self) -> Git<'a> {
+        Git {
+            access: self,
+            url: self.url.clone(),
+            repository: self.scratch.repository(),
+            work_tree: self.scratch.work_tree(),
+        }
+    }
+}
+
+/// The source's repository, or a submodule's.
+#[derive(Debug)]
+pub(super) struct Git<'a> {
+    pub access: &'a Access<'a>,
+    pub url: GitUrl,
+    pub repository: PathBuf,
+    pub work_tree: PathBuf,
+}
+
+impl Git<'_> {
     fn command(&self, words: &[&str]) -> Command {
-        let mut git = tool::command(self.scratch, "git");
+        let mut git = tool::command(self.access.scratch, "git");
+        let protocol = if self.url.scheme == Scheme::Ssh { "ext" } else { self.url.scheme.as_str() };
         git.env("GIT_CONFIG_NOSYSTEM", "1").env("GIT_ATTR_NOSYSTEM", "1").env("GIT_TERMINAL_PROMPT", "0");
-        git.env("GIT_ALLOW_PROTOCOL", self.protocol).env("GIT_DIR", self.scratch.repository());
+        git.env("GIT_ALLOW_PROTOCOL", protocol).env("GIT_DIR", &self.repository);
         git.env("GIT_ALLOC_LIMIT", "1g").args(words);
         git
     }
 
     fn connect(&self, words: &[&str], wanted: &str) -> Result<String, Failure> {
-        tool::text(self.command(words).args(["--", &self.address, wanted])).map_err(|failure| {
+        let address = match self.url.scheme {
+            Scheme::Ssh => ssh::address(&self.access.ssh_options, &self.url),
+            _ => self.url.to_string(),
+        };
+        tool::text(self.command(words).args(["--", &address, wanted])).map_err(|failure| {
             let remedy = REMEDIES.iter().find(|(words, _)| failure.message.contains(words));
             remedy.into_iter().fold(failure, |failure, (_, remedy)| failure.hint(*remedy))
         })
     }
 
-    pub(super) fn newest_commit(&self) -> Result<String, Failure> {
-        let name = format!("refs/heads/{}", self.branch);
+    pub(super) fn newest_commit(&self, branch: &str) -> Result<String, Failure> {
+        if !is_branch(branch) {
+            return Err(Failure::refused("the name of the branch is invalid"));
+        }
+        let name = format!("refs/heads/{branch}");
         let listed = self.connect(&["ls-remote", "--heads"], &name)?;
         // The pattern also matches a branch that only ends in that name.
         let found = listed.lines().filter_map(|line| line.split_once('\t')).find(|(_, listed)| *listed == name);
-        let absent = || Failure::refused(format!("the repository has no branch {}", self.branch));
+        let absent = || Failure::refused(format!("the repository has no branch {branch}"));
         found.map(|(commit, _)| commit.to_owned()).ok_or_else(absent)
     }
 
@@ -114,21 +145,35 @@ impl<'a> Git<'a> {
         Ok(tool::text(&mut self.command(&subject))?.trim().to_owned())
     }
 
-    /// Returns the paths of the submodules, which stay empty.
-    pub(super) fn check_out(&self, commit: &str) -> Result<Vec<PathBuf>, Failure> {
+    /// Returns the path and the commit of each submodule, whose directory stays empty.
+    pub(super) fn check_out(&self, commit: &str, usage: &mut Usage) -> Result<Vec<(PathBuf, String)>, Failure> {
         // These attributes would make files many times larger than their listing says.
-        let info = self.scratch.repository().join("info");
+        let info = self.repository.join("info");
         let written = std::fs::create_dir(&info).and_then(|()| std::fs::write(info.join("attributes"), NO_EXPANSION));
         written.map_err(of_node("write the settings for git"))?;
-        let submodules = tool::stream(&mut self.command(&["ls-tree", "-r", "-t", "-l", "-z", commit]), tree::check)?;
-        tool::text(
-            self.command(&["read-tree", "--reset", "-u", commit]).env("GIT_WORK_TREE", self.scratch.work_tree()),
-        )?;
+        let mut list = self.command(&["ls-tree", "-r", "-t", "-l", "-z", commit]);
+        let submodules = tool::stream(&mut list, |listing| usage.add_tree(listing))?;
+        tool::text(self.command(&["read-tree", "--reset", "-u", commit]).env("GIT_WORK_TREE", &self.work_tree))?;
         Ok(submodules)
     }
 
-    pub(super) fn uses_lfs(&self, commit: &str) -> bool {
-        let search = ["grep", "--quiet", "--fixed-strings", "filter=lfs", commit, "--", "*.gitattributes"];
-        tool::text(&mut self.command(&search)).is_ok()
+    /// The URL that `.gitmodules` has for each path, as it is written there.
+    pub(super) fn submodule_urls(&self, commit: &str) -> BTreeMap<PathBuf, String> {
+        let mut list =
+            self.command(&["config", "--no-includes", "-z", "--list", "--blob", &format!("{commit}:.gitmodules")]);
+        let listed = tool::text(&mut list).unwrap_or_default();
+        let settings = BTreeMap::from_iter(listed.split('\0').filter_map(|setting| setting.split_once('\n')));
+        let url_of =
+            |key: &str| settings.get(&*format!("{}.url", key.strip_suffix(".path")?)).map(|url| (*url).to_owned());
+        settings.iter().filter_map(|(key, path)| Some((PathBuf::from(path), url_of(key)?))).collect()
+    }
+
+    /// The files of the checkout that `.gitattributes` assigns to Git LFS.
+    pub(super) fn lfs_files(&self) -> Result<Vec<PathBuf>, Failure> {
+        let mut list = self.command(&["ls-files", "-z", "--", ":(top,attr:filter=lfs)"]);
+        tool::stream(list.env("GIT_WORK_TREE", &self.work_tree).current_dir(&self.work_tree), |listing| {
+            let paths = BufReader::new(listing).split(0).map(|path| Ok(self.work_tree.join(OsString::from_vec(path?))));
+            paths.collect()
+        })
     }
 }

@@ -1,12 +1,14 @@
 //! The process that an agent starts for one step of a Git source. It is the only one that touches the repository.
 //!
-//! It starts as root. `git` and `ssh` run as an unprivileged user, without a shell. Before a file of the commit is read,
+//! It starts as root. `git`, `ssh` and `curl` run as an unprivileged user, without a shell. Before a file of the commit is read,
 //! `jail` makes the checkout the process's whole file system. `deploy` then runs the code of `ctl apply`.
 
+mod checkout;
 mod confine;
 mod deploy;
 mod git;
 mod jail;
+mod lfs;
 mod ssh;
 mod surprises;
 mod tool;
@@ -23,11 +25,10 @@ use proto::v1;
 use proto::v1::source_action::Step;
 
 use crate::exit::{Exit, Failure};
-use crate::notice::NoticeKind;
 use crate::output::Terminal;
-use deploy::Checkout;
-use git::Git;
+use git::Access;
 use jail::Scratch;
+use surprises::Checkout;
 
 /// The agent has made the two directories, and removes them. `memory` is on no disk.
 pub fn main(disk: &Path, memory: &Path) -> ExitCode {
@@ -55,22 +56,17 @@ fn take(disk: &Path, memory: &Path, result: &mut v1::SourceResult) -> Result<(),
     let scratch = Scratch::prepare(disk, memory, &project, url.scheme)?;
     match action.step {
         Some(Step::PrepareSsh(_)) => *result = ssh::prepare(&scratch, &url, &remote)?,
-        Some(Step::Poll(_)) => result.commit = Git::new(&scratch, &url, &remote)?.newest_commit()?,
+        Some(Step::Poll(_)) => {
+            result.commit = Access::new(&scratch, &url, &remote)?.own().newest_commit(&remote.branch)?
+        }
         Some(Step::Deploy(step)) => {
             let mut terminal = Terminal::on_stderr();
-            let mut submodules = Vec::new();
+            let mut missing = Vec::new();
             if step.release.is_none() {
-                terminal.say(&format!("fetching commit {:.7} of {url} on {}", step.commit, step.node));
-                let git = Git::new(&scratch, &url, &remote)?;
-                result.subject = git.fetch(&step.commit)?;
-                submodules = git.check_out(&step.commit)?;
-                let empty = submodules.first().map(|_| "submodules are not fetched, so their directories are empty");
-                let pointers =
-                    git.uses_lfs(&step.commit).then_some("Git LFS is not fetched, so its files hold only pointers");
-                terminal.notices(NoticeKind::EmptySubmodules, empty);
-                terminal.notices(NoticeKind::LfsPointers, pointers);
+                let access = Access::new(&scratch, &url, &remote)?;
+                missing = checkout::fetch(&mut terminal, &access, &project, &step, &mut result.subject)?;
             }
-            let checkout = Checkout { dir: scratch.enter_jail()?, submodules };
+            let checkout = Checkout { dir: scratch.enter_jail()?, missing };
             deploy::run(terminal, &project, &checkout, &step, &remote.branch, &result.subject)?;
         }
         Some(Step::ReadLog(_)) | None => return Err(unreadable(&"it has no step for ctl")),

@@ -36,9 +36,8 @@ pub(super) fn prepare(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -
     Ok(result)
 }
 
-/// An address for Git's `ext` transport, which splits it at spaces and starts `ssh` itself. `GIT_SSH_COMMAND` would go
-/// through a shell. No part of a `GitUrl` has a space, a quote or a `%`.
-pub(super) fn address(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -> Result<String, Failure> {
+/// The options with which `ssh` logs in to the source's server.
+pub(super) fn options(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -> Result<Vec<String>, Failure> {
     let key = scratch.write("key", &remote.credential)?;
     let known = remote.host_keys.lines().map(|key| format!("{HOST_ALIAS} {key}\n"));
     let known = scratch.write("known_hosts", &String::from_iter(known))?;
@@ -57,8 +56,13 @@ pub(super) fn address(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -
         &format!("Port={}", url.port.unwrap_or(PORT)),
         &format!("User={}", url.user.as_deref().unwrap_or("git")),
     ];
-    let path = format!("'{}'", if url.path.starts_with("/~") { &url.path[1..] } else { &url.path });
     let options = options.into_iter().flat_map(|option| ["-o", option]);
-    let words = ["ext::ssh", "-F", "/dev/null"].into_iter().chain(options).chain(["--", &url.host, "%S", &path]);
-    Ok(Vec::from_iter(words).join(" "))
+    Ok(["-F", "/dev/null"].into_iter().chain(options).map(str::to_owned).collect())
+}
+
+/// An address for Git's `ext` transport, which splits it at spaces and starts `ssh` itself. `GIT_SSH_COMMAND` would go
+/// through a shell. No part of a `GitUrl` has a space, a quote or a `%`.
+pub(super) fn address(options: &[String], url: &GitUrl) -> String {
+    let path = if url.path.starts_with("/~") { &url.path[1..] } else { &url.path };
+    ["ext::ssh", &options.join(" "), "--", &url.host, "%S", &format!("'{path}'")].join(" ")
 }

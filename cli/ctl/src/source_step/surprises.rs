@@ -1,30 +1,54 @@
-//! Finds some notices before anything is built, and words them as refusals for a source's admin.
+//! Finds some notices before anything is built, and words them for a source's admin.
 //!
-//! `NoticeKind::stops_source` decides whether they stop it.
+//! `NoticeKind::unattended` decides whether they stop it.
 
 use std::path::{Path, PathBuf};
 
 use compose::Loaded;
-use proto::build::BuildContext;
 use proto::command;
 use proto::id::ProjectName;
+use proto::source::Unattended;
 
-use crate::exit::Failure;
+use super::checkout::Missing;
+use super::lfs;
+use crate::exit::{Exit, Failure};
 use crate::notice::NoticeKind;
+use crate::output::Terminal;
 
-/// `owner` stores the variables. `submodules` are relative to the `checkout`.
-pub(super) fn refuse(
+/// The files of a commit, in the jail.
+#[derive(Debug)]
+pub(super) struct Checkout {
+    pub dir: PathBuf,
+    pub missing: Vec<Missing>,
+}
+
+impl Checkout {
+    /// For a failure to read the Compose file, which may name a file in a submodule.
+    pub(super) fn explain(&self, mut failure: Failure) -> Failure {
+        let note = |one: &Missing| format!("the submodule {} was not fetched: {}", one.path.display(), one.cause);
+        failure.hints.extend(self.missing.iter().filter(|one| one.is_submodule).take(3).map(note));
+        failure
+    }
+}
+
+/// `owner` stores the variables.
+pub(super) fn judge(
+    terminal: &mut Terminal,
     loaded: &Loaded,
     owner: &ProjectName,
-    checkout: &Path,
-    submodules: &[PathBuf],
+    checkout: &Checkout,
+    is_strict: bool,
 ) -> Result<(), Failure> {
-    let found = [
-        (NoticeKind::Compose(compose::NoticeKind::UnsetVariable), unset_variable(loaded, owner)),
-        (NoticeKind::SubmoduleUsed, used_submodule(loaded, checkout, submodules)),
-        (NoticeKind::LocalDevice, local_device(loaded, checkout)),
-    ];
-    found.into_iter().filter(|(kind, _)| kind.stops_source()).find_map(|(_, failure)| failure).map_or(Ok(()), Err)
+    let unset =
+        unset_variable(loaded, owner).map(|found| (NoticeKind::Compose(compose::NoticeKind::UnsetVariable), found));
+    let device = local_device(loaded, &checkout.dir).map(|found| (NoticeKind::LocalDevice, found));
+    for (kind, failure) in not_fetched(loaded, checkout).into_iter().chain(unset).chain(device) {
+        match kind.unattended(is_strict) {
+            Unattended::Stop => return Err(failure),
+            Unattended::Warn | Unattended::Continue => terminal.notice(kind, failure.message),
+        }
+    }
+    Ok(())
 }
 
 fn unset_variable(loaded: &Loaded, owner: &ProjectName) -> Option<Failure> {
@@ -38,16 +62,46 @@ fn unset_variable(loaded: &Loaded, owner: &ProjectName) -> Option<Failure> {
     Some(Failure::refused(format!("the variable {name} is not set{more}, and would be an empty string")).hint(hint))
 }
 
-fn used_submodule(loaded: &Loaded, checkout: &Path, submodules: &[PathBuf]) -> Option<Failure> {
-    let contexts = loaded.builds.values().flat_map(|build| build.contexts.values().chain([&build.context]));
-    let contexts = contexts.filter_map(|context| match context {
-        BuildContext::Directory(path) => Some(path.as_path()),
-        BuildContext::Remote(_) => None,
-    });
-    let mut used = loaded.relative_paths.iter().map(Path::new).chain(contexts);
-    let submodule = used.find_map(|path| submodules.iter().find(|one| path.starts_with(checkout.join(one))))?;
-    let failure = Failure::refused(format!("{} is a submodule, and those are not fetched", submodule.display()));
-    Some(failure.hint("commit its files to this repository, or deploy from a pipeline"))
+/// One notice of each kind for the submodules, and one for Git LFS.
+fn not_fetched(loaded: &Loaded, checkout: &Checkout) -> Vec<(NoticeKind, Failure)> {
+    if checkout.missing.is_empty() {
+        return Vec::new();
+    }
+    let paths = loaded.relative_paths.iter().map(PathBuf::from).chain(loaded.variables.env_files.keys().cloned());
+    let contexts = loaded.builds.values().flat_map(builder::inputs::directories);
+    let used = paths.map(|path| (path, Default::default())).chain(contexts);
+    let used = Vec::from_iter(used.map(|(path, ignore)| (path.canonicalize().unwrap_or(path), ignore)));
+    let is_in_a_config = loaded.blobs.iter().any(|blob| lfs::is_pointer(&blob.content));
+    let kind = |missing: &Missing| {
+        let path = checkout.dir.join(&missing.path);
+        let is_used = used.iter().any(|(top, ignore)| {
+            let below = path.strip_prefix(top).map(Path::to_string_lossy);
+            below.is_ok_and(|below| !ignore.ignores(&below) || ignore.may_reinclude_inside(&below))
+        });
+        match is_used || is_in_a_config && !missing.is_submodule {
+            _ if missing.is_submodule && used.iter().any(|(top, _)| top.starts_with(&path)) => {
+                NoticeKind::NotFetchedButNeeded
+            }
+            true if missing.may_pass => NoticeKind::NotFetchedButNeeded,
+            true => NoticeKind::NotFetchedButUsed,
+            false => NoticeKind::NotFetched,
+        }
+    };
+    let mut groups = Vec::<(NoticeKind, &Missing, usize)>::new();
+    for (kind, missing) in checkout.missing.iter().map(|missing| (kind(missing), missing)) {
+        match groups.iter_mut().find(|(own, first, _)| *own == kind && first.is_submodule == missing.is_submodule) {
+            Some((.., more)) => *more += 1,
+            None => groups.push((kind, missing, 0)),
+        }
+    }
+    let worded = |(kind, first, more): (NoticeKind, &Missing, usize)| {
+        let (what, effect) =
+            if first.is_submodule { ("submodule", "is empty") } else { ("Git LFS file", "is only a pointer") };
+        let more = if more > 0 { format!(" (like {more} more)") } else { String::new() };
+        let text = format!("the {what} {} was not fetched{more}, and {effect}: {}", first.path.display(), first.cause);
+        (kind, Failure::new(if first.may_pass { Exit::Unreachable } else { Exit::Refused }, text))
+    };
+    groups.into_iter().map(worded).collect()
 }
 
 fn local_device(loaded: &Loaded, checkout: &Path) -> Option<Failure> {

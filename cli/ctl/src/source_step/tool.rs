@@ -1,4 +1,4 @@
-//! Runs `git` or a program of OpenSSH as the unprivileged user, with limits on its time and its output.
+//! Runs `git`, `curl` or a program of OpenSSH as the unprivileged user, with limits on its time and its output.
 
 use std::io::{self, Read};
 use std::os::unix::process::CommandExt;
@@ -34,7 +34,7 @@ pub(super) fn stream<T>(
     let program = command.get_program().to_string_lossy().into_owned();
     let mut child = match command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn() {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            let package = if program == "git" { "git" } else { "openssh-client" };
+            let package = if program.starts_with("ssh") { "openssh-client" } else { &program };
             let failure = Failure::new(Exit::Unreachable, format!("{program} is not installed"));
             return Err(failure
                 .of_kind(FailureKind::NodeUnfit)

@@ -8,6 +8,7 @@ use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
+use crate::networking::duplicates::{duplicates, without};
 use crate::networking::routes::{Obstacles, ROUTES_MAX_BYTES, publishes, routes, weight};
 use crate::outcome::FieldProblem;
 use crate::state::{ISOLATION, State};
@@ -57,6 +58,18 @@ pub(super) fn admit(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldP
         problems.push(problem(&field(service, route), &format!("route `{:.128}`: {fault}", route.name), ""));
     }
     taken_hosts(state, spec, problems);
+}
+
+/// A pair that the `present` release has stays accepted, so that its project can still be deployed.
+pub(crate) fn admit_duplicates(present: Option<&ProjectSpec>, spec: &ProjectSpec) -> Vec<FieldProblem> {
+    let known = present.map(duplicates).unwrap_or_default();
+    let new = without(duplicates(spec), &known).into_iter().filter(|pair| !pair.is_from_labels);
+    new.map(|pair| {
+        let ([other, service], name) = (pair.services, &pair.route.name);
+        let message = format!("route `{name:.128}`: `{other}` has a route for the same requests to {}", pair.host);
+        problem(&field(service, pair.route), &message, "change the host or path of one route")
+    })
+    .collect()
 }
 
 fn taken_hosts(state: &State, spec: &ProjectSpec, problems: &mut Vec<FieldProblem>) {
@@ -146,6 +159,7 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
     let (earlier, now) = (Obstacles::of(before), Obstacles::of(after));
     let lacks_acme = after.gateway().settings.acme.directory.is_none();
     let notice = |(key, route): (&ServiceKey, &Route)| match (now.to(route), key.project == spec.name) {
+        (_, true) if !spec.services.contains_key(&key.service) => None,
         (Some(why), is_own) if is_own || earlier.to(route).is_none() => {
             Some(format!("the gateway does not serve {key}: {}", why.describe(Some(&spec.name))))
         }

@@ -6,7 +6,7 @@ use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::release::{NewRelease, admit_and_put};
+use super::release::admit_and_put;
 use super::{refusal, rollout};
 use crate::model::{EventKind, Task};
 use crate::model::{Lifecycle, LifecycleAction, Origin};
@@ -47,8 +47,8 @@ pub(super) fn change(state: &mut State, name: &ProjectName, services: &Names, ac
             }
             drop(tasks);
             let origin = Origin::Restarted { services: named.iter().cloned().collect() };
-            let made = NewRelease { spec: (**project.spec()).clone(), origin, notices: Vec::new() };
-            let outcome = admit_and_put(state, Some(&project), made);
+            let spec = (**project.spec()).clone();
+            let outcome = admit_and_put(state, Some(&project), spec, origin, &mut Default::default());
             start_with_dependencies(state, name, named, outcome)
         }
     }

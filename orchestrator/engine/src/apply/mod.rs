@@ -37,6 +37,7 @@ mod incidents;
 mod jobs;
 #[cfg(test)]
 mod label_tests;
+mod leftovers;
 mod lifecycle;
 mod middlewares;
 mod names;
@@ -69,6 +70,8 @@ mod server;
 #[cfg(test)]
 mod shipping_tests;
 mod source;
+mod source_release;
+mod stand_ins;
 mod status;
 mod steer;
 mod undo;
@@ -84,7 +87,7 @@ use crate::command::{Command, Omitted, Stamped};
 use crate::model::{Blob, Content};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
-use proto_model::compat::versions::REQUESTS_BY_CALLER;
+use proto_model::compat::versions::{REQUESTS_BY_CALLER, UNATTENDED};
 use std::sync::Arc;
 
 pub use alert_queue::QUEUE_MAX;
@@ -94,6 +97,8 @@ pub use identity::EXPIRED_TOKEN_KEPT_MS;
 pub use jobs::{CAUSE_MAX_BYTES, CONTAINER_KEPT_MAX_MS, FIRED_RANGES_MAX, OVERLAPPING_MAX, RUNS_KEPT};
 pub use middlewares::NAMED_MAX;
 pub use recovery::{COUNTER_MAX, trust_nodes_since};
+pub use source_release::limited as limit_warnings;
+pub use variables::REMOVED_VARIABLES_KEPT;
 
 /// Why a change of a plan was not made.
 type Refused = &'static str;
@@ -180,10 +185,10 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             done(state, changed)
         }
         Command::PutProject { spec, expected_release, prune } => {
-            project::put(state, spec, *expected_release, Omitted::of_prune(*prune), None)
+            project::put(state, spec, *expected_release, Omitted::of_prune(*prune), None, &Default::default())
         }
-        Command::PutRelease { spec, expected_release, omitted, source, .. } => {
-            let outcome = project::put(state, spec, *expected_release, *omitted, source.as_ref());
+        Command::PutRelease { spec, expected_release, omitted, source, context, .. } => {
+            let outcome = project::put(state, spec, *expected_release, *omitted, source.as_ref(), context);
             if matches!(outcome, Outcome::Project { .. }) {
                 preview::after_release(state, &spec.name);
             }
@@ -269,6 +274,9 @@ fn raise_version(state: &mut State, to: u32) -> Outcome {
     if state.version < POOLS && to >= POOLS {
         state.give_events_their_projects();
         conditions::make_room_for_registrations(state);
+    }
+    if state.version < UNATTENDED && to >= UNATTENDED {
+        source_release::migrate(state);
     }
     state.version = state.version.max(to);
     if state.has_inventories() && !had_inventories {

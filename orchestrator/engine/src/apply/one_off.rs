@@ -73,6 +73,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         address: None,
         names_since: is_dated.then(BTreeMap::new),
         scaling: None,
+        successors: Default::default(),
     };
     state.record(
         &key,

@@ -199,6 +199,8 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
     task.drain_ms = drain_ms;
     task.modified = state.revision;
     state.record(EventSubject::slot(&task.service, task.slot), EventKind::TaskStopping, reason.in_words(state));
+    // Its requests go to its successors from the same revision on.
+    super::stand_ins::end(state, &task.service);
     state.tasks.insert(id, Arc::new(task));
     Ok(())
 }

@@ -7,12 +7,16 @@ use proto_model::release_source::ReleaseSource;
 use proto_model::spec::ProjectSpec;
 use std::sync::Arc;
 
-use super::release::{NewRelease, admit_and_put, mark_removing, next_release, present, put_release, put_services};
-use super::{done, image, lifecycle, partial, project_settings, refusal, release_sources, volume};
+use super::leftovers::Leftovers;
+use super::release::{admit_and_put, mark_removing, next_release, present, put_release, put_services};
+use super::{
+    done, image, lifecycle, partial, project_settings, refusal, release_sources, source_release, stand_ins, variables,
+    volume,
+};
 use crate::admission;
-use crate::command::Omitted;
-use crate::model::service::volumes_used;
+use crate::command::{ApplyContext, Omitted};
 use crate::model::{Deletion, EventKind, Origin, Project, Service, Volume};
+use crate::notice::Notices;
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 use crate::words::first_few;
@@ -24,6 +28,7 @@ pub(super) fn put(
     expected: Option<u64>,
     omitted: Omitted,
     source: Option<&ReleaseSource>,
+    context: &ApplyContext,
 ) -> Outcome {
     let present = state.projects.get(&spec.name).cloned();
     if let Some(refusal) = refuse_put(present.as_deref(), spec, expected) {
@@ -37,19 +42,35 @@ pub(super) fn put(
     let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
     let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
     let named = spec.services.keys().cloned().collect();
-    let (mut spec, notices) = match present.as_deref().filter(|_| omitted == Omitted::Untouched) {
+    let (before, name, mut notices) = (state.clone(), spec.name.clone(), Notices::default());
+    let leftovers = Leftovers::of(&before, spec, omitted, context);
+    let mut whole = match present.as_deref().filter(|_| omitted == Omitted::Untouched) {
         Some(present) => match partial::completed(present.spec(), spec) {
-            Ok(whole) => (whole, Vec::new()),
+            Ok(whole) => whole,
             Err(problem) => return Outcome::Rejected(Rejection::Inadmissible(vec![problem])),
         },
-        None => with_kept_services(present.as_deref(), spec, omitted == Omitted::Pruned),
+        None => leftovers.with_kept(&mut notices),
     };
-    image::carry_over_pins(state, present.as_deref(), &mut spec);
-    let name = spec.name.clone();
-    let outcome = admit_and_put(state, present.as_deref(), NewRelease { spec, origin: Origin::Applied, notices });
-    if matches!(outcome, Outcome::Project { .. }) {
-        release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
-        project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
+    image::carry_over_pins(state, present.as_deref(), &mut whole);
+    let writers = leftovers.second_writers();
+    if !writers.is_empty() {
+        return Outcome::Rejected(Rejection::Inadmissible(writers));
+    }
+    leftovers.add_notices(&whole, &mut notices);
+    let outcome = admit_and_put(state, present.as_deref(), whole.clone(), Origin::Applied, &mut notices);
+    if let Outcome::Rejected(Rejection::Inadmissible(problems)) = outcome {
+        return Outcome::Rejected(Rejection::Inadmissible(leftovers.blame(whole, problems)));
+    }
+    if let Some(warnings) = &context.source_warnings
+        && let Err(problems) = source_release::settle(state, &leftovers, &notices, warnings)
+    {
+        *state = before;
+        return Outcome::Rejected(Rejection::Inadmissible(problems));
+    }
+    release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
+    project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
+    if omitted != Omitted::Untouched {
+        variables::note_deployed(state, &name, context.variables_revision);
     }
     let outcome = lifecycle::start_with_dependencies(state, &name, stopped, outcome);
     lifecycle::start_containers(state, &name, &named, outcome)
@@ -79,32 +100,6 @@ pub(super) fn other_release(name: &ProjectName, project: Option<&Project>, expec
     Some(Rejection::ReleaseMoved { project: name.clone(), present, expected })
 }
 
-/// Adds existing services that the spec omits, unless `prune` is set.
-fn with_kept_services(present: Option<&Project>, spec: &ProjectSpec, prune: bool) -> (ProjectSpec, Vec<String>) {
-    let mut whole = spec.clone();
-    let mut notices = Vec::new();
-    let Some(present) = present.filter(|_| !prune) else { return (whole, notices) };
-    let before = present.spec();
-    for (name, service) in &before.services {
-        if !whole.services.contains_key(name) {
-            let is_scheduled = service.job.as_ref().is_some_and(|job| !job.schedules.is_empty());
-            let (what, stays) =
-                if is_scheduled { ("job", "still runs on its schedule") } else { ("service", "stays deployed") };
-            notices.push(format!(
-                "{what} `{name}` is not in the file any more and {stays}; `ctl apply --prune` removes it"
-            ));
-            for (key, volume) in volumes_used(service, &before.volumes) {
-                let policy = before.copies.get(&key).filter(|_| !whole.volumes.contains_key(&key));
-                whole.copies.extend(policy.map(|policy| (key.clone(), policy.clone())));
-                whole.volumes.entry(key).or_insert(volume);
-            }
-            whole.networks.extend(service.networks.iter().cloned());
-            whole.services.insert(name.clone(), service.clone());
-        }
-    }
-    (whole, notices)
-}
-
 /// Removes a project: its tasks stop, dependants first, then it is forgotten.
 pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expected: Option<u64>) -> Outcome {
     if let Some(refusal) = state.project(name).and_then(|present| other_release(name, Some(present), expected)) {
@@ -123,9 +118,11 @@ pub(super) fn delete(state: &mut State, name: &ProjectName, volumes: bool, expec
     let project = Project { deletion: Some(deletion), modified: state.revision, ..(*present).clone() };
     state.record(name, EventKind::ProjectDeleting, String::new());
     state.projects.insert(name.clone(), Arc::new(project));
-    let services: Vec<Arc<Service>> = state.services_of(name).filter(|s| !s.removing).cloned().collect();
-    for service in services {
-        mark_removing(state, &service);
+    for service in Vec::from_iter(state.services_of(name).cloned()) {
+        match service.removing {
+            true => _ = stand_ins::end(state, &service.key),
+            false => mark_removing(state, &service),
+        }
     }
     done(state, true)
 }
@@ -150,7 +147,8 @@ pub(super) fn delete_service(state: &mut State, key: &ServiceKey) -> Outcome {
         return Outcome::Rejected(Rejection::NoService(key.clone()));
     };
     if service.removing {
-        return done(state, false);
+        let changed = stand_ins::end(state, key);
+        return done(state, changed);
     }
     let dependant = state
         .services_of(&key.project)

@@ -18,12 +18,16 @@ pub(super) fn change(state: &mut State, project: Option<&ProjectName>, change: &
     let before = state.settings_of(project).cloned().unwrap_or_default();
     match changed(state, before.clone(), change) {
         Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
-        Ok(after) => {
+        Ok(mut after) => {
+            if project.is_none_or(|project| state.project(project).is_none() && state.source(project).is_none()) {
+                // Without a release, there is nothing from which a variable has yet to be removed.
+                after.variable_changes.retain(|name, _| after.variables.contains_key(name));
+            }
             if let Some(problem) = pools::admit_settings(state, project, &after) {
                 return Outcome::Rejected(Rejection::WrongState(format!("{}; {}", problem.message, problem.hint)));
             }
             let changed = after != before;
-            put(state, project, after);
+            state.put_settings(project, after);
             done(state, changed)
         }
     }
@@ -81,13 +85,6 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
     Ok(settings)
 }
 
-fn put(state: &mut State, project: Option<&ProjectName>, settings: ProjectSettings) {
-    match settings == ProjectSettings::default() {
-        true => state.project_settings.remove(&project.cloned()),
-        false => state.project_settings.insert(project.cloned(), Arc::new(settings)),
-    };
-}
-
 /// What `ctl pull` has fetched counts for one release. After a rollback, the next apply does not try it again.
 /// If `only` some services were applied, what was pulled for the others still waits for their release.
 pub(super) fn forget_pulled(state: &mut State, project: &ProjectName, only: Option<&BTreeSet<ServiceName>>) {
@@ -101,18 +98,19 @@ pub(super) fn forget_pulled(state: &mut State, project: &ProjectName, only: Opti
     for service in spec.services.values().filter(|service| !awaited.contains(&service.container.image)) {
         settings.pulled.get_mut(&service.container.image).into_iter().for_each(String::clear);
     }
-    put(state, Some(&spec.name), settings);
+    state.put_settings(Some(&spec.name), settings);
 }
 
 /// After a restore without the sealing key.
 pub(super) fn forget_sealed(state: &mut State) {
     for (project, settings) in state.project_settings.clone() {
-        let ProjectSettings { granted, quota, limits, mut variables, .. } = (*settings).clone();
+        let (logins, secrets, pulled) = Default::default();
+        let mut settings = ProjectSettings { logins, secrets, pulled, ..(*settings).clone() };
         // The names stay, or the next apply would take the passwords for empty.
-        for variable in variables.values_mut().filter(|variable| variable.value.digest().is_some()) {
+        for variable in settings.variables.values_mut().filter(|variable| variable.value.digest().is_some()) {
             variable.value = StoredValue::Lost;
         }
-        put(state, project.as_ref(), ProjectSettings { granted, quota, limits, variables, ..Default::default() });
+        state.put_settings(project.as_ref(), settings);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Stores a project's spec as a new release, and creates, updates or removes its services to match.
 
-use proto_model::id::{ServiceKey, ServiceName, Slot};
+use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::limits::RELEASES_KEPT;
 use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec, VolumeSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,43 +10,61 @@ use super::rollout_start;
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{EventKind, Origin, Project, Release, Service, StopFirst, Task};
+use crate::networking::duplicates::{Duplicate, duplicates};
 use crate::networking::networks;
-use crate::outcome::{Outcome, Rejection, ServiceChange};
+use crate::notice::{NoticeKind, Notices};
+use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
-use proto_model::compat::versions::{CONSTRAINTS_MOVE, HOST_PATHS, PROJECT_CREATION, RESERVATIONS};
+use proto_model::compat::versions::{CONSTRAINTS_MOVE, DUPLICATE_HOSTS, HOST_PATHS, PROJECT_CREATION, RESERVATIONS};
 
-/// The inputs for a new release.
-pub(super) struct NewRelease {
-    pub(super) spec: ProjectSpec,
-    pub(super) origin: Origin,
-    pub(super) notices: Vec<String>,
+/// All that is wrong with a complete spec.
+pub(super) fn problems(
+    state: &State,
+    present: Option<&Project>,
+    spec: &ProjectSpec,
+    origin: &Origin,
+) -> Vec<FieldProblem> {
+    let (is_applied, present) = (*origin == Origin::Applied, present.map(|present| &**present.spec()));
+    let mut problems = admission::admit(state, spec);
+    if is_applied && problems.is_empty() && state.version >= DUPLICATE_HOSTS {
+        problems = admission::routes::admit_duplicates(present, spec);
+    }
+    problems.extend(admission::quota::admit(state, spec));
+    problems.extend(admission::pools::admit(state, spec));
+    if let Some(present) = present.filter(|_| is_applied) {
+        problems.extend(admission::directories::admit(present, spec));
+    }
+    if is_applied {
+        problems.extend(crate::shipping::artifacts::admit_release(state, spec));
+    }
+    if may_change_data(state, origin) && problems.is_empty() {
+        problems = admission::data::admit(state, spec);
+    }
+    problems
+}
+
+/// A restart changes no mounts.
+fn may_change_data(state: &State, origin: &Origin) -> bool {
+    state.has_inventories() && !matches!(origin, Origin::Restarted { .. })
 }
 
 /// Validates a complete spec and stores it as a new release, unless it equals the current one.
-pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: NewRelease) -> Outcome {
-    let NewRelease { spec, origin, mut notices } = made;
-    let mut problems = admission::admit(state, &spec);
-    problems.extend(admission::quota::admit(state, &spec));
-    problems.extend(admission::pools::admit(state, &spec));
-    if let Some(present) = present.filter(|_| origin == Origin::Applied) {
-        problems.extend(admission::directories::admit(present.spec(), &spec));
-    }
-    if origin == Origin::Applied {
-        problems.extend(crate::shipping::artifacts::admit_release(state, &spec));
-    }
-    // A restart changes no mounts.
-    let may_change_data = state.has_inventories() && !matches!(origin, Origin::Restarted { .. });
-    if may_change_data && problems.is_empty() {
-        problems = admission::data::admit(state, &spec);
-    }
+pub(super) fn admit_and_put(
+    state: &mut State,
+    present: Option<&Project>,
+    spec: ProjectSpec,
+    origin: Origin,
+    notices: &mut Notices,
+) -> Outcome {
+    let problems = problems(state, present, &spec, &origin);
     if !problems.is_empty() {
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
     let untouched = state.clone();
-    notices.extend(super::volume::before_new_services(state, &spec));
-    if may_change_data {
-        notices.extend(admission::data::notices(state, &spec));
+    notices.add(NoticeKind::DataDeleted, super::volume::before_new_services(state, &spec));
+    if may_change_data(state, &origin) {
+        admission::data::notices(state, &spec, notices);
     }
     let before = state.clone();
     let restarted = if let Origin::Restarted { services } = &origin { services.as_slice() } else { &[] };
@@ -57,13 +75,15 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
     }
     give_addresses(state, &spec);
     super::names::date(&before, state, &spec);
-    notices.extend(networks::notices(&before, state, &spec.name));
-    notices.extend(stopping_first(state, &spec, &services));
-    notices.extend(starting_empty(state, &spec));
-    notices.extend(crate::copies::replaced_data::in_project(state, &spec.name).map(|replaced| replaced.notice()));
-    notices.extend(admission::recovered_volumes::notices(state, &spec));
-    notices.extend(admission::routes::notices(&before, state, &spec));
-    notices.extend(super::canary_start::begin(state, &before, &spec.name, &origin));
+    notices.add(NoticeKind::NetworkChanged, networks::notices(&before, state, &spec.name));
+    notices.add(NoticeKind::Information, stopping_first(state, &spec, &services));
+    notices.add(NoticeKind::OtherData, admission::data::held::emptied_paths(&before, &spec));
+    let replaced = crate::copies::replaced_data::in_project(state, &spec.name);
+    notices.add(NoticeKind::MigrationOutdated, replaced.map(|replaced| replaced.notice()));
+    notices.add(NoticeKind::DataAway, admission::recovered_volumes::notices(state, &spec));
+    notices.add(NoticeKind::RouteProblem, admission::routes::notices(&before, state, &spec));
+    notices.add(NoticeKind::DuplicateRoute, duplicates(&spec).iter().map(Duplicate::warning));
+    notices.add(NoticeKind::Information, super::canary_start::begin(state, &before, &spec.name, &origin));
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
     if !unchanged {
@@ -73,7 +93,7 @@ pub(super) fn admit_and_put(state: &mut State, present: Option<&Project>, made: 
         super::alerts::accept_rollbacks(state, &name, 0);
     }
     let release = state.projects.get(&name).map_or(0, |p| p.release);
-    Outcome::Project { revision: state.revision, release, changed: !unchanged, services, notices }
+    Outcome::Project { revision: state.revision, release, changed: !unchanged, services, notices: notices.texts() }
 }
 
 /// Notices for the services whose update is forced to be stop-first, and so has downtime.
@@ -93,27 +113,6 @@ fn stopping_first(state: &State, spec: &ProjectSpec, changes: &[(ServiceName, Se
         }
     });
     told.collect()
-}
-
-/// Notices for services that switch from an anonymous volume to a new named one: their data is not copied.
-fn starting_empty(state: &State, spec: &ProjectSpec) -> Vec<String> {
-    let mut notices = Vec::new();
-    for (name, service) in &spec.services {
-        let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
-        for (volume, mount) in service.container.mounts.iter().filter_map(|m| Some((m.volume()?, m))) {
-            let Some(wanted) = spec.volumes.get(volume).filter(|v| !v.external) else { continue };
-            let is_new = state.volumes_named(&spec.name, volume).next().is_none();
-            let Some(before) = state.volume_of_slot(&key, Slot(1), &mount.target).filter(|_| is_new) else { continue };
-            if before.docker_name != wanted.name_in_docker(&spec.name, volume) {
-                notices.push(format!(
-                    "service `{name}` will find {} empty, because the previous data is in Docker volume `{}`; to keep \
-                     using that data, set `name: {}` in `volumes.{volume}`",
-                    mount.target, before.docker_name, before.docker_name
-                ));
-            }
-        }
-    }
-    notices
 }
 
 pub(super) fn next_release(present: Option<&Project>) -> u64 {
@@ -153,6 +152,7 @@ pub(super) fn put_services(
             mark_removing(state, &service);
         }
     }
+    super::stand_ins::choose(state, &spec.name, &changes);
     changes.into_iter().collect()
 }
 
@@ -229,6 +229,7 @@ fn put_service(
         gates,
         rollout,
         removing: false,
+        successors: BTreeSet::new(),
         lifecycle: present.as_ref().map(|p| p.lifecycle).unwrap_or_default(),
         created_at: present.as_ref().map_or(state.wall, |p| p.created_at),
         modified: state.revision,
@@ -273,6 +274,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
     let name = spec.name.clone();
     let (source, service_sources) =
         present.map(|p| super::release_sources::inherited(p, &spec, &origin)).unwrap_or_default();
+    let variables_revision = present.map(|p| super::variables::inherited_revision(p, &origin)).unwrap_or_default();
     let spec = Arc::new(spec);
     releases.push(Release {
         number,
@@ -284,6 +286,8 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
         author: String::new(),
         source,
         service_sources,
+        variables_revision,
+        pruned: BTreeSet::new(),
     });
     if releases.len() > RELEASES_KEPT {
         releases.remove(0);

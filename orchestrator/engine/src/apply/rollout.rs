@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::release;
 use super::rollout_start::{fresh, note_outcome};
 use super::{Refused, done};
+use crate::model::project::restore_service;
 use crate::model::service::volumes_used;
 use crate::model::{
     Back, Canary, CanaryPhase, EventKind, EventSubject, Origin, Project, Rollout, RolloutState, Service, SlotFailure,
@@ -172,7 +173,8 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let to = rollout.from.as_ref().map(|f| f.release).ok_or("there is no release to roll back to")?;
     let (cause, log, task) = describe_failure(state, key).ok_or("nothing is being rolled out")?;
     let back = Arc::new(Back { of: rollout.release, to, cause: cause.clone(), log, task });
-    let (spec, changed) = restored(state, &project, rollout.release);
+    let (mut spec, changed) = restored(state, &project, rollout.release);
+    let revives = undo_renames(&project, rollout.release, &mut spec);
     let inadmissible = crate::admission::admit(state, &spec).first().map(ToString::to_string);
     let pause = |state: &mut State, problem: String| {
         let cause = format!("{cause}; cannot roll back to release {to}: {problem}");
@@ -190,6 +192,9 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     for service in changed {
         note_outcome(state, &service.key, back.of, ReleaseOutcome::RolledBack, None);
         restore(state, &service, &back, release);
+    }
+    if revives {
+        release::put_services(state, &spec, release, &[]);
     }
     let project = state.projects.get(&key.project).cloned().ok_or("its project is gone")?;
     release::give_addresses(state, &spec);
@@ -225,6 +230,15 @@ fn restored(state: &State, project: &Project, release: u64) -> (proto_model::spe
         changed.push(service.clone());
     }
     (spec, changed)
+}
+
+/// The restored services may need what a Git source has pruned with the failed release. So that returns, and what the
+/// release has added goes. Returns whether there was any.
+pub(super) fn undo_renames(project: &Project, failed: u64, spec: &mut proto_model::spec::ProjectSpec) -> bool {
+    let Some((earlier, release)) = project.before_pruning(failed).zip(project.releases.last()) else { return false };
+    spec.services.retain(|name, _| earlier.spec.services.contains_key(name));
+    release.pruned.iter().for_each(|name| restore_service(spec, &earlier.spec, name));
+    true
 }
 
 /// A manifest has one definition of each volume. If it is not the one that a service has after the rollback, the next

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use super::done;
 use crate::admission::data::other_data;
 use crate::command::{Command, Omitted, Stamped, Steer};
-use crate::git::sources::{INTERRUPTIONS_MAX, bounded, can_begin};
+use crate::git::sources::{INTERRUPTIONS_MAX, bounded, can_begin, running_attempt, running_commit, stopped_service};
 use crate::model::source::{
     Attempt, AttemptToken, BranchHead, CALLER_PREFIX, DeployStatus, Ending, PollProblem, Source, SourceChange,
     SourceSettings, caller_name,
@@ -55,12 +55,14 @@ fn changed(state: &mut State, project: &ProjectName, change: &SourceChange) -> R
         SourceChange::Sync if edit.source.is_paused => {
             return Err(format!("the source is paused; run `{}` first", command!("ctl source resume {}", project)));
         }
-        SourceChange::Sync => edit.source.sync = Some(edit.state.revision),
+        SourceChange::Sync => (edit.source.sync, edit.source.redeploy) = (Some(edit.state.revision), None),
+        SourceChange::Redeploy => edit.redeploy()?,
         SourceChange::Polled { configured, .. } | SourceChange::Begin { configured, .. }
-            if *configured != edit.source.configured || edit.source.is_paused =>
+            if *configured != edit.source.configured =>
         {
             return Err(OUTDATED.to_owned());
         }
+        SourceChange::Polled { .. } if edit.source.is_paused => return Err(OUTDATED.to_owned()),
         SourceChange::Polled { sync, commit, .. } => edit.polled(*sync, commit),
         SourceChange::Await { commit, awaited } => edit.due(commit)?.awaited = bounded(awaited),
         SourceChange::Begin { commit, node, token, .. } => edit.begin(commit, *node, token)?,
@@ -106,6 +108,9 @@ fn add_if_absent(
                 poll_problem: None,
                 status_problem: String::new(),
                 attempts: Vec::new(),
+                redeploy: None,
+                own_services: Default::default(),
+                leftovers: Default::default(),
             };
             state.sources.insert(project.clone(), Arc::new(source));
             Ok(())
@@ -147,7 +152,7 @@ impl<'a> Edit<'a> {
     }
 
     /// For a sync that no poll can complete now. Its commit is deployed when polls succeed again.
-    fn redeploy_head(&mut self) {
+    fn make_head_due(&mut self) {
         if let Some(head) = self.source.head.clone().filter(|_| self.source.building().is_none()) {
             self.make_due(head.commit);
         }
@@ -162,7 +167,7 @@ impl<'a> Edit<'a> {
         (source.poll_problem, source.status_problem) = (None, String::new());
         source.sync = (!is_overridden && !source.is_paused).then_some(self.state.revision);
         if !is_overridden && source.is_paused {
-            self.redeploy_head();
+            self.make_head_due();
         }
     }
 
@@ -171,12 +176,35 @@ impl<'a> Edit<'a> {
         (self.source.is_paused, self.source.sync) = (true, None);
     }
 
-    /// Its commit stays due.
+    /// The branch's commit stays due.
     fn cancel_build(&mut self, cause: &str) {
-        if let Some(commit) = self.source.building().map(|attempt| attempt.commit.clone()) {
+        self.source.redeploy = None;
+        if let Some(attempt) = self.source.building().cloned() {
             self.end(AttemptState::Cancelled, cause);
-            self.make_due(commit);
+            if !attempt.is_redeploy {
+                self.make_due(attempt.commit);
+            }
         }
+    }
+
+    fn redeploy(&mut self) -> Result<(), String> {
+        let sync = command!("ctl source sync {}", self.project);
+        let commit = running_commit(self.state, self.project, &self.source)
+            .map_err(|why| format!("{why}; to deploy the newest commit, run `{sync}`"))?
+            .to_owned();
+        if let Some(attempt) = self.source.building() {
+            return Err(format!("attempt {} is being built; try again when it has ended", attempt.number));
+        }
+        if let Some(key) = stopped_service(self.state, self.project) {
+            return Err(format!(
+                "{key} is stopped, and an apply would start it; run `{}` first",
+                command!("ctl start {}", key)
+            ));
+        }
+        // A rollout may hang because of the very variable that has been corrected.
+        self.end(AttemptState::Superseded, "a sync has asked for another attempt");
+        self.source.redeploy = Some(commit);
+        Ok(())
     }
 
     fn polled(&mut self, sync: Option<Revision>, commit: &Result<String, String>) {
@@ -188,7 +216,7 @@ impl<'a> Edit<'a> {
                     self.state.record(self.project, EventKind::SourceUnreachable, bounded(text));
                 }
                 if is_sync {
-                    self.redeploy_head();
+                    self.make_head_due();
                 }
                 let since = earlier.map_or(self.state.wall, |earlier| earlier.since);
                 self.source.poll_problem = Some(PollProblem { text: bounded(text), since });
@@ -197,7 +225,7 @@ impl<'a> Edit<'a> {
                 // A rollout that hangs must not keep its own fix out.
                 if is_sync {
                     self.end(AttemptState::Superseded, "a sync has asked for another attempt");
-                } else if self.source.building().is_some() {
+                } else if self.source.building().is_some_and(|attempt| !attempt.is_redeploy) {
                     self.end(AttemptState::Superseded, &format!("the branch has moved to {commit:.7}"));
                 }
                 self.make_due(commit.clone());
@@ -210,11 +238,25 @@ impl<'a> Edit<'a> {
         if !can_begin(self.state, self.project, &self.source, node) {
             return Err(OUTDATED);
         }
-        let head = self.due(commit)?;
-        (head.status, head.awaited) = (DeployStatus::Attempted, String::new());
+        let is_redeploy = match self.source.redeploy.take() {
+            Some(wanted) if wanted != commit => return Err(OUTDATED),
+            Some(_) => true,
+            None => self.due(commit).map(|_| false)?,
+        };
+        if let Some(head) = self.source.head.as_mut().filter(|head| head.commit == commit) {
+            (head.status, head.awaited) = (DeployStatus::Attempted, String::new());
+        }
+        let of_head = self.source.head_attempt().map(|attempt| attempt.id).filter(|_| is_redeploy);
+        let running = running_attempt(self.state, self.project, &self.source);
+        let spared = [of_head, running.filter(|attempt| !attempt.warnings.is_empty()).map(|attempt| attempt.id)];
+        // A commit that has been deployed keeps its status.
+        let is_reported = is_redeploy && running.is_none_or(|attempt| attempt.state == AttemptState::Deployed);
         let attempts = &mut self.source.attempts;
         let number = attempts.last().map_or(1, |last| last.number + 1);
-        attempts.drain(..attempts.len().saturating_sub(ATTEMPTS_KEPT - 1));
+        if attempts.len() >= ATTEMPTS_KEPT {
+            attempts
+                .remove(attempts.iter().position(|attempt| !spared.contains(&Some(attempt.id))).unwrap_or_default());
+        }
         attempts.push(Attempt {
             id: self.state.revision,
             number,
@@ -227,7 +269,9 @@ impl<'a> Edit<'a> {
             began_at: self.state.wall,
             ended_at: None,
             token: Some(token.clone()),
-            is_reported: false,
+            is_reported,
+            is_redeploy,
+            warnings: Vec::new(),
         });
         let message = format!("attempt {number} for commit {commit:.7}, on {}", self.state.node_name(node));
         self.state.record(self.project, EventKind::Source(AttemptState::Building), message);
@@ -235,7 +279,7 @@ impl<'a> Edit<'a> {
     }
 
     fn ended(&mut self, id: Revision, ending: Ending, cause: &str, subject: &str) -> Result<(), &'static str> {
-        let release = self.running(id)?.release;
+        let Attempt { release, is_redeploy, .. } = *self.running(id)?;
         let latest = self.state.project(self.project).and_then(|project| project.releases.last());
         // Such as by `ctl scale`, after which the attempt has stopped watching its rollout.
         let was_replaced = latest
@@ -247,6 +291,7 @@ impl<'a> Edit<'a> {
             (Ending::Deployed, Some(_)) => AttemptState::Deployed,
             (Ending::Failed, _) if was_replaced => AttemptState::Cancelled,
             (Ending::Failed, _) => AttemptState::Failed,
+            (Ending::Interrupted, None) if is_redeploy => AttemptState::Failed,
             (Ending::Interrupted, None) => self.interrupted(),
         };
         if !subject.is_empty() {
@@ -281,7 +326,7 @@ impl<'a> Edit<'a> {
 
     fn override_head(&mut self, how: String) {
         self.end(AttemptState::Cancelled, &how);
-        self.source.sync = None;
+        (self.source.sync, self.source.redeploy) = (None, None);
         self.source.head.iter_mut().for_each(|head| head.status = DeployStatus::Overridden(bounded(&how)));
     }
 }
@@ -298,6 +343,9 @@ pub(super) fn refuse_outdated(state: &State, stamped: &Stamped) -> Option<Outcom
         Command::PutProject { spec, prune, .. } if is_building(&spec.name) => {
             return refuse_other_data(state, spec, *prune);
         }
+        Command::PutRelease { spec, context, .. } if is_building(&spec.name) && context.source_warnings.is_some() => {
+            return None;
+        }
         Command::PutRelease { spec, omitted, .. } if is_building(&spec.name) => {
             return refuse_other_data(state, spec, *omitted == Omitted::Pruned);
         }
@@ -307,8 +355,8 @@ pub(super) fn refuse_outdated(state: &State, stamped: &Stamped) -> Option<Outcom
     Some(Outcome::Rejected(Rejection::WrongState(why.to_owned())))
 }
 
-/// A person who applies gets a notice about this, but nobody reads the log of an attempt that succeeds. A source prunes
-/// only in the dry run of an outline, which lacks some mounts, and in a preview, whose data is disposable.
+/// The rule of State 12, which `source_release` has replaced. A source pruned only in the dry run of an outline, which
+/// lacks some mounts, and in a preview, whose data is disposable.
 fn refuse_other_data(state: &State, spec: &ProjectSpec, prunes: bool) -> Option<Outcome> {
     let hint = "a source leaves no data behind; if the change is intended, apply this commit once from a clone";
     let problem = |message| FieldProblem { field: "services".to_owned(), message, hint: hint.to_owned() };
@@ -325,6 +373,7 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
         Command::SteerRollout { service, how: Steer::Undo { .. } | Steer::Abort } => (&service.project, "rolled back"),
         Command::ChangeLifecycle { project, action: LifecycleAction::Stop, .. } => (project, "stopped a service of"),
         Command::DeleteProject { project, .. } => (project, "deleted"),
+        Command::DeleteService { service } => return forget_removed(state, &service.project),
         _ => return,
     };
     let Some(mut edit) = Edit::of(state, project) else { return };
@@ -344,6 +393,20 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
         }
     }
     edit.store();
+    if !by.who.starts_with(CALLER_PREFIX) {
+        forget_removed(state, project);
+    }
+}
+
+/// A service that a person has removed is not the source's if it is ever deployed again.
+fn forget_removed(state: &mut State, project: &ProjectName) {
+    let spec = state.project(project).filter(|own| own.deletion.is_none()).map(|own| Arc::clone(own.spec()));
+    let is_deployed = |name: &_| spec.as_ref().is_some_and(|spec| spec.services.contains_key(name));
+    if let Some(mut edit) = Edit::of(state, project) {
+        edit.source.own_services.retain(is_deployed);
+        edit.source.leftovers.retain(is_deployed);
+        edit.store();
+    }
 }
 
 /// A backup does not know what people have done since, such as an undo, so a person must resume each source.
@@ -371,6 +434,7 @@ pub(super) fn describe(change: &SourceChange) -> Option<(&'static str, String)> 
         SourceChange::Pause => ("SteerSource", "pause".to_owned()),
         SourceChange::Resume => ("SteerSource", "resume".to_owned()),
         SourceChange::Sync => ("SteerSource", "sync".to_owned()),
+        SourceChange::Redeploy => ("SteerSource", "redeploy".to_owned()),
         _ => return None,
     })
 }

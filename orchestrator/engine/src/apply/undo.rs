@@ -1,15 +1,18 @@
 //! `ctl rollout undo`: makes a new release from an earlier one, for one service or for a whole project.
 
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
-use proto_model::spec::ServiceSpec;
+use proto_model::spec::{BlobKind, ServiceSpec};
 use proto_model::states::ReleaseOutcome;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::release::{self, NewRelease};
+use super::release;
 use crate::model::project::restore_service;
 use crate::model::{Origin, Project, Release, Service};
+use crate::notice::{NoticeKind, Notices};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
+use crate::words::first_few;
 use proto_model::compat::versions::UNDO_TO_SERVED;
 
 pub(super) fn service(state: &mut State, project: &Project, service: &Service, to: Option<u64>) -> Outcome {
@@ -39,8 +42,10 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
     let mut spec = (**project.spec()).clone();
     restore_service(&mut spec, &release.spec, name);
     let origin = Origin::Undone { service: name.clone(), to: release.number };
-    let notices = Vec::from_iter(skips.then(|| describe(name, release, before)));
-    release::admit_and_put(state, Some(project), NewRelease { spec, origin, notices })
+    let mut notices = Notices::default();
+    notices.add(NoticeKind::Information, skips.then(|| describe(name, release, before)));
+    notices.add(NoticeKind::Information, earlier_secrets(name, &service.spec, before));
+    release::admit_and_put(state, Some(project), spec, origin, &mut notices)
 }
 
 /// Services that the earlier release lacks stay, and deleted ones stay deleted: an undo changes versions, not the set.
@@ -54,9 +59,11 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
             |name: &&ServiceName| release.spec.services.get(*name).is_some_and(|s| *s != present.services[*name]);
         present.services.keys().filter(differs).cloned().collect()
     };
+    let revives =
+        |release: &Release| project.before_pruning(project.release).is_some_and(|it| it.number == release.number);
     let is_earlier = |release: &Release| {
         let names = changes(release);
-        !names.is_empty() && names.iter().all(|name| has_served(&project, release, name))
+        (!names.is_empty() || revives(release)) && names.iter().all(|name| has_served(&project, release, name))
     };
     let none = "the history has no successful release that differs from the current one; see `ctl rollout history \
                 SERVICE`";
@@ -69,13 +76,19 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
         let (before, key) = (&release.spec.services[&service], ServiceKey { project: name.clone(), service });
         restore_service(&mut spec, &release.spec, &key.service);
         notices.push(describe(&key.service, release, before));
+        notices.extend(earlier_secrets(&key.service, &present.services[&key.service], before));
         notices
             .extend(state.service(&key).filter(|s| s.is_stopped()).map(|_| format!("`{}` stays stopped", key.service)));
     }
-    let added = present.services.keys().filter(|name| !release.spec.services.contains_key(*name));
+    if revives(release) && super::rollout::undo_renames(&project, project.release, &mut spec) {
+        notices.push(format!("the services that release {} has removed return, and its new ones go", project.release));
+    }
+    let added = spec.services.keys().filter(|name| !release.spec.services.contains_key(*name));
     notices.extend(added.map(|name| format!("`{name}` is not in release {}, and stays as it is", release.number)));
     let origin = Origin::ProjectUndone { to: release.number };
-    release::admit_and_put(state, Some(&project), NewRelease { spec, origin, notices })
+    let mut all = Notices::default();
+    all.add(NoticeKind::Information, notices);
+    release::admit_and_put(state, Some(&project), spec, origin, &mut all)
 }
 
 fn choose<'a>(
@@ -117,4 +130,17 @@ fn describe(name: &ServiceName, release: &Release, spec: &ServiceSpec) -> String
         _ => String::new(),
     };
     format!("`{name}` is rolled back to release {}{rollback}, with image {}", release.number, spec.container.image)
+}
+
+/// The earlier value may be a password that has since been changed in the database, or revoked.
+fn earlier_secrets(name: &ServiceName, present: &ServiceSpec, restored: &ServiceSpec) -> Option<String> {
+    let sealed = |spec: &ServiceSpec| {
+        let secrets = spec.container.contents().filter(|(kind, ..)| *kind == BlobKind::Secret);
+        BTreeMap::from_iter(secrets.map(|(_, name, digest)| (name.to_owned(), digest.clone())))
+    };
+    let now = sealed(present);
+    let changed =
+        sealed(restored).into_iter().filter(|(key, digest)| now.get(key).is_some_and(|other| other != digest));
+    let keys = Some(first_few(changed.map(|(key, _)| key), 5)).filter(|keys| !keys.is_empty())?;
+    Some(format!("`{name}` gets the earlier sealed value of {keys} back; what is stored stays as it is"))
 }

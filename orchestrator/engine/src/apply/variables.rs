@@ -1,12 +1,22 @@
 //! Sets and removes the stored variables of a project. A change is made whole, or not at all.
+//!
+//! Also keeps track of which changes a release has.
 
+use proto_model::compat::versions::VARIABLE_CHANGES;
+use proto_model::id::ProjectName;
+use proto_model::revision::Revision;
 use proto_model::variable::{StoredValue, StoredVariable, VARIABLES_MAX, VARIABLES_MAX_BYTES};
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::{ProjectSettings, VariablesChange};
+use crate::model::{Origin, Project, ProjectSettings, VariablesChange};
 use crate::state::State;
 
+/// How many removals that no release has yet are remembered. The newest are enough to show that one is due.
+pub const REMOVED_VARIABLES_KEPT: usize = 50;
+
 pub(super) fn change(state: &State, settings: &mut ProjectSettings, change: &VariablesChange) -> Result<(), String> {
+    let before = settings.variables.clone();
     for name in &change.unset {
         settings.variables.remove(name).ok_or_else(|| format!("there is no variable `{name}`; see `ctl env list`"))?;
     }
@@ -33,7 +43,45 @@ pub(super) fn change(state: &State, settings: &mut ProjectSettings, change: &Var
              remove some with `ctl env unset KEY`"
         ));
     }
+    if state.version >= VARIABLE_CHANGES {
+        note_changes(settings, &before, state.revision);
+    }
     Ok(())
+}
+
+fn note_changes(settings: &mut ProjectSettings, before: &BTreeMap<String, StoredVariable>, revision: Revision) {
+    let ProjectSettings { variables, variable_changes, reads_committed_env, .. } = settings;
+    *reads_committed_env = !variables.is_empty() && (*reads_committed_env || before.is_empty());
+    let changed = before.keys().chain(variables.keys()).filter(|name| before.get(*name) != variables.get(*name));
+    variable_changes.extend(changed.map(|name| (name.clone(), revision)));
+    let mut removed =
+        Vec::from_iter(variable_changes.clone().into_iter().filter(|(name, _)| !variables.contains_key(name)));
+    removed.sort_by_key(|(_, at)| Reverse(*at));
+    removed.iter().skip(REMOVED_VARIABLES_KEPT).for_each(|(name, _)| _ = variable_changes.remove(name));
+}
+
+/// After an apply of the whole project, whose client has read the variables at this revision.
+pub(super) fn note_deployed(state: &mut State, project: &ProjectName, read_at: Option<Revision>) {
+    let Some(mut settings) = state.settings_of(Some(project)).cloned() else { return };
+    let revision = read_at.unwrap_or(state.revision).min(settings.variables_revision());
+    if settings.variable_changes.is_empty() {
+        return;
+    }
+    state.edit_last_release(project, |release| release.variables_revision = revision);
+    let ProjectSettings { variables, variable_changes, .. } = &mut settings;
+    variable_changes.retain(|name, at| variables.contains_key(name) || *at > revision);
+    state.put_settings(Some(project), settings);
+}
+
+/// For a release that is not applied from a file. One that restores an earlier release may have that one's values.
+pub(super) fn inherited_revision(present: &Project, origin: &Origin) -> Revision {
+    let of = |number: u64| present.numbered(number).map(|release| release.variables_revision).unwrap_or_default();
+    match origin {
+        Origin::RolledBack { to, .. } | Origin::ProjectUndone { to } | Origin::Undone { to, .. } => {
+            of(*to).min(of(present.release))
+        }
+        _ => of(present.release),
+    }
 }
 
 /// For the audit. It has no value, because even a plain one may be a password that was marked by mistake.

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use super::backup;
 use super::group::takes_copies;
+use crate::notice::{NoticeKind, Notices};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
 use crate::words::span;
@@ -26,7 +27,7 @@ const DATABASE_DIRECTORIES: [&str; 10] = [
 ];
 const NODES_NAMED: usize = 3;
 
-pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
+pub fn of(state: &State, spec: &ProjectSpec, all: &mut Notices) {
     let present = state.project(&spec.name).map(|project| project.spec());
     let mut notices = Vec::new();
     for (key, policy) in &spec.copies {
@@ -56,6 +57,7 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
             }
         }
     }
+    all.add(NoticeKind::CopyProblem, std::mem::take(&mut notices));
     for (key, was) in
         present.iter().flat_map(|present| &present.copies).filter(|(key, _)| spec.volumes.contains_key(*key))
     {
@@ -71,8 +73,11 @@ pub fn of(state: &State, spec: &ProjectSpec) -> Vec<String> {
             }),
         );
     }
-    notices.extend(spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)));
-    notices
+    all.add(NoticeKind::CopiesEnded, notices);
+    all.add(
+        NoticeKind::Advice,
+        spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)),
+    );
 }
 
 /// The other volume that a service has had so far where it is to mount `key`.

@@ -1,14 +1,15 @@
 //! The rules of Git sources: which nodes poll and build, when to poll, when an attempt may begin, and what to report.
 
-use proto_model::id::{NodeId, ProjectName, ServiceKey};
+use proto_model::command;
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs::{NodePolicy, Permission};
 use proto_model::node::{FEATURE_SERVER_HOST, FEATURE_SOURCES};
 use proto_model::revision::Wall;
 use proto_model::states::AttemptState;
 use std::collections::BTreeSet;
 
-use crate::model::Node;
-use crate::model::source::{Attempt, Source};
+use crate::model::source::{Attempt, CALLER_PREFIX, Source};
+use crate::model::{Node, Release};
 use crate::state::State;
 
 pub const POLL_EVERY_MS: u64 = 60_000;
@@ -67,9 +68,9 @@ pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) ->
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
 pub fn can_begin(state: &State, project: &ProjectName, source: &Source, node: NodeId) -> bool {
-    let is_idle = !source.is_paused && !state.is_paused() && source.running().is_none();
+    let is_idle = !state.is_paused() && source.running().is_none();
     is_idle
-        && source.due().is_some()
+        && (source.redeploy.is_some() || !source.is_paused && source.due().is_some())
         && stopped_service(state, project).is_none()
         && state.is_node_up(node)
         && has_build_slot_for(state, project, node)
@@ -132,8 +133,55 @@ pub fn bounded(text: &str) -> String {
 pub fn unreported(source: &Source) -> Option<&Attempt> {
     source.settings.forge.as_ref()?;
     source.attempts.iter().find(|attempt| {
-        let has_successor = source.attempts.iter().any(|other| other.commit == attempt.commit && other.id > attempt.id)
+        let has_successor = source
+            .attempts
+            .iter()
+            .any(|other| !other.is_redeploy && other.commit == attempt.commit && other.id > attempt.id)
             || !source.is_paused && source.due().is_some_and(|head| head.commit == attempt.commit);
         attempt.ended_at.is_some() && !attempt.is_reported && !has_successor
     })
+}
+
+/// The commit that the project runs, if deploying it again changes nothing but the variables; or else why not.
+///
+/// A deployer can claim any commit for a release, so only one that the source has seen on its branch counts.
+pub fn running_commit<'a>(state: &'a State, project: &ProjectName, source: &Source) -> Result<&'a str, String> {
+    let releases = state.project(project).filter(|own| own.deletion.is_none()).map_or(&[][..], |own| &own.releases);
+    let (present, from) =
+        releases.last().and_then(|last| Some((last, last.main_source()?))).ok_or("the project runs no commit")?;
+    let of_commit =
+        releases.iter().flat_map(|release| &release.service_sources).filter(|(one, _)| one.commit == from.commit);
+    let is_other = |name: &&ServiceName| present.source_of(name).is_some_and(|own| own.commit != from.commit);
+    if let Some(name) = of_commit.flat_map(|(_, names)| names).find(is_other) {
+        return Err(format!("`{name}` runs another commit than {:.7}", from.commit));
+    }
+    let is_own = |release: &Release| {
+        release.author.starts_with(CALLER_PREFIX)
+            && release.source.as_ref().is_some_and(|one| one.commit == from.commit)
+    };
+    let is_seen = source.head.as_ref().is_some_and(|head| head.commit == from.commit)
+        || source.attempts.iter().any(|attempt| attempt.commit == from.commit)
+        || releases.iter().any(is_own);
+    match is_seen && from.dirty == Some(false) {
+        true => Ok(&from.commit),
+        false => Err("the present release was not made from a commit that the source has seen".to_owned()),
+    }
+}
+
+/// The advice for a service that the source's commit lacks.
+pub fn how_to_remove(source: &Source, leftover: &ServiceKey) -> String {
+    let (delete, project) = (command!("ctl delete service {}", leftover), &leftover.project);
+    match !source.settings.prune && source.own_services.contains(&leftover.service) {
+        true => format!(
+            "an admin can let the source remove the services that its commits drop, with `{}`; their volumes are kept",
+            command!("ctl source set {} --prune", project)
+        ),
+        false => format!("remove it with `{delete}`, and then run `{}`", command!("ctl source sync {}", project)),
+    }
+}
+
+/// The last attempt that has released the commit which the project runs.
+pub fn running_attempt<'a>(state: &State, project: &ProjectName, source: &'a Source) -> Option<&'a Attempt> {
+    let running = state.project(project)?.releases.last()?.main_source()?;
+    source.attempts.iter().rfind(|one| one.release.is_some() && one.commit == running.commit)
 }

@@ -68,6 +68,12 @@ pub struct Release {
     /// Unlike `source`, these follow a later apply of the same files. Since State version 12.
     #[serde(default, skip_serializing_if = "is_default")]
     pub service_sources: ServiceSources,
+    /// It has the changes of the stored variables up to this revision. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub variables_revision: Revision,
+    /// The services that a Git source has pruned with it. Its rollback brings them back. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pruned: BTreeSet<ServiceName>,
 }
 
 /// The operation that created a release.
@@ -165,6 +171,12 @@ impl Project {
     /// What a service of the present release comes from.
     pub fn source_of(&self, service: &ServiceName) -> Option<&ReleaseSource> {
         self.releases.last()?.source_of(service)
+    }
+
+    /// The release before the present one, if that has this number and a Git source has removed services with it.
+    pub fn before_pruning(&self, number: u64) -> Option<&Release> {
+        let [.., earlier, present] = &self.releases[..] else { return None };
+        (present.number == number && !present.pruned.is_empty()).then_some(earlier)
     }
 
     /// The present release's volumes.

@@ -3,7 +3,7 @@
 use proto_model::id::BlobDigest;
 use proto_model::needs::Grants;
 use proto_model::pool::Pool;
-use proto_model::revision::Wall;
+use proto_model::revision::{Revision, Wall};
 use proto_model::variable::{StoredValue, StoredVariable};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,6 +29,13 @@ pub struct ProjectSettings {
     /// By name. Since State version 12.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub variables: BTreeMap<String, StoredVariable>,
+    /// When each variable last changed. One that was removed stays until a release has that change. Since State
+    /// version 13.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub variable_changes: BTreeMap<String, Revision>,
+    /// The first of the variables was stored at State version 13 or later, so a committed `.env` counts below them.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub reads_committed_env: bool,
 }
 
 /// How much of the cluster a project may have.
@@ -110,6 +117,10 @@ impl ProjectSettings {
     pub fn usable_blobs(&self) -> impl Iterator<Item = &BlobDigest> {
         let sealed = self.variables.values().filter_map(|variable| variable.value.digest());
         self.secrets.values().map(|secret| &secret.digest).chain(sealed)
+    }
+
+    pub fn variables_revision(&self) -> Revision {
+        self.variable_changes.values().max().copied().unwrap_or_default()
     }
 
     /// The size of the variables, without their blobs.

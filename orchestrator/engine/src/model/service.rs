@@ -8,7 +8,7 @@ use proto_model::spec::{
 };
 use proto_model::task_state::Phase;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -50,6 +50,10 @@ pub struct Service {
     /// It counts only while the spec has `scale`, and is kept for a rollback to such a spec. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub scaling: Option<Arc<Scaling>>,
+    /// While it is being removed: the new services that take over its hosts or published ports. It stands in for them
+    /// until they are ready. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub successors: BTreeSet<ServiceName>,
 }
 
 impl Service {
@@ -94,6 +98,10 @@ impl Service {
     /// Whether its slots are kept filled and up to date.
     pub fn is_active(&self) -> bool {
         !self.removing && matches!(self.lifecycle, Lifecycle::Started | Lifecycle::OneOff { placed: false, .. })
+    }
+
+    pub fn is_standing_in(&self) -> bool {
+        !self.successors.is_empty()
     }
 
     pub fn is_stopped(&self) -> bool {

@@ -1,10 +1,13 @@
 //! A project's Git source as State keeps it: its settings, the newest commit of its branch, and its latest attempts.
 
-use proto_model::id::{BlobDigest, NodeId, ProjectName};
+use proto_model::id::{BlobDigest, NodeId, ProjectName, ServiceName};
 use proto_model::revision::{Revision, Wall};
 use proto_model::states::{AttemptState, ForgeKind};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use super::is_default;
 
 /// An attempt calls the API under a name with this prefix.
 pub const CALLER_PREFIX: &str = "source/";
@@ -25,6 +28,15 @@ pub struct Source {
     pub status_problem: String,
     /// Oldest first. Only the last can be running.
     pub attempts: Vec<Attempt>,
+    /// The running commit, from when a person asks to deploy it again until its attempt begins. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub redeploy: Option<String>,
+    /// The deployed services that one of its commits has had. Only these are pruned. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub own_services: BTreeSet<ServiceName>,
+    /// The services that stayed deployed although its last release lacks them. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub leftovers: BTreeSet<ServiceName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +58,18 @@ pub struct SourceSettings {
     pub credential: Option<BlobDigest>,
     pub webhook_secret: BlobDigest,
     pub forge: Option<ForgeSettings>,
+    /// This and the following are there since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub prune: bool,
+    /// The URLs of the repositories that may be fetched as submodules.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub submodules: Vec<String>,
+    /// Where submodules and Git LFS files are neither fetched nor missed.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub ignored_paths: Vec<String>,
+    /// False for a source from before that version, which keeps deploying what it did, with a warning.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_strict: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,6 +136,12 @@ pub struct Attempt {
     pub token: Option<AttemptToken>,
     /// The leader has posted its outcome to the forge, or given up.
     pub is_reported: bool,
+    /// It deploys the commit that was running, whatever the branch has. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_redeploy: bool,
+    /// Those of its release. They are dropped when the second release after it is made. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub warnings: Vec<String>,
 }
 
 /// The bearer token with which an attempt acts as the project's deployer.
@@ -132,7 +162,7 @@ pub enum Ending {
     Interrupted,
 }
 
-/// The first five are asked for by people, and the others are the leader's.
+/// The first six are asked for by people, and the others are the leader's.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum SourceChange {
@@ -144,6 +174,8 @@ pub enum SourceChange {
     Pause,
     Resume,
     Sync,
+    /// Since State version 13.
+    Redeploy,
     /// `configured` and `sync` are those of the source when the poll began.
     Polled {
         configured: Revision,
@@ -190,9 +222,26 @@ impl Source {
         self.running().filter(|attempt| attempt.release.is_none())
     }
 
+    /// The last attempt that says something about the branch's newest commit.
+    pub fn head_attempt(&self) -> Option<&Attempt> {
+        let is_head = |commit: &str| self.head.as_ref().is_some_and(|head| head.commit == commit);
+        self.attempts.iter().rfind(|attempt| !attempt.is_redeploy || is_head(&attempt.commit))
+    }
+
     /// The commit that is yet to be deployed.
     pub fn due(&self) -> Option<&BranchHead> {
         self.head.as_ref().filter(|head| head.status == DeployStatus::Due)
+    }
+}
+
+impl SourceChange {
+    pub fn needs_state_13(&self) -> bool {
+        match self {
+            SourceChange::Put { settings: new, .. } => {
+                new.prune || new.is_strict || !new.submodules.is_empty() || !new.ignored_paths.is_empty()
+            }
+            other => *other == SourceChange::Redeploy,
+        }
     }
 }
 

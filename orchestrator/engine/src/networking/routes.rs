@@ -2,11 +2,12 @@
 
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::route::{LabelRoutes, Route, RouteScheme, is_label_proxy};
-use proto_model::spec::{Protocol, ServiceSpec};
+use proto_model::spec::{PortMode, PortSpec, Protocol, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use crate::model::Service;
 use crate::model::gateway::GatewayState;
 use crate::state::State;
 
@@ -106,9 +107,30 @@ pub fn routes(state: &State) -> impl Iterator<Item = (&ServiceKey, &Route)> {
     let console = state.gateway().console.iter().map(|console| (&console.service, &console.route));
     state
         .services()
-        .filter(|s| !s.removing)
+        .filter(|s| !s.removing || s.is_standing_in())
         .flat_map(|s| s.spec.routes.iter().map(|route| (&s.key, route)))
         .chain(console)
+}
+
+pub(crate) fn hosts_of(service: &ServiceSpec) -> BTreeSet<String> {
+    service.routes.iter().flat_map(Route::claims).collect()
+}
+
+/// The port of a removed service that a new service publishes too.
+pub(crate) fn shared_port<'a>(port: &PortSpec, old: &'a ServiceSpec) -> Option<&'a PortSpec> {
+    let place = |port: &PortSpec| (port.mode, port.host_ip, port.published, port.protocol);
+    old.ports.iter().find(|own| own.published != 0 && own.mode == PortMode::Ingress && place(own) == place(port))
+}
+
+/// The removed services that still serve, by each of their successors.
+pub(crate) fn stand_ins(state: &State) -> BTreeMap<ServiceKey, Vec<&Service>> {
+    let mut found = BTreeMap::<_, Vec<&Service>>::new();
+    for old in state.services() {
+        for service in old.successors.iter().cloned() {
+            found.entry(ServiceKey { project: old.key.project.clone(), service }).or_default().push(old);
+        }
+    }
+    found
 }
 
 /// About how many bytes routes add to that message. It stops counting soon after `limit`.

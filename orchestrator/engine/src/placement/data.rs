@@ -2,7 +2,7 @@
 
 use proto_model::command;
 use proto_model::compat::versions::COMPANIONS;
-use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use proto_model::needs;
 use proto_model::node::FEATURE_VOLUMES;
 use std::fmt;
@@ -79,6 +79,9 @@ impl DataRules {
                 let task = former_writer(state, service, need)?;
                 Some(DataRefusal::StillWritten(need.to_string(), task.service.clone()))
             });
+        }
+        if rules.hold.is_none() && state.has_inventories() {
+            rules.hold = writer_of_anonymous_volume(state, service);
         }
         if rules.hold.is_none() && !is_settled && state.version() >= COMPANIONS {
             rules.hold = unanswered_of_companions(state, service);
@@ -283,13 +286,27 @@ fn former_writer<'a>(state: &'a State, service: &Service, need: &Need) -> Option
     let is_former = |task: &&Arc<Task>| {
         let present = state.service(&task.service).filter(|present| !present.removing);
         let is_declared = present.is_some_and(|p| p.spec_hash == task.spec_hash || writes(state.needs(p)));
-        task.service != service.key && !is_declared && !task.is_complete() && writes(state.needs_of_task(task))
+        // An anonymous volume that the file has since given a name.
+        let has_it_unnamed = task.status.volumes.values().any(|name| *name == need.name);
+        let is_writer = has_it_unnamed || !is_declared && writes(state.needs_of_task(task));
+        task.service != service.key && !task.is_complete() && is_writer
     };
     let shares_already =
         |node: NodeId| state.tasks_of(&service.key).any(|own| own.node == node && writes(state.needs_of_task(own)));
     let nodes = state.records_of(&need.name).filter(|_| need.is_exclusive()).map(|record| record.key.node);
     let tasks = nodes.filter(|node| state.is_node_up(*node)).flat_map(|node| state.tasks_on(node));
     tasks.filter(is_former).find(|task| !shares_already(task.node))
+}
+
+/// Another service may have taken the anonymous volume of this one by its name, as before a rollback of a rename.
+fn writer_of_anonymous_volume(state: &State, service: &Service) -> Option<DataRefusal> {
+    let volumes = state.volumes_of_slot(&service.key, Slot(1)).filter(|volume| state.is_node_up(volume.key.node));
+    volumes.filter(|v| v.key.slot().is_some_and(|(.., path)| !service.spec.container.covers(path))).find_map(|volume| {
+        let is_it = |need: &Need| need.name == volume.docker_name && need.is_exclusive();
+        let mut others = state.tasks_using(volume).filter(|task| task.service != service.key && !task.is_complete());
+        let (need, task) = others.find_map(|task| Some((state.needs_of_task(task).into_iter().find(is_it)?, task)))?;
+        Some(DataRefusal::StillWritten(need.to_string(), task.service.clone()))
+    })
 }
 
 /// The first task of a service must not choose a node before it is known where its companions' data is.

@@ -237,8 +237,14 @@ pub fn check_eligible(spec: &ServiceSpec, node: &Node) -> Result<(), Refusal> {
 
 /// An image that ctl has shipped is in no registry, and was built for certain platforms.
 fn shipped_image(state: &State, wanted: &TaskRequirements, node: &Node) -> Result<(), Refusal> {
-    let id = Some(&wanted.spec.container.image_id).filter(|id| !id.is_empty());
-    let artifact = id.and_then(|id| state.artifact(&ArtifactKey::of(&wanted.key.project, id)));
+    let container = &wanted.spec.container;
+    let ids = container.mounted_builds().map(|(id, _)| id).chain([container.image_id.as_str()]);
+    ids.filter(|id| !id.is_empty())
+        .try_for_each(|id| has_platform(state, &ArtifactKey::of(&wanted.key.project, id), node))
+}
+
+fn has_platform(state: &State, key: &ArtifactKey, node: &Node) -> Result<(), Refusal> {
+    let artifact = state.artifact(key);
     let Some(manifest) = artifact.map(|a| &a.manifest).filter(|m| m.origin != ArtifactOrigin::Imported) else {
         return Ok(());
     };

@@ -94,7 +94,7 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
 
 /// The ports of a service that all nodes publish.
 fn forwarded(service: Option<&Arc<Service>>) -> Vec<&PortSpec> {
-    let ports = service.filter(|s| !s.removing).into_iter().flat_map(|s| &s.spec.ports);
+    let ports = service.filter(|s| !s.removing || s.is_standing_in()).into_iter().flat_map(|s| &s.spec.ports);
     ports.filter(|port| port.mode == PortMode::Ingress).collect()
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::affected_nodes::{AffectedNodes, affected_nodes};
 use super::data_assignment::{self, DataProjection};
 use crate::model::Task;
+use crate::networking::routes::{shared_port, stand_ins};
 use crate::state::State;
 
 /// What the node should run, those to stop included; `None` when State does not know it.
@@ -112,10 +113,13 @@ fn drain_max_ms(state: &State, task: &Task) -> u64 {
 
 /// Every node forwards every published port: clients may ask any of them.
 fn forwards(state: &State) -> Vec<Forward> {
-    let mut forwards = Vec::new();
+    let (mut forwards, stand_ins) = (Vec::new(), stand_ins(state));
     for service in state.services().filter(|s| !s.removing) {
         for port in service.spec.ports.iter().filter(|p| p.mode == PortMode::Ingress) {
-            forwards.push(Forward { service: service.key.clone(), port: port.clone() });
+            let mut old = stand_ins.get(&service.key).into_iter().flatten();
+            let of_old = old.find_map(|old| Some((&old.key, shared_port(port, &old.spec)?)));
+            let (service, port) = of_old.unwrap_or((&service.key, port));
+            forwards.push(Forward { service: service.clone(), port: port.clone() });
         }
     }
     forwards

@@ -13,12 +13,23 @@ use super::local_hosts::local_hosts;
 use super::{console, zone};
 use crate::model::{Service, Task};
 use crate::networking::networks::{self, aliases};
-use crate::networking::routes::{Obstacles, publishes, routes};
+use crate::networking::routes::{Obstacles, hosts_of, publishes, routes, stand_ins};
 use crate::state::State;
 
 pub fn table(state: &State) -> GatewayTable {
     let (obstacles, gateway) = (Obstacles::of(state), state.gateway());
-    let ours = Vec::from_iter(routes(state).filter(|(_, route)| !route.from_labels || obstacles.labels.is_none()));
+    let stand_ins = stand_ins(state);
+    let standing_in = state.services().filter(|old| old.is_standing_in());
+    let hosts = BTreeMap::from_iter(standing_in.map(|old| (&old.key, hosts_of(&old.spec))));
+    let waits = |key: &ServiceKey, route: &Route| {
+        let Some(all) = stand_ins.get(key) else { return false };
+        route
+            .claims()
+            .iter()
+            .any(|host| all.iter().any(|old| hosts.get(&old.key).is_some_and(|own| own.contains(host))))
+    };
+    let ours = routes(state).filter(|(_, route)| !route.from_labels || obstacles.labels.is_none());
+    let ours = Vec::from_iter(ours.filter(|(key, route)| !waits(key, route)));
     let (health_port, zone) = (gateway.settings.health_port.unwrap_or(0), zone::public_zone(state));
     if ours.iter().all(|(_, route)| obstacles.to(route).is_some()) {
         return GatewayTable { health_port, zone, ..GatewayTable::default() };
@@ -68,7 +79,8 @@ pub fn may_differ(before: &State, after: &State) -> bool {
     let share = |service: Option<&Arc<Service>>| {
         let taken = |s: &Service| ports.map(|port| port.is_some_and(|port| publishes(&s.spec, port)));
         let routes = service.filter(|s| !s.removing).map(|s| s.spec.routes.clone()).unwrap_or_default();
-        (routes, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
+        let successors = service.map(|s| s.successors.clone()).unwrap_or_default();
+        (routes, successors, service.map(|s| (taken(s), is_label_proxy(&s.spec.container.image))).unwrap_or_default())
     };
     before.gateway() != after.gateway()
         || zone::nodes_may_differ(before, after)

@@ -100,6 +100,7 @@ pub fn next_deadline_listed(work: &Worklist, leases: &Leases, now: Time) -> Opti
     let one_off = lifecycle::next_deadline(work, now);
     let retry = make_way::deadlines(work).filter(|at| *at > now).min();
     let others = fence::deadlines(work).chain(volumes::deadlines(state)).chain(moves::deadlines(work));
+    let others = others.chain(removal::deadlines(work));
     let hosts = others.filter(|at| *at > now).min();
     let lease = liveness::deadlines(state, leases, now).filter(|at| *at > now).min();
     let rollout = rollout::next_deadline(work, now);

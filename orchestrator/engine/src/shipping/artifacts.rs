@@ -83,7 +83,7 @@ pub fn used_by<'a>(state: &'a State, project: &'a ProjectName) -> BTreeMap<&'a s
 
 fn of_container(container: &ContainerSpec) -> impl Iterator<Item = (&str, &str)> {
     let image = (!container.image_id.is_empty()).then_some((container.image_id.as_str(), container.image.as_str()));
-    image.into_iter().chain(container.uploads().filter_map(of_upload))
+    image.into_iter().chain(container.uploads().filter_map(of_upload)).chain(container.mounted_builds())
 }
 
 fn of_upload(upload: &Upload) -> Option<(&str, &str)> {

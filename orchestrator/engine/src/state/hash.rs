@@ -10,7 +10,7 @@ use super::State;
 
 impl State {
     /// Raise it whenever `hash` changes, or the encoding of anything that it covers.
-    pub const HASH_SCHEME: u32 = 8;
+    pub const HASH_SCHEME: u32 = 9;
 
     pub fn hash(&self) -> String {
         let services = self.services().map(|s| {

@@ -47,7 +47,7 @@ fn attempts_are_sound(state: &State, found: &mut Vec<String>) {
         check(attempts.iter().all(|one| one.token.is_some() != one.ended_at.is_some()), "an ended attempt has a token");
         let is_wanted = |attempt: &Attempt| {
             let head = source.head.as_ref().filter(|head| head.status == DeployStatus::Attempted && !source.is_paused);
-            head.is_some_and(|head| head.commit == attempt.commit)
+            attempt.is_redeploy || head.is_some_and(|head| head.commit == attempt.commit)
         };
         check(source.building().is_none_or(is_wanted), "a commit is built that is not the newest, or not wanted");
     }
@@ -176,6 +176,9 @@ fn services_have_projects(state: &State, found: &mut Vec<String>) {
     for service in state.services() {
         if state.project(&service.key.project).is_none() {
             found.push(format!("{} has no project", service.key));
+        }
+        if service.is_standing_in() && !service.removing {
+            found.push(format!("{} has successors, but is not being removed", service.key));
         }
         for gate in service.gates.keys() {
             if !service.spec.depends_on.contains_key(gate) {

@@ -22,6 +22,7 @@ mod shipping;
 mod sources;
 mod stored;
 mod stranded;
+mod variables;
 mod volumes;
 
 use imbl::ordmap::DiffItem;

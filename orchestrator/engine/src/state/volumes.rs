@@ -49,17 +49,6 @@ impl State {
         self.volumes.range(first..).map(|(_, v)| v).take_while(is_of).filter(|v| !v.removing)
     }
 
-    /// A slot's anonymous volume mounted at `path`.
-    pub(crate) fn volume_of_slot<'a>(
-        &'a self,
-        service: &'a ServiceKey,
-        slot: Slot,
-        path: &str,
-    ) -> Option<&'a Arc<Volume>> {
-        let path = path.trim_end_matches('/');
-        self.volumes_of_slot(service, slot).find(|v| v.key.slot().is_some_and(|(.., at)| at == path))
-    }
-
     /// The anonymous volumes that a task inherits from its slot on this node, from mount path to Docker name.
     pub fn slot_volumes(&self, task: &Task) -> BTreeMap<String, String> {
         let here = self.volumes_of_slot(&task.service, task.slot).filter(|v| v.key.node == task.node);

@@ -17,7 +17,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         let SourceStatus { state: word, cause, next } = status(state, project, source, moment.wall);
         let has_waited = source.due().is_some_and(|head| moment.wall.0.saturating_sub(head.since.0) >= WAITING_MS);
         // A release that fails has alerts of its own.
-        let has_released = source.attempts.last().is_some_and(|last| last.release.is_some());
+        let has_released = source.head_attempt().is_some_and(|last| last.release.is_some());
         let (kind, delay_ms, what) = match word {
             SourceState::Failed if !has_released => (SourceFailed, AT_ONCE, "cannot deploy its newest commit"),
             SourceState::Unreachable => (SourceStalled, PATIENT_MS, "cannot read its repository"),

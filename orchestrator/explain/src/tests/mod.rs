@@ -3,4 +3,5 @@
 mod exports;
 mod gateway_ports;
 mod sources;
+mod warnings;
 mod zone;

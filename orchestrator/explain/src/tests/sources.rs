@@ -21,13 +21,13 @@ use orchestrator_engine::model::{Asker, Content, RecoveryStep};
 use orchestrator_engine::outcome::{Outcome, Rejection};
 use orchestrator_engine::{Command, Stamped, apply};
 
-struct Lab {
-    world: World,
-    project: ProjectName,
+pub(super) struct Lab {
+    pub world: World,
+    pub project: ProjectName,
 }
 
 impl Lab {
-    fn new() -> Lab {
+    pub(super) fn new() -> Lab {
         let mut world = World::of_version(SOURCES, None);
         let content = Content::Plain { bytes: Vec::new() };
         world.done(Command::PutBlob { digest: BlobDigest("9".repeat(64)), kind: BlobKind::Config, content });
@@ -54,15 +54,19 @@ impl Lab {
             credential,
             webhook_secret,
             forge,
+            prune: false,
+            submodules: Vec::new(),
+            ignored_paths: Vec::new(),
+            is_strict: false,
         };
         assert!(self.change(SourceChange::Put { settings: Arc::new(settings), replace: true }));
     }
 
-    fn source(&self) -> Arc<Source> {
+    pub(super) fn source(&self) -> Arc<Source> {
         self.world.0.source(&self.project).unwrap().clone()
     }
 
-    fn state(&self) -> SourceState {
+    pub(super) fn state(&self) -> SourceState {
         status(&self.world.0, &self.project, &self.source(), Wall(0)).state
     }
 
@@ -71,25 +75,25 @@ impl Lab {
     }
 
     /// Whether it is accepted.
-    fn change(&mut self, change: SourceChange) -> bool {
+    pub(super) fn change(&mut self, change: SourceChange) -> bool {
         let command = Command::ChangeSource { project: self.project.clone(), change: Box::new(change) };
         !matches!(self.world.say(command), Outcome::Rejected(_))
     }
 
     /// As the leader does it. Returns whether an attempt has begun.
-    fn poll(&mut self, commit: &str) -> bool {
+    pub(super) fn poll(&mut self, commit: &str) -> bool {
         let (configured, sync, commit) = (self.source().configured, self.source().sync, commit.to_owned());
         self.change(SourceChange::Polled { configured, sync, commit: Ok(commit.clone()) });
         let token = AttemptToken { id: self.world.0.revision().0, hash: String::new() };
         self.change(SourceChange::Begin { configured, commit, node: NodeId(1), token })
     }
 
-    fn end(&mut self, ending: Ending) -> bool {
+    pub(super) fn end(&mut self, ending: Ending) -> bool {
         let (attempt, cause) = (self.source().attempts.last().unwrap().id, "é\n".repeat(PROBLEM_MAX_BYTES));
         self.change(SourceChange::End { attempt, ending, subject: cause.clone(), cause })
     }
 
-    fn by(&mut self, who: String, command: Command) -> bool {
+    pub(super) fn by(&mut self, who: String, command: Command) -> bool {
         let by = Some(Asker { who, from: String::new(), project: None });
         let outcome = apply(&mut self.world.0, &Stamped { by, ..stamped(0, command) });
         assert!(!matches!(outcome, Outcome::Rejected(Rejection::Inadmissible(_))), "{outcome:?}");

@@ -24,6 +24,10 @@ pub(super) fn settings() -> SourceSettings {
         credential: Some(digest(9)),
         webhook_secret: digest(9),
         forge: Some(ForgeSettings { kind: ForgeKind::GitHub, api_url, token: digest(9), checks: words("test") }),
+        prune: false,
+        submodules: Vec::new(),
+        ignored_paths: Vec::new(),
+        is_strict: false,
     }
 }
 

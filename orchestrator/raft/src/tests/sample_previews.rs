@@ -34,7 +34,14 @@ fn release(state: &State, project: &ProjectName) -> Command {
     let terms = state.preview_terms(project).expect("it was opened");
     adapt(&mut spec, &terms);
     let (spec, preview) = (Box::new(spec), Some(terms.id));
-    Command::PutRelease { spec, expected_release: None, omitted: Omitted::Pruned, source: None, preview }
+    Command::PutRelease {
+        spec,
+        expected_release: None,
+        omitted: Omitted::Pruned,
+        source: None,
+        preview,
+        context: Box::default(),
+    }
 }
 
 /// The commands, and a State with a preview whose seed has failed, one that is being removed, and a listing that has failed.

@@ -16,7 +16,14 @@ fn put(service: &str, omitted: Omitted, dirty: Option<bool>) -> Command {
     let spec = ProjectSpec { name: "shop".parse().expect("a name"), services, volumes, networks, directories, copies };
     let [commit, branch, subject, message] = ["3f2a1bc", "main", "Fix the cart", "hotfix"].map(str::to_owned);
     let source = Some(ReleaseSource { commit, branch, subject, dirty, message });
-    Command::PutRelease { spec: Box::new(spec), expected_release: None, omitted, source, preview: None }
+    Command::PutRelease {
+        spec: Box::new(spec),
+        expected_release: None,
+        omitted,
+        source,
+        preview: None,
+        context: Box::default(),
+    }
 }
 
 /// The commands, and a State whose services come from three sources.

@@ -70,15 +70,20 @@ async fn get(api: &Api, call: &CallContext, service: &Service, node: NodeId) -> 
     let granted = state.granted(project).iter().map(ToString::to_string).collect();
     let container = Some(Box::new(spec.into()));
     let action = v1::GetImagesAction { project: project.to_string(), container, granted, access };
+    let mut shipped = Vec::from_iter(spec.mounted_builds());
+    shipped.extend((!spec.image_id.is_empty()).then_some((&*spec.image_id, &*spec.image)));
     match ask(api, node, &host, action.clone()).await {
         // The node's engine may lack a shipped image, and the node may not ask for it before it has the task.
-        Err(status) if status.code() == Code::FailedPrecondition && !spec.image_id.is_empty() => {
-            match Box::pin(api.artifacts.fetch(&ArtifactKey::of(project, &spec.image_id), &spec.image, node)).await {
-                Ok(()) => ask(api, node, &host, action).await,
-                // The node's message names the image and the remedy.
-                Err(unsent) if unsent.code() == Code::NotFound => Err(status),
-                Err(unsent) => Err(unsent),
+        Err(status) if status.code() == Code::FailedPrecondition && !shipped.is_empty() => {
+            for (id, name) in shipped {
+                match Box::pin(api.artifacts.fetch(&ArtifactKey::of(project, id), name, node)).await {
+                    Ok(()) => {}
+                    // The node's message names the image and the remedy.
+                    Err(unsent) if unsent.code() == Code::NotFound => return Err(status),
+                    Err(unsent) => return Err(unsent),
+                }
             }
+            ask(api, node, &host, action).await
         }
         answer => answer,
     }

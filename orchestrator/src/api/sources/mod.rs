@@ -47,6 +47,7 @@ impl Sources for Api {
             v1::SteerSourceAction::Sync => SourceChange::Sync,
             v1::SteerSourceAction::Pause => SourceChange::Pause,
             v1::SteerSourceAction::Resume => SourceChange::Resume,
+            v1::SteerSourceAction::Redeploy => SourceChange::Redeploy,
             v1::SteerSourceAction::Unspecified => return Err(missing("action")),
         };
         let answer = self.change_source(&call, request.request, &request.project, change).await?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::compat::versions::SOURCES;
+use proto::compat::versions::{SOURCES, UNATTENDED};
 use proto::convert::parsed;
 use proto::digest::hex;
 use proto::id::{BlobDigest, ProjectName};
@@ -50,7 +50,18 @@ impl Api {
             Some(earlier) => earlier.webhook_secret.clone(),
             None => self.seal(call, salted(&hex(&draw()?.1))?).await?,
         };
-        let v1::SourceOptions { url, branch, directory, files, profiles, directory_modes, .. } = options;
+        let v1::SourceOptions {
+            url,
+            branch,
+            directory,
+            files,
+            profiles,
+            directory_modes,
+            prune,
+            submodules,
+            ignored_paths,
+            ..
+        } = options;
         let v1::GitRemote { ca, host_keys, .. } = remote;
         let settings = Arc::new(SourceSettings {
             url,
@@ -65,6 +76,10 @@ impl Api {
             credential,
             webhook_secret,
             forge,
+            prune,
+            submodules,
+            ignored_paths,
+            is_strict: earlier.map_or(self.present().version() >= UNATTENDED, |earlier| earlier.is_strict),
         });
         let change = SourceChange::Put { settings, replace: request.replace };
         self.change_source(call, request.request, &request.project, change).await?;

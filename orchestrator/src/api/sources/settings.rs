@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::api::refusal::wrong_field;
 use crate::sources::status_name;
 
-/// Of files, profiles, directory modes, checks and host keys.
+/// Of files, profiles, directory modes, checks, submodules, ignored paths and host keys.
 const LIST_MAX: usize = 20;
 const CA_MAX_BYTES: usize = 32 << 10;
 /// An RSA key of 16 384 bits.
@@ -37,9 +37,13 @@ pub(super) fn check(
     )?;
     require(is_branch(&options.branch), "options.branch", "is not the name of a branch", "")?;
     let directory = &options.directory;
-    let is_inside =
-        directory.is_empty() || is_relative_path(directory) && directory.split('/').all(|part| part != "..");
-    require(is_inside, "options.directory", "must be a relative path in the repository", "")?;
+    let is_inside = |path: &str| is_relative_path(path) && path.split('/').all(|part| part != "..");
+    require(
+        directory.is_empty() || is_inside(directory),
+        "options.directory",
+        "must be a relative path in the repository",
+        "",
+    )?;
     let is_name = |name: &str| (1..=SOURCE_NAME_MAX_BYTES).contains(&name.len()) && !name.contains(char::is_control);
     let is_mode = |text: &str| {
         is_name(text) && directory_mode(text).is_ok_and(|(path, mode)| path.is_some() || mode != DirectoryMode::Host)
@@ -54,6 +58,12 @@ pub(super) fn check(
     let modes = "[PATH=]MODE with `send`, `fill` or `empty`, or PATH=host for a path that is on a node already";
     list("options.directory_modes", &options.directory_modes, &is_mode, modes)?;
     list("options.checks", &options.checks, &is_check, "names of checks other than the source's own status")?;
+    list("options.ignored_paths", &options.ignored_paths, &is_inside, "relative paths in the repository")?;
+    // The deploy key and the pinned host keys are those of the source's own server.
+    let is_submodule = |text: &str| {
+        text.parse().is_ok_and(|other: GitUrl| other.scheme == Scheme::Https || other.origin() == url.origin())
+    };
+    list("options.submodules", &options.submodules, &is_submodule, "URLs with HTTPS, or on the source's own server")?;
     for (field, token) in [("token", &request.token), ("status_token", &request.status_token)] {
         let is_token = token.len() <= PASSWORD_MAX_BYTES && token.bytes().all(|byte| byte.is_ascii_graphic());
         require(is_token, field, "must be one word of ASCII characters", "")?;
@@ -79,12 +89,7 @@ pub(super) fn forge(
     options: &v1::SourceOptions,
     allow_http: bool,
 ) -> Result<(ForgeKind, String), Status> {
-    let kind = match (options.forge.as_str(), url.host.as_str()) {
-        ("", "github.com") => Some(ForgeKind::GitHub),
-        ("", "gitlab.com") => Some(ForgeKind::GitLab),
-        ("", "codeberg.org") => Some(ForgeKind::Gitea),
-        (word, _) => ForgeKind::parse(word),
-    };
+    let kind = if options.forge.is_empty() { url.known_forge() } else { ForgeKind::parse(&options.forge) };
     let kind = kind.ok_or_else(|| {
         wrong_field(
             "options.forge",
@@ -92,13 +97,9 @@ pub(super) fn forge(
             "set it with --forge",
         )
     })?;
-    let origin = if url.scheme == Scheme::Ssh { format!("https://{}", url.host) } else { url.origin() };
-    let api = match kind {
-        _ if !options.api_url.is_empty() => options.api_url.trim_end_matches('/').to_owned(),
-        ForgeKind::GitHub if url.host == "github.com" => "https://api.github.com".to_owned(),
-        ForgeKind::GitHub => format!("{origin}/api/v3"),
-        ForgeKind::GitLab => format!("{origin}/api/v4"),
-        ForgeKind::Gitea => format!("{origin}/api/v1"),
+    let api = match options.api_url.as_str() {
+        "" => url.usual_api_url(kind),
+        given => given.trim_end_matches('/').to_owned(),
     };
     let scheme = format!("{api}/repos").parse::<GitUrl>().ok().filter(|api| api.user.is_none()).map(|api| api.scheme);
     require(scheme.is_some(), "options.api_url", "must be https://HOST/PATH", "")?;

@@ -1,6 +1,7 @@
 //! A source as the API shows it, without its credentials.
 
 use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
+use proto::compat::versions::UNATTENDED;
 use proto::id::ProjectName;
 use proto::revision::Wall;
 use proto::source::WEBHOOK_PATH;
@@ -8,6 +9,7 @@ use proto::v1;
 use sha2::{Digest, Sha256};
 
 use crate::engine::State;
+use crate::engine::git::sources::running_commit;
 use crate::engine::model::source::{Attempt, Source, SourceSettings};
 use crate::engine::projection::console;
 use crate::explain::source::status;
@@ -15,6 +17,7 @@ use crate::explain::source::status;
 pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> v1::SourceSummary {
     let (settings, status) = (&source.settings, status(state, project, source, wall));
     let webhook_url = console::url(state).map(|url| format!("{}{WEBHOOK_PATH}{project}", url.trim_end_matches('/')));
+    let can_redeploy = state.version() >= UNATTENDED && state.preview(project).is_none();
     v1::SourceSummary {
         project: project.to_string(),
         options: Some(options(settings)),
@@ -28,16 +31,49 @@ pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wal
         webhook_url: webhook_url.unwrap_or_default(),
         posts_statuses: settings.forge.is_some(),
         status_problem: source.status_problem.clone(),
+        warnings: crate::explain::warnings::of_project(state, project),
+        running_commit: running_commit(state, project, source)
+            .ok()
+            .filter(|_| can_redeploy)
+            .unwrap_or_default()
+            .to_owned(),
+        is_redeploy_pending: source.redeploy.is_some(),
         is_pending: source.sync.is_some()
+            || source.redeploy.is_some()
             || source.due().is_some() && !source.is_paused && source.poll_problem.is_none(),
     }
 }
 
 fn options(settings: &SourceSettings) -> v1::SourceOptions {
-    let SourceSettings { url, branch, directory, files, profiles, directory_modes, forge, .. } = settings.clone();
+    let SourceSettings {
+        url,
+        branch,
+        directory,
+        files,
+        profiles,
+        directory_modes,
+        forge,
+        prune,
+        submodules,
+        ignored_paths,
+        ..
+    } = settings.clone();
     let (forge, api_url, checks) =
         forge.map(|forge| (forge.kind.to_string(), forge.api_url, forge.checks)).unwrap_or_default();
-    v1::SourceOptions { url, branch, directory, files, profiles, directory_modes, forge, api_url, checks }
+    v1::SourceOptions {
+        url,
+        branch,
+        directory,
+        files,
+        profiles,
+        directory_modes,
+        forge,
+        api_url,
+        checks,
+        prune,
+        submodules,
+        ignored_paths,
+    }
 }
 
 fn attempt(state: &State, attempt: &Attempt) -> v1::SourceAttempt {
@@ -49,6 +85,7 @@ fn attempt(state: &State, attempt: &Attempt) -> v1::SourceAttempt {
         cause: attempt.cause.clone(),
         node: state.node_name(attempt.node),
         release: attempt.release,
+        is_redeploy: attempt.is_redeploy,
         began_at_unix_ms: attempt.began_at.0,
         ended_at_unix_ms: attempt.ended_at.map(|at| at.0),
     }

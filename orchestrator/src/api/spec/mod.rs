@@ -8,12 +8,14 @@ mod discovery;
 mod routes;
 mod scaling;
 mod schedules;
+mod unattended;
 mod values;
 
 use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
-use crate::engine::command::Omitted;
+use crate::engine::command::{ApplyContext, Omitted};
 use crate::engine::model::Asker;
+use crate::engine::notice::{NoticeKind, Notices};
 use crate::explain::gateway_ports;
 use proto::command;
 use proto::compat::versions::RELEASE_SOURCES;
@@ -49,15 +51,18 @@ pub(super) fn admit(
     is_dev: bool,
 ) -> Result<(Command, Vec<String>), Status> {
     let caller = call.caller();
-    let knows_variables = request.knows_variables;
+    let (knows_variables, is_old_client) = (request.knows_variables, request.variables_revision.is_none());
     let preview = Some(Revision(request.preview_id)).filter(|id| id.0 != 0);
+    let mut context =
+        unattended::context(&request, state, caller).map_err(|error| errors::invalid(unreadable(error).collect()))?;
     let v1::ApplyProjectRequest { project, expected_release, prune, wait_for_capacity, partial, source, .. } = request;
     let omitted = omitted(prune, partial)?;
     let source = source.map(|source| required("source", Some(source))).transpose();
     let source: Option<ReleaseSource> = source.map_err(|error| errors::invalid(unreadable(error).collect()))?;
     let mut source = source.filter(|source| !source.is_empty());
     let mut wire = project.ok_or_else(|| refusal::missing("project"))?;
-    let mut notices = fill_defaults(&mut wire);
+    let mut notices = Notices::default();
+    notices.add(NoticeKind::Adapted, fill_defaults(&mut wire));
     let opted_out = wire.services.iter().filter(|(_, service)| service.overlap_updates == Some(false));
     let opted_out = BTreeSet::from_iter(opted_out.map(|(name, _)| name.clone()));
     let mut problems = values::check(&wire);
@@ -72,7 +77,7 @@ pub(super) fn admit(
         ));
     }
     if let Some(terms) = state.preview_terms(&spec.name).filter(|_| problems.is_empty()) {
-        notices.extend(proto::preview::adapt(&mut spec, &terms).changes);
+        notices.add(NoticeKind::Adapted, proto::preview::adapt(&mut spec, &terms).changes);
     }
     let unnamed = automatic_hosts::fill(&mut spec, state, is_dev);
     if !unnamed.is_empty() {
@@ -80,13 +85,16 @@ pub(super) fn admit(
         problems.extend(field_paths::located(&unnamed, field_paths::APPLY));
         return Err(errors::invalid(problems));
     }
-    problems.extend(feature_problems(&spec, state, prune));
+    let by_source = state.source(&spec.name).filter(|_| context.source_warnings.is_some());
+    let may_prune = prune
+        || by_source.is_some_and(|source| source.settings.prune && source.leftovers.is_subset(&source.own_services));
+    problems.extend(feature_problems(&spec, state, may_prune));
     if problems.is_empty() {
-        notices.extend(copies::notices::of(state, &spec));
-        notices.extend(schedules::without_node(&spec, state));
-        notices.extend(scaling::notice(&spec, state));
-        notices.extend(scaling::ignored_keys(&spec, state));
-        notices.extend(discovery::notice(&spec, state));
+        copies::notices::of(state, &spec, &mut notices);
+        notices.add(NoticeKind::SettingIgnored, schedules::without_node(&spec, state));
+        notices.add(NoticeKind::SettingIgnored, scaling::notice(&spec, state));
+        notices.add(NoticeKind::SettingIgnored, scaling::ignored_keys(&spec, state));
+        notices.add(NoticeKind::Advice, discovery::notice(&spec, state));
     }
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
@@ -105,12 +113,17 @@ pub(super) fn admit(
         return Err(errors::invalid(vec![errors::problem("project.services", &message, FEWER_PATTERNS)]));
     }
     if source.take_if(|_| state.version() < RELEASE_SOURCES).is_some() {
-        notices.push("the commit and message are not recorded until all servers are upgraded".to_owned());
+        notices.add(
+            NoticeKind::Information,
+            ["the commit and message are not recorded until all servers are upgraded".to_owned()],
+        );
     }
     let mut spec = Box::new(spec.for_version(state.version()));
     keep_unchanged_services(&mut spec, &opted_out, state);
-    let command = match partial || source.is_some() || preview.is_some() {
-        true => Command::PutRelease { spec, expected_release, omitted, source, preview },
+    advise(&spec, state, is_dev, &mut notices);
+    unattended::add_notices(&mut context, &spec.name, state, &mut notices, is_old_client)?;
+    let command = match partial || source.is_some() || preview.is_some() || context != ApplyContext::default() {
+        true => Command::PutRelease { spec, expected_release, omitted, source, preview, context: Box::new(context) },
         false => Command::PutProject { spec, expected_release, prune },
     };
     let bytes = crate::raft::codec::size_of_command(&command).map_err(|e| errors::unexpected(&e))?;
@@ -121,7 +134,7 @@ pub(super) fn admit(
         )));
     }
     if problems.is_empty() {
-        return Ok((command, notices));
+        return Ok((command, notices.texts()));
     }
     problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
@@ -255,10 +268,9 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
 
 /// The notices about a port that the gateway needs, and about databases without a copy, except on a laptop and in
 /// a preview.
-pub(super) fn advice(command: &Command, state: &State, is_dev: bool) -> Vec<String> {
-    let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = command else { return Vec::new() };
-    let is_disposable = is_dev || !state.policy(&spec.name).protects_data;
-    let mut notices = if is_disposable { Vec::new() } else { copies::notices::uncopied_databases(state, spec) };
-    notices.extend(gateway_ports::notice(state, spec));
-    notices
+fn advise(spec: &ProjectSpec, state: &State, is_dev: bool, notices: &mut Notices) {
+    if !is_dev && state.policy(&spec.name).protects_data {
+        notices.add(NoticeKind::Advice, copies::notices::uncopied_databases(state, spec));
+    }
+    notices.add(NoticeKind::RouteProblem, gateway_ports::notice(state, spec));
 }

@@ -272,7 +272,10 @@ impl Checker {
             checker.texts("subpath", &mount.subpath, ("a relative path inside the volume", is_inside));
             match &mount.source {
                 Some(v1::mount::Source::Bind(bind)) => checker.texts("bind.path", [&bind.path], PATH),
-                Some(v1::mount::Source::Image(image)) => checker.texts("image", [image], IMAGE),
+                Some(v1::mount::Source::Image(image)) => {
+                    checker.texts("image", [image], IMAGE);
+                    checker.texts("image_id", Some(&mount.image_id).filter(|id| !id.is_empty()), ("an id", is_sha256));
+                }
                 Some(v1::mount::Source::Upload(upload)) => {
                     checker.texts("upload.digest", [&upload.digest], UPLOAD);
                     checker.texts("upload.times", [&upload.times], TIMES);

@@ -1,21 +1,21 @@
-//! The calls to GitHub, GitLab and Gitea: posts commit statuses, reads the checks of a commit by their names, and lists
-//! pull requests.
-//!
-//! A commit's combined status is of no use: Wherry's own keeps it pending, and it is empty before CI has started.
+//! The calls to GitHub, GitLab and Gitea: posts commit statuses, reads the `checks` of a commit, and lists
+//! `pull_requests`. `memory` keeps them within the forge's rate limit.
 
+mod checks;
+mod memory;
 mod pull_requests;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
 use hyper::{Method, Request, StatusCode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::id::ProjectName;
-use proto::source::GitUrl;
+use proto::source::{GitUrl, Scheme};
 use proto::states::ForgeKind;
 use serde_json::{Value, json};
 use tokio_rustls::TlsConnector;
@@ -24,6 +24,8 @@ use zeroize::Zeroizing;
 use super::SourceControl;
 use crate::engine::model::source::SourceSettings;
 use crate::http_client::{self, Failure};
+pub(super) use checks::Awaited;
+pub(super) use memory::Memory;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// A pull request comes with its description, and with two repositories in full.
@@ -37,7 +39,15 @@ pub(super) struct Forge {
     repository: String,
     tls: Option<TlsConnector>,
     token: Zeroizing<String>,
+    memory: Arc<Memory>,
+    /// Stands for the API and the token, which have one rate limit.
+    account: String,
 }
+
+/// The forge does not let the token see something.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Hidden(String);
 
 /// Ordered from worst to best.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,6 +64,9 @@ pub(super) struct CommitStatus {
     pub verdict: Verdict,
     pub description: String,
     pub link: Option<String>,
+    /// Without these two, GitLab puts the status into the commit's newest pipeline.
+    pub branch: Option<String>,
+    pub pipeline: Option<u64>,
 }
 
 /// Several projects can be deployed from one commit.
@@ -65,21 +78,40 @@ impl Forge {
     pub(super) fn of(control: &SourceControl, settings: &SourceSettings) -> Result<Forge, Failure> {
         let forge = settings.forge.as_ref().ok_or("the source has no token for its forge")?;
         let token = control.secret(&forge.token).map_err(|status| status.message().to_owned())?;
-        Forge::new(forge.kind, &forge.api_url, &settings.url.parse()?, &settings.ca, token)
+        Forge::new(forge.kind, &forge.api_url, &settings.url.parse()?, &settings.ca, token, &control.forges)
     }
 
-    fn new(kind: ForgeKind, api: &str, url: &GitUrl, ca: &str, token: String) -> Result<Forge, Failure> {
+    fn new(
+        kind: ForgeKind,
+        api: &str,
+        url: &GitUrl,
+        ca: &str,
+        token: String,
+        memory: &Arc<Memory>,
+    ) -> Result<Forge, Failure> {
+        // GitLab and Gitea may be served below a path of their own, which only their URLs for HTTP have.
         let path = url.repository();
         let repository = match kind {
-            ForgeKind::GitLab => format!("{api}/projects/{}", encoded(path)),
-            // Gitea may be served below a path of its own.
+            ForgeKind::GitLab => {
+                let root = api.strip_suffix("/api/v4").and_then(|root| root.splitn(4, '/').nth(3));
+                let below =
+                    root.filter(|_| url.scheme != Scheme::Ssh).and_then(|root| path.strip_prefix(&format!("{root}/")));
+                format!("{api}/projects/{}", encoded(below.unwrap_or(path)))
+            }
             _ => format!("{api}/repos/{}", path.rmatch_indices('/').nth(1).map_or(path, |(at, _)| &path[at + 1..])),
         };
         let tls = api.starts_with("https:").then(|| http_client::connector(Some(ca).filter(|ca| !ca.is_empty())));
-        Ok(Forge { kind, repository, tls: tls.transpose()?, token: token.into() })
+        let account = format!("{api} {}", proto::digest::sha256_hex(token.as_bytes()));
+        Ok(Forge { kind, repository, tls: tls.transpose()?, token: token.into(), memory: Arc::clone(memory), account })
     }
 
-    pub(super) async fn post(&self, commit: &str, status: &CommitStatus) -> Result<(), Failure> {
+    /// How long the forge has asked not to be called.
+    pub(super) fn limited_for(&self) -> Option<Duration> {
+        self.memory.limited_for(&self.account)
+    }
+
+    /// Returns the pipeline that has the status, if the forge is GitLab.
+    pub(super) async fn post(&self, commit: &str, status: &CommitStatus) -> Result<Option<u64>, Failure> {
         let state = match (status.verdict, self.kind) {
             (Verdict::Passed, _) => "success",
             (Verdict::Running, ForgeKind::GitLab) => "running",
@@ -93,46 +125,14 @@ impl Forge {
         if let Some(link) = &status.link {
             body["target_url"] = link.as_str().into();
         }
-        self.call(Method::POST, &format!("/statuses/{commit}"), body.to_string().into()).await.map(drop)
-    }
-
-    /// What keeps the commit from being deployed; `None` if each of the checks has passed.
-    pub(super) async fn awaited(&self, commit: &str, checks: &[String]) -> Result<Option<String>, Failure> {
-        let statuses = self.statuses(commit).await?;
-        let mut verdicts = Vec::new();
-        for name in checks {
-            let verdict = match statuses.get(name) {
-                None if self.kind == ForgeKind::GitHub => self.check_runs(commit, name).await?,
-                found => found.copied(),
-            };
-            verdicts.push((verdict.unwrap_or(Verdict::Running), verdict.is_none(), name));
+        match (&status.branch, status.pipeline) {
+            _ if self.kind != ForgeKind::GitLab => {}
+            (_, Some(pipeline)) => body["pipeline_id"] = pipeline.into(),
+            (Some(branch), None) => body["ref"] = branch.as_str().into(),
+            (None, None) => {}
         }
-        Ok(match verdicts.into_iter().min() {
-            None | Some((Verdict::Passed, ..)) => None,
-            Some((Verdict::Running, true, name)) => Some(format!("the forge has no check '{name}' for it yet")),
-            Some((Verdict::Running, false, name)) => Some(format!("its check '{name}' has not finished")),
-            Some((_, _, name)) => Some(format!("its check '{name}' has not passed")),
-        })
-    }
-
-    /// The latest of each name.
-    async fn statuses(&self, commit: &str) -> Result<BTreeMap<String, Verdict>, Failure> {
-        let (path, list, name, state) = match self.kind {
-            ForgeKind::GitHub => (format!("/commits/{commit}/status?per_page"), "/statuses", "context", "state"),
-            ForgeKind::Gitea => (format!("/commits/{commit}/statuses?limit"), "", "context", "status"),
-            ForgeKind::GitLab => (format!("/repository/commits/{commit}/statuses?per_page"), "", "name", "status"),
-        };
-        let mut all = self.list(&path, list, "statuses").await?;
-        all.sort_by_key(|one| one["id"].as_u64());
-        let text = |one: &Value, field: &str| one[field].as_str().unwrap_or_default().to_owned();
-        Ok(all.iter().map(|one| (text(one, name), verdict(&text(one, state)))).collect())
-    }
-
-    /// GitHub Actions report check runs. If several workflows have a job of this name, all must pass.
-    async fn check_runs(&self, commit: &str, name: &str) -> Result<Option<Verdict>, Failure> {
-        let path = format!("/commits/{commit}/check-runs?check_name={}&per_page", encoded(name));
-        let runs = self.list(&path, "/check_runs", "check runs").await?;
-        Ok(runs.iter().map(|run| verdict(run["conclusion"].as_str().unwrap_or("pending"))).min())
+        let answer = self.call(Method::POST, &format!("/statuses/{commit}"), body.to_string().into()).await?;
+        Ok(answer["pipeline_id"].as_u64())
     }
 
     /// All pages of a list. `path` ends with the parameter for a page's size, and `pointer` finds the list in a response.
@@ -150,35 +150,45 @@ impl Forge {
     }
 
     async fn call(&self, method: Method, path: &str, body: Bytes) -> Result<Value, Failure> {
-        let request = Request::builder()
+        let limited = |left: Duration| {
+            let left = proto::duration::span(left.as_secs().max(1) * 1_000);
+            format!("the rate limit of {} is used up, so it is asked again in {left}", self.repository)
+        };
+        if let Some(left) = self.limited_for() {
+            return Err(limited(left).into());
+        }
+        let url = format!("{}{path}", self.repository);
+        let key = (method == Method::GET).then(|| format!("{} {url}", self.account));
+        let known = key.as_ref().and_then(|key| self.memory.response(key));
+        let mut request = Request::builder()
             .method(method)
-            .uri(format!("{}{path}", self.repository))
+            .uri(url)
             .header(AUTHORIZATION, format!("Bearer {}", *self.token))
             .header(ACCEPT, "application/json")
             .header(CONTENT_TYPE, "application/json");
+        if let Some((tag, _)) = &known {
+            request = request.header(IF_NONE_MATCH, tag);
+        }
         let answer =
             http_client::send_with_response_limit(PAGE_MAX_BYTES, self.tls.clone(), request.body(body)?, ANSWER_WITHIN)
                 .await;
         let answer = answer.map_err(|error| format!("cannot reach {}: {error}", self.repository))?;
-        let json: Value = serde_json::from_slice(answer.body()).unwrap_or_default();
+        let unchanged = known.filter(|_| answer.status() == StatusCode::NOT_MODIFIED).map(|(_, body)| body);
+        let json: Value = serde_json::from_slice(unchanged.as_ref().unwrap_or(answer.body())).unwrap_or_default();
         let said = json["message"].as_str().unwrap_or_default().replace(&*self.token, "(token)").replace('`', "'");
-        let advice = match answer.status() {
-            status if status.is_success() => return Ok(json),
-            StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "; check the status token and its permissions",
-            StatusCode::NOT_FOUND => "; check the API's URL, and that the status token may use the repository",
-            _ => "",
-        };
+        let pause = self.memory.note(&self.account, key, &answer, &said);
         let said = if said.is_empty() { said } else { format!(" ({said:.200})") };
-        Err(format!("{} answered {}{said}{advice}", self.repository, answer.status()).into())
-    }
-}
-
-/// A check that was skipped has not passed: a test is skipped, too, if the job before it has failed.
-fn verdict(word: &str) -> Verdict {
-    match word {
-        "success" => Verdict::Passed,
-        "pending" | "running" | "created" | "preparing" | "scheduled" | "waiting_for_resource" => Verdict::Running,
-        _ => Verdict::Failed,
+        let refusal = |advice: &str| format!("{} answered {}{said}{advice}", self.repository, answer.status());
+        Err(match answer.status() {
+            status if status.is_success() || unchanged.is_some() => return Ok(json),
+            _ if let Some(pause) = pause => limited(pause).into(),
+            StatusCode::UNAUTHORIZED => refusal("; check the status token").into(),
+            StatusCode::FORBIDDEN => Hidden(refusal("; check the status token and its permissions")).into(),
+            StatusCode::NOT_FOUND => {
+                Hidden(refusal("; check the API's URL, and that the status token may use the repository")).into()
+            }
+            _ => refusal("").into(),
+        })
     }
 }
 

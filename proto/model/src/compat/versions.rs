@@ -1,7 +1,7 @@
 //! The State version that introduced each feature. A command that needs a newer version than State's is rejected.
 
 /// The newest version of State that this program understands.
-pub const STATE_VERSION: u32 = 12;
+pub const STATE_VERSION: u32 = 13;
 /// The version of an empty State. Every log begins with `Bootstrap` and a raise to `FIRST_RELEASE` or later.
 pub const FIRST_VERSION: u32 = 1;
 /// The oldest version that was released. Versions below it have no rules of their own.
@@ -112,3 +112,13 @@ pub const SOURCES: u32 = 12;
 pub const OVERLAP: u32 = 12;
 /// Projects have previews.
 pub const PREVIEWS: u32 = 12;
+/// A Git source keeps the warnings of its commit, prunes, fetches submodules, and deploys the running commit again.
+pub const UNATTENDED: u32 = 13;
+/// No writer starts beside a service that has left the file, and a removed service serves until its successor is ready.
+pub const RENAMES: u32 = 13;
+/// Two routes for the same requests are found also if one lists several hosts.
+pub const DUPLICATE_HOSTS: u32 = 13;
+/// A release records which changes of the stored variables it has, and a committed `.env` counts below them.
+pub const VARIABLE_CHANGES: u32 = 13;
+/// A built image records its inputs, and a container can mount one.
+pub const BUILD_INPUTS: u32 = 13;

@@ -63,6 +63,8 @@ pub enum Ability {
     Artifacts,
     /// The agent fills references to sealed variables.
     SealedValues,
+    /// The agent mounts a shipped image by its id.
+    MountedBuilds,
     /// The engine mounts a part of a volume: Docker Engine 26.0 (API 1.45).
     VolumeSubpath,
     /// The engine passes annotations to its runtime: Docker Engine 24.0 (API 1.43).
@@ -275,8 +277,11 @@ fn abilities(container: &ContainerSpec, volumes: &Volumes) -> Vec<Ability> {
     if container.mac_address.is_some() {
         abilities.push(Ability::MacAddress);
     }
-    if container.mounted_images().next().is_some() {
+    if container.mounts.iter().any(|mount| matches!(mount.source, MountSource::Image { .. })) {
         abilities.push(Ability::ImageMounts);
+    }
+    if container.mounted_builds().next().is_some() {
+        abilities.push(Ability::MountedBuilds);
     }
     if container.mounts.iter().any(|m| matches!(&m.source, MountSource::Volume { subpath: Some(_), .. })) {
         abilities.push(Ability::VolumeSubpath);
@@ -335,6 +340,7 @@ impl Ability {
             Ability::LaterContainerKeys => "container-keys-10",
             Ability::Artifacts => "artifacts",
             Ability::SealedValues => "sealed-values",
+            Ability::MountedBuilds => "mounted-builds",
             Ability::VolumeSubpath => "volume-subpath",
             Ability::Annotations => "annotations",
             Ability::MacAddress => "mac-address",
@@ -381,6 +387,9 @@ impl fmt::Display for Lack {
             }
             Lack::Ability(Ability::SealedValues) => {
                 write!(f, "the node's agent is too old for sealed variables; upgrade the agent")
+            }
+            Lack::Ability(Ability::MountedBuilds) => {
+                write!(f, "the node's agent is too old to mount an image that the project builds; upgrade the agent")
             }
             Lack::Ability(Ability::VolumeSubpath) => {
                 write!(

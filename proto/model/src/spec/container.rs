@@ -151,7 +151,15 @@ impl ContainerSpec {
     /// The images of its `type: image` mounts.
     pub fn mounted_images(&self) -> impl Iterator<Item = &String> {
         self.mounts.iter().filter_map(|mount| match &mount.source {
-            MountSource::Image { reference, .. } => Some(reference),
+            MountSource::Image { reference, image_id, .. } if image_id.is_empty() => Some(reference),
+            _ => None,
+        })
+    }
+
+    /// The id and the name of each build that it mounts. `mounted_images` has the other images.
+    pub fn mounted_builds(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.mounts.iter().filter_map(|mount| match &mount.source {
+            MountSource::Image { reference, image_id, .. } if !image_id.is_empty() => Some((&**image_id, &**reference)),
             _ => None,
         })
     }
@@ -386,6 +394,9 @@ pub enum MountSource {
         /// A relative path within the image to mount instead of its root.
         #[serde(default, skip_serializing_if = "is_default")]
         subpath: Option<String>,
+        /// The id of the project's build that `reference` names, if it names one. Since State version 13.
+        #[serde(default, skip_serializing_if = "is_default")]
+        image_id: String,
     },
     /// A file or directory that ctl has uploaded. Each task has a copy of its own, which ends with it.
     Upload(Upload),

@@ -61,7 +61,11 @@ pub fn container() -> ContainerSpec {
             },
             Mount { source: MountSource::Upload(upload()), target: "/u".to_owned(), read_only: true, selinux: None },
             Mount {
-                source: MountSource::Image { reference: "shop/assets:1".to_owned(), subpath: text("static") },
+                source: MountSource::Image {
+                    reference: "shop/assets:1".to_owned(),
+                    subpath: text("static"),
+                    image_id: format!("sha256:{}", "a".repeat(64)),
+                },
                 target: "/c".to_owned(),
                 read_only: true,
                 selinux: None,

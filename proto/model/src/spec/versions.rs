@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::{FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP};
+use crate::compat::versions::{BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -43,7 +43,9 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.container.isolation.network_of", 10),
     ("services.*.container.mac_address", 10),
     ("services.*.container.mounts.selinux", 10),
-    ("services.*.container.mounts.source.image", 10),
+    ("services.*.container.mounts.source.image.image_id", BUILD_INPUTS),
+    ("services.*.container.mounts.source.image.reference", 10),
+    ("services.*.container.mounts.source.image.subpath", 10),
     ("services.*.container.mounts.source.upload", 11),
     ("services.*.container.no_init", 10),
     ("services.*.container.sealed", 12),
@@ -217,7 +219,7 @@ mod tests {
     #[test]
     fn what_is_inside_counts() {
         let all = samples();
-        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(12), None));
+        assert_eq!((needed(&all[0]), needed(&all[1])), (Some(BUILD_INPUTS), None));
         assert_eq!(needed(&all[2]), Some(10), "a variant of the restart policy");
     }
 

@@ -3,6 +3,7 @@
 use agent::link::Link;
 use cli_ctl::client::Client;
 use prost::Message;
+use proto::artifact::INPUT_PATHS_MAX_BYTES;
 use proto::calls::UnaryRequest;
 use proto::streams::{Action, Input};
 use proto::v1;
@@ -59,8 +60,10 @@ fn image(platforms: usize, layers: usize) -> Action {
         created_ms: 0,
     }));
     let sizes = images.iter().flat_map(|image| &image.layers).map(|layer| (layer.clone(), 1 << 20)).collect();
-    let manifest =
-        v1::Manifest { id: digest(0, 0), name: "img:1".into(), origin: v1::ArtifactOrigin::Uploaded.into(), images };
+    let paths = vec!["a".repeat(INPUT_PATHS_MAX_BYTES - 1)];
+    let inputs = Some(v1::BuildInputs { recipe: digest(0, 1), paths, files: digest(0, 2) });
+    let origin = v1::ArtifactOrigin::Uploaded.into();
+    let manifest = v1::Manifest { id: digest(0, 0), name: "img:1".into(), origin, images, inputs };
     Action::PutArtifact(v1::PutArtifactAction { project: "shop".into(), manifest: Some(manifest), sizes, room: None })
 }
 

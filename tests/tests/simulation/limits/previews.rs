@@ -58,7 +58,14 @@ impl Cluster {
         let terms = self.state.preview_terms(&spec.name).expect("it is open");
         adapt(&mut spec, &terms);
         let (spec, preview) = (Box::new(spec), Some(terms.id));
-        Command::PutRelease { spec, expected_release: None, omitted: Omitted::Pruned, source: None, preview }
+        Command::PutRelease {
+            spec,
+            expected_release: None,
+            omitted: Omitted::Pruned,
+            source: None,
+            preview,
+            context: Box::default(),
+        }
     }
 
     fn deploy(&mut self, spec: ProjectSpec) {

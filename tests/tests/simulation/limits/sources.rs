@@ -25,6 +25,7 @@ fn apply_only(spec: ProjectSpec, message: &str) -> Command {
         omitted: Omitted::Untouched,
         source,
         preview: None,
+        context: Box::default(),
     }
 }
 

@@ -34,7 +34,11 @@ fn devices_that_a_driver_chooses() {
 
 #[test]
 fn a_hardware_address_and_the_files_of_an_image() {
-    let source = MountSource::Image { reference: "assets:1".to_owned(), subpath: Some("static".to_owned()) };
+    let source = MountSource::Image {
+        reference: "assets:1".to_owned(),
+        subpath: Some("static".to_owned()),
+        image_id: String::new(),
+    };
     let mut made = mounted(source, true);
     Arc::make_mut(&mut made.assignment.container).mac_address = Some("02:42:ac:11:65:43".to_owned());
     let expect = json!({"Target": "/data", "Source": "assets:1", "Type": "image", "ReadOnly": true, "ImageOptions": {"Subpath": "static"}});

@@ -3,6 +3,7 @@
 use proto::v1;
 use serde::Serialize;
 
+use super::next_deploy;
 use crate::args::Format;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -21,15 +22,25 @@ struct Item {
     value: Option<String>,
     env_files: Vec<String>,
     changed: Option<String>,
+    /// The present release was made before its last change.
+    undeployed: bool,
 }
 
-fn item((name, variable): (String, v1::StoredVariable)) -> Item {
+fn item((name, variable): (String, v1::StoredVariable), undeployed: &[String]) -> Item {
     let (state, value) = match variable.sealed {
         false => ("plain", Some(variable.value)),
         true if variable.digest.is_empty() => ("lost", None),
         true => ("sealed", None),
     };
-    Item { name, state, value, env_files: variable.env_files, changed: rfc3339(variable.changed_at_unix_ms) }
+    let undeployed = undeployed.contains(&name);
+    Item {
+        name,
+        state,
+        value,
+        env_files: variable.env_files,
+        changed: rfc3339(variable.changed_at_unix_ms),
+        undeployed,
+    }
 }
 
 pub(super) async fn run(
@@ -39,7 +50,9 @@ pub(super) async fn run(
     format: Format,
 ) -> Result<Exit, Failure> {
     let answer = client.project_settings(project).await?;
-    let items = Vec::from_iter(answer.settings.into_iter().flat_map(|settings| settings.variables).map(item));
+    let v1::ProjectSettings { variables, undeployed_variables: undeployed, .. } =
+        answer.settings.into_iter().next().unwrap_or_default();
+    let items = Vec::from_iter(variables.into_iter().map(|one| item(one, &undeployed)));
     let list = List { kind: "VariableList", revision: answer.revision, items };
     let text = match format {
         Format::Json => to_json(&list),
@@ -66,5 +79,9 @@ pub(super) async fn run(
         }
     };
     session.terminal.print(&text)?;
+    if matches!(format, Format::Table | Format::Wide) && !undeployed.is_empty() {
+        let when = next_deploy(client, project).await;
+        session.terminal.notes([format!("not deployed yet: {}; that takes effect {when}", undeployed.join(", "))]);
+    }
     Ok(Exit::Done)
 }

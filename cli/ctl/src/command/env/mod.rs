@@ -6,7 +6,7 @@ mod side_effects;
 
 use std::collections::BTreeSet;
 
-use compose::Stored;
+use compose::{CommittedEnv, Stored};
 use proto::id::ProjectName;
 use proto::variable::VALUE_MAX_BYTES;
 use proto::{command, v1};
@@ -30,7 +30,10 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
     if let EnvCommand::List(args) = command {
         return list::run(session, &client, project.as_str(), args.output.format).await;
     }
-    let before = manifest_loader::stored_variables(session, &client, project).await?;
+    let mut before = manifest_loader::stored_variables(session, &client, project).await?;
+    if proto::preview::parent_of_group(&before.project).is_some() {
+        before.committed_env = CommittedEnv::Ignored;
+    }
     let mut request = v1::ChangeVariablesRequest { project: before.project.to_string(), ..Default::default() };
     let mut details = Vec::new();
     match command {
@@ -50,7 +53,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
     details.iter().for_each(|line| session.terminal.say(line));
     if is_changed {
         session.terminal.notes(consequences(&before, &request));
-        let when = next_deploy(&client, &before.project).await;
+        let when = next_deploy(&client, before.project.as_str()).await;
         session.terminal.notes([format!("the change takes effect {when}")]);
     }
     Ok(Exit::Done)
@@ -114,13 +117,18 @@ fn consequences(before: &Stored, request: &v1::ChangeVariablesRequest) -> Vec<St
     let env_files = BTreeSet::from_iter(before.variables.values().flat_map(|variable| &variable.env_files));
     let has_new = request.set.iter().any(|variable| !before.variables.contains_key(&variable.name));
     if !request.env_file.is_empty() {
-        notes.push(format!("stored variables stand in for `env_file: {}`, so that file is not read", request.env_file));
+        let is_dotenv = request.env_file.rsplit('/').next() == Some(".env");
+        let unless =
+            if is_dotenv && before.committed_env != CommittedEnv::Ignored { " unless it is committed" } else { "" };
+        let file = &request.env_file;
+        notes.push(format!("stored variables stand in for `env_file: {file}`, so that file is not read{unless}"));
     } else if let Some(file) = env_files.first().filter(|_| has_new) {
         let option = command!("--for {}", file);
         notes.push(format!("services with `env_file: {file}` get a new variable only if you store it with `{option}`"));
     }
     if before.variables.is_empty() {
-        notes.push("from now on, this project ignores `.env`; store every variable that it needs".to_owned());
+        let unless = if before.committed_env == CommittedEnv::Ignored { "" } else { " unless it is committed" };
+        notes.push(format!("from now on, this project ignores `.env`{unless}; store every variable that it needs"));
     } else if before.variables.keys().all(|name| request.unset.contains(name)) {
         notes.push("the project has no stored variables left, so `.env` is read again".to_owned());
     }
@@ -133,9 +141,18 @@ fn consequences(before: &Stored, request: &v1::ChangeVariablesRequest) -> Vec<St
 }
 
 /// An apply by hand would override a Git source. A cluster that is too old to answer has no sources.
-async fn next_deploy(client: &Client, project: &ProjectName) -> String {
-    match client.sources(project.as_str()).await.is_ok_and(|answer| !answer.sources.is_empty()) {
-        true => format!("with the next commit, or `{}`", command!("ctl source sync {}", project)),
-        false => "at the next `ctl apply`".to_owned(),
+async fn next_deploy(client: &Client, project: &str) -> String {
+    let sources = client.sources(project).await.map(|answer| answer.sources).unwrap_or_default();
+    match sources.iter().find(|source| source.project == project) {
+        Some(source) if source.running_commit.is_empty() => {
+            format!(
+                "with the next commit, or when `{}` deploys the newest one",
+                command!("ctl source sync {}", project)
+            )
+        }
+        Some(_) => {
+            format!("with the next commit, or now with `{}`", command!("ctl source sync {} --keep-commit", project))
+        }
+        None => "at the next `ctl apply`".to_owned(),
     }
 }

@@ -1,41 +1,44 @@
 //! `ctl source add`: stores a source, and says what to set up at the forge.
 
-use std::path::{Path, PathBuf};
-
+use proto::hint::CommandLine;
 use proto::peer::OPERATORS_PORT;
 use proto::source::WEBHOOK_PATH;
 use proto::states::SourceState;
 use proto::{command, v1};
 
+use super::options::{self, DEFAULT_BRANCH};
 use crate::args::SourceAddArgs;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
+use crate::output::Terminal;
 use crate::output::style::{DIM, paint};
 use crate::session::Session;
-use crate::stored;
-
-/// The servers have the exact limits.
-const FILE_MAX_BYTES: usize = 64 << 10;
 
 pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<Exit, Failure> {
-    let request = request(args)?;
+    let defaults = v1::SourceOptions { url: args.url.clone(), branch: DEFAULT_BRANCH.to_owned(), ..Default::default() };
+    let mut request =
+        v1::PutSourceRequest { replace: args.replace, ..options::request(&args.project, defaults, &args.options)? };
     let client = session.client().await?;
-    if !args.replace {
-        Box::pin(confirm_variables(session, &client, &args.project)).await?;
+    let present = client.sources(&args.project).await?.sources.into_iter().find(|one| one.project == args.project);
+    match &present {
+        Some(present) if args.replace => confirm_replacement(session, present, args)?,
+        Some(_) => {}
+        None => {
+            Box::pin(confirm_variables(session, &client, &args.project)).await?;
+            let prune = Box::pin(offer_pruning(session, &client, args)).await?;
+            request.options.iter_mut().for_each(|options| options.prune |= prune);
+        }
     }
-    let answer = client.call(request).await?;
+    let answer = options::send(&client, request).await?;
     let (source, project, ctl) = (answer.source.unwrap_or_default(), &args.project, session.ctl());
+    let branch = args.options.branch.as_deref().unwrap_or(DEFAULT_BRANCH);
     let terminal = &mut session.terminal;
-    terminal.line(&format!("{project} is deployed from branch {} of {}", args.branch, args.url))?;
+    terminal.line(&format!("{project} is deployed from branch {branch} of {}", args.url))?;
+    present.iter().for_each(|before| note_lost_statuses(terminal, before, &source));
     if SourceState::parse(&source.state) == Some(SourceState::Paused) {
         terminal.notes([format!("{}; {}", source.cause, source.next)]);
     }
-    if !source.deploy_key.is_empty() {
-        terminal
-            .line(&format!("\nAdd this deploy key to the repository, with read access:\n  {}", source.deploy_key))?;
-        terminal.line("\nCompare the host's keys with those that your forge publishes:")?;
-        source.host_keys.iter().try_for_each(|key| terminal.line(&format!("  {key}")))?;
-    }
+    show_keys(terminal, &source)?;
     let url = match source.webhook_url.as_str() {
         "" => format!(
             "https://HOST{WEBHOOK_PATH}{project}, after `{ctl} console publish HOST`; a forge that trusts the \
@@ -70,38 +73,43 @@ async fn confirm_variables(session: &mut Session, client: &Client, project: &str
     }
 }
 
-fn request(args: &SourceAddArgs) -> Result<v1::PutSourceRequest, Failure> {
-    let files = [&args.token_file, &args.status_token_file, &args.ca, &args.host_key_file];
-    if files.iter().filter(|file| file.as_deref() == Some(Path::new("-"))).count() > 1 {
-        return Err(Failure::usage("only one option can read standard input"));
-    }
-    let [token, status_token, ca, host_keys] = files.map(read);
-    let options = v1::SourceOptions {
-        url: args.url.clone(),
-        branch: args.branch.clone(),
-        directory: args.path.clone().unwrap_or_default(),
-        files: args.file.clone(),
-        profiles: args.profile.clone(),
-        directory_modes: args.directories.clone(),
-        forge: args.forge.clone().unwrap_or_default(),
-        api_url: args.api_url.clone().unwrap_or_default(),
-        checks: args.wait_for.clone(),
-    };
-    Ok(v1::PutSourceRequest {
-        request: None,
-        project: args.project.clone(),
-        options: Some(options),
-        token: token?,
-        status_token: status_token?,
-        ca: ca?,
-        host_keys: host_keys?,
-        allow_http: args.allow_http,
-        replace: args.replace,
-    })
+async fn offer_pruning(session: &mut Session, client: &Client, args: &SourceAddArgs) -> Result<bool, Failure> {
+    let is_open = session.terminal.can_ask && !args.options.prune && !args.options.no_prune;
+    Ok(is_open
+        && options::can_prune(client, &args.project).await?
+        && session.agrees("Remove a service when a commit renames or drops it? No volume is ever deleted."))
 }
 
-fn read(file: &Option<PathBuf>) -> Result<String, Failure> {
-    let Some(path) = file else { return Ok(String::new()) };
-    let bytes = stored::read_file(Path::new(""), path, FILE_MAX_BYTES)?;
-    Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+fn confirm_replacement(
+    session: &mut Session,
+    present: &v1::SourceSummary,
+    args: &SourceAddArgs,
+) -> Result<(), Failure> {
+    let dropped = options::dropped(present.options.clone().unwrap_or_default(), &args.options);
+    if dropped.is_empty() {
+        return Ok(());
+    }
+    let (dropped, set) = (CommandLine::from_iter(dropped), command!("{} source set {}", session.ctl(), args.project));
+    session
+        .terminal
+        .notes([format!("--replace drops these options: {dropped}. To change only some options, use `{set}`")]);
+    match session.terminal.can_ask && !session.agrees("Deploy without them?") {
+        true => Err(Failure::refused("the source was not changed")),
+        false => Ok(()),
+    }
+}
+
+pub(super) fn note_lost_statuses(terminal: &mut Terminal, before: &v1::SourceSummary, now: &v1::SourceSummary) {
+    let text = "the status token was dropped with its forge, so commits get no statuses, and pull requests no previews";
+    terminal.notes((before.posts_statuses && !now.posts_statuses).then_some(text));
+}
+
+pub(super) fn show_keys(terminal: &mut Terminal, source: &v1::SourceSummary) -> Result<(), Failure> {
+    if !source.deploy_key.is_empty() {
+        terminal
+            .line(&format!("\nAdd this deploy key to the repository, with read access:\n  {}", source.deploy_key))?;
+        terminal.line("\nCompare the host's keys with those that your forge publishes:")?;
+        source.host_keys.iter().try_for_each(|key| terminal.line(&format!("  {key}")))?;
+    }
+    Ok(())
 }

@@ -15,7 +15,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(400);
 /// For a commit that waits for its checks or for a node.
 const BEGUN_WITHIN: Duration = Duration::from_secs(30 * 60);
 
-async fn source_of(client: &Client, project: &str) -> Result<v1::SourceSummary, Failure> {
+pub(super) async fn source_of(client: &Client, project: &str) -> Result<v1::SourceSummary, Failure> {
     let found = client.sources(project).await?.sources.into_iter().find(|source| source.project == project);
     found.ok_or_else(|| Failure::refused(format!("project {project} has no source")).hint("see `ctl source list`"))
 }
@@ -28,7 +28,7 @@ pub(super) async fn logs(
 ) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let source = match number {
-        None if follow => until_begun(session, &client, project).await?,
+        None if follow => until_begun(session, &client, project, |source| source.is_pending).await?,
         _ => source_of(&client, project).await?,
     };
     let Some(attempt) = source.attempts.iter().find(|one| number.is_none_or(|number| one.number == number)) else {
@@ -46,17 +46,34 @@ pub(super) async fn logs(
     Ok(Exit::Done)
 }
 
-pub(super) async fn sync(session: &mut Session, project: &str, no_wait: bool) -> Result<Exit, Failure> {
+pub(super) async fn sync(
+    session: &mut Session,
+    project: &str,
+    keep_commit: bool,
+    no_wait: bool,
+) -> Result<Exit, Failure> {
     let client = session.client().await?;
-    client.steer_source(project, v1::SteerSourceAction::Sync).await?;
+    let before = match source_of(&client, project).await {
+        Err(failure) if keep_commit => return Err(failure),
+        before => before.unwrap_or_default(),
+    };
+    let action = if keep_commit { v1::SteerSourceAction::Redeploy } else { v1::SteerSourceAction::Sync };
+    client.steer_source(project, action).await?;
+    if !keep_commit && SourceState::parse(&before.state) == Some(SourceState::Overridden) {
+        session.terminal.notes([format!("this deploys the newest commit, although {}", one_line(&before.cause))]);
+    }
     if no_wait {
         let logs = command!("{} source logs {} --follow", session.ctl(), project);
         session.terminal.say(&format!("not waiting for the commit to be deployed; follow it with `{logs}`"));
         return Ok(Exit::Done);
     }
+    if keep_commit {
+        let last = before.attempts.first().map_or(0, |attempt| attempt.number);
+        return Box::pin(await_redeploy(session, &client, project, last)).await;
+    }
     let mut shown = 0;
     loop {
-        let source = until_begun(session, &client, project).await?;
+        let source = until_begun(session, &client, project, |source| source.is_pending).await?;
         let newest = source.attempts.first();
         match (SourceState::parse(&source.state), newest) {
             (Some(SourceState::Unreachable | SourceState::Paused | SourceState::Overridden), _) | (_, None) => {
@@ -73,6 +90,7 @@ pub(super) async fn sync(session: &mut Session, project: &str, no_wait: bool) ->
             // As for `ctl apply`, a canary that awaits its promotion is a success.
             (Some(SourceState::UpToDate | SourceState::RollingOut), Some(last)) if last.ended_at_unix_ms.is_some() => {
                 session.terminal.say(&one_line(&source.cause));
+                say_warnings(session, &source);
                 return Ok(Exit::Done);
             }
             _ => sleep(LOOK_EVERY).await,
@@ -80,12 +98,47 @@ pub(super) async fn sync(session: &mut Session, project: &str, no_wait: bool) ->
     }
 }
 
-/// Waits until the last attempt is that of the newest commit, or none is to come.
-async fn until_begun(session: &mut Session, client: &Client, project: &str) -> Result<v1::SourceSummary, Failure> {
+/// `last` is the number of the last attempt before it. The source's state may be about a newer commit.
+async fn await_redeploy(session: &mut Session, client: &Client, project: &str, last: u64) -> Result<Exit, Failure> {
+    let own =
+        |source: &v1::SourceSummary| source.attempts.iter().rfind(|one| one.is_redeploy && one.number > last).cloned();
+    let cancelled = || {
+        Failure::refused("another change of the project or its source has cancelled this").hint("see `ctl source list`")
+    };
+    let source = until_begun(session, client, project, |source| source.is_redeploy_pending).await?;
+    if let Err(failure) = print_log(session, client, project, own(&source).ok_or_else(cancelled)?.number, true).await {
+        session.terminal.notes([failure.message]);
+    }
+    loop {
+        let source = source_of(client, project).await?;
+        let attempt = own(&source).ok_or_else(cancelled)?;
+        match AttemptState::parse(&attempt.state) {
+            _ if attempt.ended_at_unix_ms.is_none() => sleep(LOOK_EVERY).await,
+            Some(AttemptState::Deployed) => {
+                session.terminal.say(&outcome(&attempt));
+                say_warnings(session, &source);
+                return Ok(Exit::Done);
+            }
+            _ => return Err(Failure::refused(outcome(&attempt))),
+        }
+    }
+}
+
+fn say_warnings(session: &mut Session, source: &v1::SourceSummary) {
+    source.warnings.iter().for_each(|text| session.terminal.say_wrapped("warning: ", &one_line(text)));
+}
+
+/// Waits until the awaited attempt has begun, or none is to come.
+async fn until_begun(
+    session: &mut Session,
+    client: &Client,
+    project: &str,
+    is_pending: fn(&v1::SourceSummary) -> bool,
+) -> Result<v1::SourceSummary, Failure> {
     let (began, mut told) = (Instant::now(), String::new());
     loop {
         let source = source_of(client, project).await?;
-        if !source.is_pending {
+        if !is_pending(&source) {
             return Ok(source);
         } else if began.elapsed() >= BEGUN_WITHIN {
             return Err(Failure::new(Exit::TimedOut, format!("timed out: {}", one_line(&source.cause))));

@@ -33,6 +33,9 @@ pub(super) async fn run(session: &mut Session, args: &SettingsListArgs) -> Resul
     session.terminal.print(&text)?;
     if matches!(args.output.format, Format::Table | Format::Wide) {
         session.terminal.notes(sources.iter().flat_map(troubles));
+        for (project, text) in sources.iter().flat_map(|one| one.warnings.iter().map(|text| (&one.project, text))) {
+            session.terminal.say_wrapped("warning: ", &one_line(&format!("{project}: {text}")));
+        }
     }
     Ok(Exit::Done)
 }
@@ -43,7 +46,7 @@ fn item(source: &v1::SourceSummary) -> Value {
         json!({
             "number": one.number, "commit": one.commit, "subject": one.subject, "state": one.state, "cause": one.cause,
             "node": one.node, "release": one.release, "began_at": rfc3339(one.began_at_unix_ms),
-            "ended_at": one.ended_at_unix_ms.map(rfc3339),
+            "ended_at": one.ended_at_unix_ms.map(rfc3339), "redeploy": one.is_redeploy,
         })
     };
     let options = source.options.clone().unwrap_or_default();
@@ -53,6 +56,8 @@ fn item(source: &v1::SourceSummary) -> Value {
         "forge": options.forge, "api_url": options.api_url, "checks": options.checks, "state": source.state,
         "cause": source.cause, "next": source.next, "head": source.head, "deploy_key": source.deploy_key,
         "host_keys": source.host_keys, "webhook_url": source.webhook_url, "status_problem": source.status_problem,
+        "prune": options.prune, "submodules": options.submodules, "ignored_paths": options.ignored_paths,
+        "warnings": source.warnings, "running_commit": source.running_commit,
         "attempts": Vec::from_iter(source.attempts.iter().map(attempt)),
     })
 }

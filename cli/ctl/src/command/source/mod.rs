@@ -3,6 +3,8 @@
 mod add;
 mod follow;
 mod list;
+mod options;
+mod set;
 
 use proto::command;
 use proto::v1;
@@ -16,7 +18,10 @@ pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit,
     let done = match command {
         SourceCommand::Add(args) => return Box::pin(add::run(session, args)).await,
         SourceCommand::List(args) => return Box::pin(list::run(session, args)).await,
-        SourceCommand::Sync { of, no_wait } => return Box::pin(follow::sync(session, &of.project, *no_wait)).await,
+        SourceCommand::Set(args) => return Box::pin(set::run(session, args)).await,
+        SourceCommand::Sync { of, keep_commit, no_wait } => {
+            return Box::pin(follow::sync(session, &of.project, *keep_commit, *no_wait)).await;
+        }
         SourceCommand::Logs { of, attempt, follow } => {
             return Box::pin(follow::logs(session, &of.project, *attempt, *follow)).await;
         }

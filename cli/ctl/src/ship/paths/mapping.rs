@@ -13,6 +13,7 @@ use super::decide::{Decision, Situation, decide};
 use super::deployed;
 use super::found::{self, Kind, RelativePath};
 use crate::exit::{Failure, FailureKind};
+use crate::notice::NoticeKind;
 use crate::session::Session;
 use crate::ship::{Purpose, Shipment};
 
@@ -43,7 +44,7 @@ pub fn all(
     selected: &BTreeSet<String>,
 ) -> Result<Vec<Mapping>, Failure> {
     let (cluster, paths) = (shipment.cluster, found::all(loaded));
-    let answers = answers(shipment, loaded, &paths)?;
+    let answers = answers(session, shipment, loaded, &paths)?;
     let remembered = cluster.release.as_ref().map(|release| release.directories.clone()).unwrap_or_default();
     // A directory that is no longer mounted itself may still hold the data of one below it.
     let mut holders: BTreeMap<PathBuf, (String, DirectoryMode)> =
@@ -110,12 +111,24 @@ fn may_mount_here(shipment: Shipment<'_>) -> bool {
 }
 
 fn answers(
+    session: &mut Session,
     shipment: Shipment<'_>,
     loaded: &Loaded,
     paths: &[RelativePath],
 ) -> Result<BTreeMap<PathBuf, DirectoryMode>, Failure> {
     let named = shipment.args.directories.iter().filter_map(|(path, mode)| Some((path.as_ref()?, *mode)));
-    let checked = named.map(|(written, mode)| {
+    let is_mounted = |written: &str| paths.iter().any(|path| path.absolute == found::absolute(&loaded.dir, written));
+    // A commit may drop a mount, which the source's options cannot follow.
+    let (stale, named): (Vec<_>, Vec<_>) =
+        named.partition(|(written, _)| shipment.policy.is_unattended && !is_mounted(written));
+    for (written, _) in stale {
+        let text = format!(
+            "the source has a mode for {written}, which no service mounts; an admin can change its modes with \
+             `ctl source set`"
+        );
+        session.terminal.notice(NoticeKind::FlagIgnored, text);
+    }
+    let checked = named.into_iter().map(|(written, mode)| {
         let absolute = found::absolute(&loaded.dir, written);
         if paths.iter().any(|path| path.absolute == absolute) {
             return Ok((absolute, mode));

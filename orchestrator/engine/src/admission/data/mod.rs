@@ -4,6 +4,7 @@
 //! same rules again.
 
 pub mod compose;
+pub(crate) mod held;
 mod needs;
 mod notices;
 pub mod ownership;

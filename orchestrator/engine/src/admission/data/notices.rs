@@ -9,18 +9,18 @@ use super::compose;
 use super::needs::{Wanted, wanted};
 use crate::model::Tie;
 use crate::model::data::name_of;
+use crate::notice::{NoticeKind, Notices};
 use crate::placement::location::{Location, Nodes, discovered, node_names};
 use crate::state::State;
 
 /// For a manifest that was admitted and is not in State yet.
-pub(crate) fn notices(state: &State, spec: &ProjectSpec) -> Vec<String> {
+pub(crate) fn notices(state: &State, spec: &ProjectSpec, notices: &mut Notices) {
     let all = wanted(state, spec);
     let mut named = BTreeSet::new();
     let new = all.iter().filter(|one| one.is_changed && one.need.tie == Tie::Node && named.insert(&one.need.name));
-    let mut notices = compose::notices(state, spec);
-    notices.extend(other_data(state, spec));
-    notices.extend(new.filter_map(|one| location(state, spec, one)));
-    notices
+    notices.add(NoticeKind::Information, compose::notices(state, spec));
+    notices.add(NoticeKind::OtherData, other_data(state, spec));
+    notices.add(NoticeKind::Information, new.filter_map(|one| location(state, spec, one)));
 }
 
 fn location(state: &State, spec: &ProjectSpec, one: &Wanted<'_>) -> Option<String> {

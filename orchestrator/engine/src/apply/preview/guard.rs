@@ -71,7 +71,7 @@ fn of_settings(state: &State, project: &ProjectName, change: &SettingsChange) ->
 
 fn of_source(state: &State, project: &ProjectName, change: &SourceChange) -> Option<String> {
     match (state.preview(project), change) {
-        (Some(preview), SourceChange::Put { .. } | SourceChange::Remove) => {
+        (Some(preview), SourceChange::Put { .. } | SourceChange::Remove | SourceChange::Redeploy) => {
             Some(format!("{project} is a preview, and follows the source of project {}", preview.parent))
         }
         (Some(preview), SourceChange::Resume | SourceChange::Sync) if preview.is_removing() => {

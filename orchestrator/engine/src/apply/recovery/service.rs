@@ -52,6 +52,7 @@ pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
         address: None,
         names_since: None,
         scaling: None,
+        successors: Default::default(),
     }
 }
 

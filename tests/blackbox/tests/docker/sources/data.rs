@@ -23,7 +23,10 @@ fn a_source_takes_a_running_project_over_and_leaves_nothing_behind() {
 
     add(host, &gitea, &shop, "");
     host.refuses("ctl source sync shop", "ctl env import FILE -p shop");
-    assert_has(&host.ok(&format!("{in_clone}; ctl env import .env -p shop 2>&1")), &["`ctl source sync shop`"]);
+    assert_has(
+        &host.ok(&format!("{in_clone}; ctl env import .env -p shop 2>&1")),
+        &["`ctl source sync shop --keep-commit`"],
+    );
     host.refuses("ctl source sync shop", "add --directory ./html=host to the source");
     assert_eq!(host.running_containers(), containers);
     add(host, &gitea, &shop, "--replace --directory ./html=host");
@@ -42,7 +45,7 @@ fn a_source_takes_a_running_project_over_and_leaves_nothing_behind() {
     shop.sh(
         "git init -q site; git -C site -c user.name=Ada -c user.email=ada@example.test commit -q --allow-empty -m x",
     );
-    assert_has(&sync(host, &shop, &file("'db:/db', './files:/files', './site:/site:ro'"), 1), &["site is a submodule"]);
+    assert_has(&sync(host, &shop, &file("'db:/db', './files:/files', './site:/site:ro'"), 1), &["the submodule site"]);
     shop.push(&[("new/file", "content")]);
     add(host, &gitea, &shop, "--replace --directory ./html=host --directory ./new=host");
     assert_has(&sync(host, &shop, &file("'db:/db', './files:/files', './new:/new'"), 1), &["./new"]);
@@ -58,6 +61,7 @@ fn a_source_takes_a_running_project_over_and_leaves_nothing_behind() {
     let seen = host.ok("ctl exec shop/web -- sh -c 'echo $KEY $(cat /html/index) /db/* /files/*'");
     assert_eq!(seen, "kept three /db/row /files/upload");
 
-    assert_has(&sync(host, &shop, &plain("").replace("web:", "other:"), 0), &["`web` is not in the file any more"]);
-    assert_eq!(host.get("services").len(), 2);
+    let renamed = plain("").replace("web:", "other:");
+    assert_has(&sync(host, &shop, &renamed, 1), &["no new service gets its data at /db"]);
+    assert_eq!(host.get("services").len(), 1);
 }

@@ -89,5 +89,6 @@ pub(super) fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
         omitted: Omitted::Pruned,
         source: None,
         preview,
+        context: Box::default(),
     }
 }

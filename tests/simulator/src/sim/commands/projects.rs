@@ -43,7 +43,14 @@ pub(super) fn put(draw: &Draw<'_>) -> Command {
         let source = draw.maybe(800, || {
             ReleaseSource { commit: draw.hex(), message: draw.text(), ..ReleaseSource::default() }.bounded()
         });
-        return Command::PutRelease { spec: Box::new(spec), expected_release, omitted, source, preview: None };
+        return Command::PutRelease {
+            spec: Box::new(spec),
+            expected_release,
+            omitted,
+            source,
+            preview: None,
+            context: Box::default(),
+        };
     }
     Command::PutProject { spec: Box::new(spec.for_version(draw.state.version())), expected_release, prune: draw.flip() }
 }

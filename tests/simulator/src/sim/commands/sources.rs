@@ -1,12 +1,15 @@
 //! Makes up the commands of Git sources: those of people, of the leader, and of attempts that may be outdated.
 
 use orchestrator::engine::Command;
+use orchestrator::engine::command::{ApplyContext, Omitted};
 use orchestrator::engine::git::sources;
 use orchestrator::engine::model::Asker;
 use orchestrator::engine::model::source::{
     AttemptToken, Ending, ForgeSettings, SourceChange, SourceSettings, caller_name,
 };
+use proto::compat::versions::UNATTENDED;
 use proto::id::{BlobDigest, ProjectName};
+use proto::release_source::ReleaseSource;
 use proto::states::ForgeKind;
 use std::sync::Arc;
 
@@ -29,11 +32,17 @@ pub fn source_settings(blob: &BlobDigest) -> Arc<SourceSettings> {
         credential: Some(blob.clone()),
         webhook_secret: blob.clone(),
         forge: Some(ForgeSettings { kind: ForgeKind::Gitea, api_url, token: blob.clone(), checks }),
+        prune: false,
+        submodules: Vec::new(),
+        ignored_paths: Vec::new(),
+        is_strict: false,
     })
 }
 
 pub(super) fn put(draw: &Draw<'_>, project: &ProjectName) -> Command {
-    let change = SourceChange::Put { settings: source_settings(&draw.blob()), replace: draw.flip() };
+    let mut settings = source_settings(&draw.blob());
+    Arc::make_mut(&mut settings).prune = draw.state.version() >= UNATTENDED && draw.flip();
+    let change = SourceChange::Put { settings, replace: draw.flip() };
     Command::ChangeSource { project: project.clone(), change: Box::new(change) }
 }
 
@@ -52,6 +61,9 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
         (1, _) => SourceChange::Pause,
         (2..12, _) if source.is_paused => SourceChange::Resume,
         (2, _) => SourceChange::Sync,
+        (5..12, None) if sources::running_commit(draw.state, project, source).is_ok() && source.redeploy.is_none() => {
+            SourceChange::Redeploy
+        }
         (3, _) => SourceChange::Reported { attempt, problem: draw.text() },
         (4, _) => SourceChange::Await { commit, awaited: draw.text() },
         (5..9, Some(running)) if running.release.is_some() => SourceChange::RenewToken { attempt, token },
@@ -60,7 +72,8 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
             let ending = draw.one(&[Ending::Deployed, Ending::Failed, Ending::Interrupted]);
             SourceChange::End { attempt, ending, cause: draw.text(), subject: draw.text() }
         }
-        (5..17, None) if source.due().is_some() => {
+        (5..17, None) if source.due().is_some() || source.redeploy.is_some() => {
+            let commit = source.redeploy.clone().unwrap_or(commit);
             let node = sources::build_nodes(draw.state, Some(source)).first().copied().filter(|_| !draw.is_odd());
             SourceChange::Begin { configured, commit, node: node.unwrap_or_else(|| draw.node()), token }
         }
@@ -77,7 +90,16 @@ fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
         return super::previews::release(draw, project);
     }
     let Some(present) = draw.state.project(project) else { return super::projects::put(draw) };
-    Command::PutProject { spec: Box::new((**present.spec()).clone()), expected_release: None, prune: false }
+    let mut spec = Box::new((**present.spec()).clone());
+    let Some(attempt) =
+        draw.state.source(project).and_then(|source| source.running()).filter(|_| draw.state.version() >= UNATTENDED)
+    else {
+        return Command::PutProject { spec, expected_release: None, prune: false };
+    };
+    spec.services.retain(|_, _| draw.chance(850));
+    let source = Some(ReleaseSource { commit: attempt.commit.clone(), dirty: Some(false), ..Default::default() });
+    let context = Box::new(ApplyContext { source_warnings: Some(vec![draw.text()]), ..Default::default() });
+    Command::PutRelease { spec, expected_release: None, omitted: Omitted::Kept, source, preview: None, context }
 }
 
 /// Most applies of a project with a source come from one of its attempts, usually the last.

@@ -89,7 +89,7 @@ fn projects(state: &State, now: Time, wall: Wall) {
     for project in state.projects() {
         explain::project::why(state, &project.name, wall);
         explain::gateway_ports::notice(state, project.spec());
-        copies::notices::of(state, project.spec());
+        copies::notices::of(state, project.spec(), &mut Default::default());
     }
     // A dry run applies many plans, so it is made for one project, and not every time.
     if let Some(project) = state.projects().nth(now.0 as usize % 12) {
