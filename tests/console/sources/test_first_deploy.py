@@ -31,6 +31,8 @@ def add_the_source(ada):
     ada.role("link", "Or deploy a Git repository").click()
     for name, text in ("Project", "shop"), ("Repository URL", os.environ["REPOSITORY_URL"]), ("Token", TOKEN):
         ada.role("textbox", name).fill(text)
+    ada.dialog.get_by_text("Remove a service when a commit drops it").click()
+    expect(ada.dialog.locator(".command")).to_contain_text("--prune")
     ada.dialog.get_by_text("More options").click()
     ada.role("textbox", "CA certificates").fill(CA.read_text())
     ada.role("textbox", "Path").fill("../other")
@@ -87,6 +89,16 @@ def deploy_with_a_variable(ada):
     expect(ada.role("region", "Status")).to_contain_text("was deployed as release 1")
 
 
+def roll_a_variable_out(ada, cluster):
+    cluster.ctl("env set -p shop --plain UNUSED=1")
+    expect(ada.main).to_contain_text("not deployed yet (UNUSED)")
+    ada.role("button", "Redeploy").click()
+    ada.confirm("Redeploy", "source sync shop --keep-commit")
+    expect(ada.role("region", "Attempt 4")).to_contain_text("deployed ·")
+    expect(ada.main).not_to_contain_text("not deployed yet")
+    expect(ada.role("region", "Repository")).to_contain_text("are removed")
+
+
 def look_as_a_viewer(cluster, open_tab):
     (cluster.home / "vera").write_text(cluster.ctl("token create operator --name vera --role viewer"))
     cluster.ctl(f"context add vera --server {os.environ['SERVER_ADDRESS']} --token-file vera")
@@ -126,6 +138,7 @@ def test_a_new_user_gets_from_an_empty_cluster_to_a_deployed_repository(empty_cl
         read_why_a_commit_has_failed(ada)
         deploy_with_a_variable(ada)
         assert empty_cluster.ctl("exec shop/web -- sh -c 'echo $MOTTO'") == MOTTO
+        roll_a_variable_out(ada, empty_cluster)
         look_as_a_viewer(empty_cluster, open_tab)
         change_to_ssh_and_remove(ada)
         assert TOKEN not in str(ada.answers())

@@ -36,6 +36,18 @@ const FIELDS = {
     flag: "directory",
     isList: true,
   },
+  submodules: {
+    label: "Submodules",
+    hint: "The URLs of the repositories that may be fetched as submodules, one on each line.",
+    flag: "submodule",
+    isList: true,
+  },
+  ignored_paths: {
+    label: "Ignored paths",
+    hint: "Submodules and Git LFS files at or below these paths are not fetched. One on each line.",
+    flag: "ignore",
+    isList: true,
+  },
   ca: { label: "CA certificates", hint: "In PEM, for a private CA.", flag: "ca", file: "ca.pem", isLong: true },
   host_keys: {
     label: "SSH host keys",
@@ -67,15 +79,18 @@ const FIELDS = {
 const UP_FRONT = ["project", "url", "branch", "token"];
 const FOLDED = Object.keys(FIELDS).filter((name) => !UP_FRONT.includes(name));
 
-/** @typedef {{texts: Record<string, string>, allowsHttp: boolean, problems: Record<string, string>}} Form */
+/**
+ * @typedef {object} Form
+ * @property {Record<string, string>} texts
+ * @property {boolean} prunes
+ * @property {boolean} allowsHttp
+ * @property {Record<string, string>} problems
+ */
 
 /** @param {Api.SourceSummary} [source] The source to change. */
 export function putSource(source) {
   const replace = source !== undefined;
   const form = formOf(source);
-  const onchange = () => {
-    form.allowsHttp = !form.allowsHttp;
-  };
   const closed = confirmChange({
     title: replace ? `Change the source of ${source.project}` : "Add a source",
     verb: replace ? "Save" : "Add",
@@ -87,15 +102,12 @@ export function putSource(source) {
           : "The cluster builds and deploys the branch now, and after each push.",
       ),
       UP_FRONT.slice(replace ? 1 : 0).map((name) => field(form, name)),
+      checkbox(form, "prunes", "Remove a service when a commit drops it. Volumes are never deleted."),
       h(
         "details.folded",
         h("summary", "More options"),
         FOLDED.map((name) => field(form, name)),
-        h(
-          "label.check",
-          h("input", { type: "checkbox", checked: form.allowsHttp, onchange }),
-          "Allow unencrypted HTTP",
-        ),
+        checkbox(form, "allowsHttp", "Allow unencrypted HTTP"),
       ),
     ],
     command: () => commandOf(form, replace),
@@ -115,10 +127,20 @@ export function putSource(source) {
 
 /** @param {Api.SourceSummary} [source] @returns {Form} */
 function formOf(source) {
+  const { prune = false, ...options } = source?.options ?? {};
   /** @type {Record<string, string | string[] | undefined>} */
-  const given = { project: source?.project, branch: "main", ...source?.options };
+  const given = { project: source?.project, branch: "main", ...options };
   const texts = Object.fromEntries(Object.keys(FIELDS).map((name) => [name, [given[name] ?? ""].flat().join("\n")]));
-  return { texts, allowsHttp: [texts.url, texts.api_url].some((url) => url.startsWith("http://")), problems: {} };
+  const urls = [texts.url, texts.api_url, ...itemsOf(texts.submodules)];
+  return { texts, prunes: prune, allowsHttp: urls.some((url) => url.startsWith("http://")), problems: {} };
+}
+
+/** @param {Form} form @param {"prunes" | "allowsHttp"} name @param {string} label */
+function checkbox(form, name, label) {
+  const onchange = () => {
+    form[name] = !form[name];
+  };
+  return h("label.check", h("input", { type: "checkbox", checked: form[name], onchange }), label);
 }
 
 /** @param {Form} form @param {string} name */
@@ -153,20 +175,22 @@ function field({ texts, problems }, name) {
 const itemsOf = (text) => text.split("\n").flatMap((line) => line.trim() || []);
 
 /** @param {Form} form @returns {RequestOf<"Sources/PutSource">} */
-function requestOf({ texts, allowsHttp }) {
+function requestOf({ texts, prunes, allowsHttp }) {
   const values = Object.entries(texts).map(([name, text]) => [name, FIELDS[name].isList ? itemsOf(text) : text.trim()]);
   const { project, token, status_token, ca, host_keys, ...options } = Object.fromEntries(values);
+  options.prune = prunes;
   return { project, options, token, status_token, ca, host_keys, allow_http: allowsHttp };
 }
 
 /** @param {Form} form @param {boolean} replace */
-function commandOf({ texts, allowsHttp }, replace) {
+function commandOf({ texts, prunes, allowsHttp }, replace) {
   const operands = [texts.project.trim(), texts.url.trim()];
   if (!operands.every(isOperand)) return "";
   const options = Object.entries(FIELDS).flatMap(([name, { flag, file }]) => {
     const items = flag ? itemsOf(texts[name]) : [];
     return (file && items.length > 0 ? [file] : items).map((item) => `--${flag}=${item}`);
   });
+  if (prunes) options.push("--prune");
   if (allowsHttp) options.push("--allow-http");
   if (replace) options.push("--replace");
   return ctl("source", "add", ...operands, ...options);

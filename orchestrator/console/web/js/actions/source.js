@@ -1,4 +1,4 @@
-// Syncs, pauses, resumes and removes a project's Git source.
+// Syncs, redeploys, pauses, resumes and removes a project's Git source.
 
 import { setFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
@@ -15,6 +15,12 @@ const STEERING = /** @type {const} */ ({
     picture: "restart",
     effect: "The branch's newest commit is deployed now, even if it has been deployed before or has failed.",
     done: "The newest commit will be deployed.",
+  },
+  Redeploy: {
+    action: "STEER_SOURCE_ACTION_REDEPLOY",
+    picture: "restart",
+    effect: "The commit that runs is deployed again, with the variables that are stored now.",
+    done: "The commit that runs will be deployed again.",
   },
   Pause: {
     action: "STEER_SOURCE_ACTION_PAUSE",
@@ -35,6 +41,7 @@ export function sourceActions(source) {
   const { project } = source;
   /** @type {(keyof typeof STEERING)[]} */
   const verbs = source.state === "paused" ? ["Resume"] : ["Sync", "Pause"];
+  if (source.running_commit) verbs.splice(-1, 0, "Redeploy");
   return [
     may("Sources/SteerSource", project) &&
       verbs.map((verb) => button(verb, () => steer(project, verb), STEERING[verb].picture)),
@@ -46,11 +53,12 @@ export function sourceActions(source) {
 /** @param {string} project @param {keyof typeof STEERING} verb */
 function steer(project, verb) {
   const { action, effect, done } = STEERING[verb];
+  const words = verb === "Redeploy" ? ["sync", project, "--keep-commit"] : [verb.toLowerCase(), project];
   const closed = confirmChange({
     title: `${verb} the source of ${project}`,
     verb,
     body: () => h("p", effect),
-    command: () => ctl("source", verb.toLowerCase(), project),
+    command: () => ctl("source", ...words),
     async send(request) {
       await call("Sources/SteerSource", { request, project, action });
       if (!closed.aborted) setFilters({ attempt: "" });

@@ -65,7 +65,7 @@ export function setVariable(project, stored, name = "") {
       h("label.check", h("input", { type: "checkbox", checked: entry.plain, onchange }), "Plain: it is not a secret"),
       h("p", prose(entry.plain ? EFFECT : `The value is sealed, and is not shown again. ${EFFECT}`)),
       Object.keys(stored).length === 0 &&
-        notice("Once a project stores a variable, `ctl apply` ignores its `.env` file."),
+        notice("Once a project stores a variable, `ctl apply` ignores its `.env` file, unless Git tracks that file."),
     ],
     command() {
       if (!isOperand(entry.name) || !(entry.plain || value())) return "";

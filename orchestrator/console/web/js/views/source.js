@@ -29,6 +29,7 @@ export function open({ project, signal }) {
     return [
       heading(project, { trail: TRAIL, badge: state(source.state), actions: sourceActions(source) }),
       loaded(answer, () => status(snapshot, source)),
+      source.warnings.map((warning) => notice(warning)),
       source.status_problem && notice(`The commit status could not be posted: ${source.status_problem}`),
       chosenAttempt(source, logOf),
       section("Attempts", attemptTable(snapshot, source)),
@@ -128,6 +129,9 @@ function repository(source) {
       "Compose files": options.files.join(", "),
       Profiles: options.profiles.join(", "),
       "Directory modes": options.directory_modes.join(", "),
+      "Dropped services": options.prune ? "are removed" : "keep running",
+      Submodules: options.submodules.join(", "),
+      "Ignored paths": options.ignored_paths.join(", "),
       Statuses: source.posts_statuses ? `posted to ${options.api_url}` : "not posted",
       Checks: options.checks.join(", "),
     })

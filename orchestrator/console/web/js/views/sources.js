@@ -2,6 +2,7 @@
 
 import { putSource } from "../actions/source-form.js";
 import { filter, setFilters, sourceAddress } from "../core/address.js";
+import { h } from "../core/dom.js";
 import { query } from "../data/query.js";
 import { may } from "../data/session.js";
 import { worstFirst } from "../data/states.js";
@@ -34,7 +35,7 @@ export function open({ signal }) {
           State: (source) => state(source.state),
           Branch: ({ options }) => options?.branch,
           "Newest commit": newestCommit,
-          Cause: ({ cause }) => prose(cause),
+          Cause: ({ cause, warnings }) => [prose(cause), warnings.map((text) => h("p.warn", "Warning: ", prose(text)))],
         },
         wide: ["Cause"],
         none: empty("No sources yet", "An admin can add a repository that has a Compose file."),

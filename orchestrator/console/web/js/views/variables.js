@@ -7,7 +7,7 @@ import { query } from "../data/query.js";
 import { may } from "../data/session.js";
 import { projectFrame } from "../parts/frame.js";
 import { button } from "../ui/controls.js";
-import { empty, heading, loaded, section } from "../ui/layout.js";
+import { empty, heading, loaded, notice, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
 import { age, aside } from "../ui/text.js";
 
@@ -20,7 +20,12 @@ export function open(page) {
   const content = () =>
     loaded(answer, ({ settings }) => {
       const own = settings.find((one) => one.project === project);
-      return [variables(project, own?.variables ?? {}), secrets(project, own?.secrets ?? {})];
+      const undeployed = own?.undeployed_variables ?? [];
+      return [
+        undeployed.length > 0 && notice(`These changes are not deployed yet: ${undeployed.join(", ")}.`),
+        variables(project, own?.variables ?? {}),
+        secrets(project, own?.secrets ?? {}),
+      ];
     });
   return (snapshot) => {
     const isToCome = may("Projects/GetSettings", project) && !snapshot.projects.some(({ name }) => name === project);
@@ -51,7 +56,7 @@ function variables(project, stored) {
     wide: ["Value"],
     none: empty(
       "No stored variables",
-      "They take the place of a `.env` file. `ctl env import FILE` stores a whole file.",
+      "They take the place of a `.env` file that is not in Git. `ctl env import FILE` stores a whole file.",
     ),
   });
   return section(
