@@ -1,5 +1,5 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers, of data and of copies, then all through those of a whole cluster and of features,
+//! servers, of data, of copies and of commits, then all through those of a whole cluster and of features,
 //! and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
@@ -8,6 +8,7 @@ use std::process::ExitCode;
 
 use tests::sim::World;
 use tests::sim::commands::CommandWorld;
+use tests::sim::commits::CommitWorld;
 use tests::sim::copies::CopyWorld;
 use tests::sim::council::Council;
 use tests::sim::data::DataWorld;
@@ -15,9 +16,9 @@ use tests::sim::features::FeatureWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --copies | --features | --commands] \
+const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --commands] \
     ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
-/// Of so many seeds one is run through the simulators of several servers, of data and of copies, too.
+/// Of so many seeds one is run through the simulators of several servers, of data, of copies and of commits, too.
 const SHARE: u64 = 5;
 /// The same for that of commands, whose seeds take longer.
 const SHARE_OF_COMMANDS: u64 = 20;
@@ -34,6 +35,7 @@ struct Args {
     data: bool,
     copies: bool,
     features: bool,
+    commits: bool,
     commands: bool,
 }
 
@@ -45,12 +47,14 @@ fn main() -> ExitCode {
             Some(seed) if args.copies => one::<CopyWorld>(seed, args.trace),
             Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
             Some(seed) if args.features => one::<FeatureWorld>(seed, args.trace),
+            Some(seed) if args.commits => one::<CommitWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
             None if args.copies => all::<CopyWorld>(&args, args.seeds),
             None if args.commands => all::<CommandWorld>(&args, args.seeds),
             None if args.features => all::<FeatureWorld>(&args, args.seeds),
+            None if args.commits => all::<CommitWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -76,6 +80,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--data" => args.data = true,
             "--copies" => args.copies = true,
             "--features" => args.features = true,
+            "--commits" => args.commits = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -105,6 +110,7 @@ fn each_simulator(args: &Args) -> ExitCode {
     let is_kept = all::<Council>(args, share) == ExitCode::SUCCESS
         && all::<DataWorld>(args, share) == ExitCode::SUCCESS
         && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
+        && all::<CommitWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS
         && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS;
     if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }

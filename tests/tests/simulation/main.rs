@@ -1,6 +1,7 @@
 //! The tests that start no server and open no socket: simulated clusters, scenarios, fuzzing, and Compose keys.
 
 mod commands_sim;
+mod commits_sim;
 mod copies_sim;
 mod council_sim;
 mod data_sim;

@@ -16,6 +16,7 @@
 pub mod agent;
 pub mod calls;
 pub mod commands;
+pub mod commits;
 pub mod copies;
 pub mod council;
 pub mod data;

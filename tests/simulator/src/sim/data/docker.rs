@@ -10,6 +10,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::mounts::{self, Mounted};
 
+/// Such an image declares a volume at this path.
+pub const DATABASE_IMAGE: &str = "database";
+pub const DATABASE_PATH: &str = "/data";
+
 /// A volume or a host directory.
 #[derive(Debug, Clone, Default)]
 pub struct DataCopy {
@@ -69,6 +73,9 @@ impl Docker {
         let anonymous = assignment.container.mounts.iter().filter(|mount| mount.source == MountSource::Anonymous);
         let of_slot = || format!("{}-{}", assignment.service.service, assignment.slot);
         volumes.extend(anonymous.map(|mount| (mount.target.clone(), of_slot())));
+        if assignment.container.image.starts_with(DATABASE_IMAGE) {
+            volumes.entry(DATABASE_PATH.to_owned()).or_insert_with(of_slot);
+        }
         for volume in volumes.values() {
             self.ensure(volume, DataCopy { labelled: true, project: project.to_string(), ..DataCopy::default() });
         }

@@ -4,6 +4,7 @@ use agent::engine::{Action, Step};
 use orchestrator::engine::copies::{self, Work};
 use orchestrator::engine::liveness::failover;
 use orchestrator::engine::load::Observer;
+use orchestrator::engine::model::Asker;
 use orchestrator::engine::model::copies::{CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause};
 use orchestrator::engine::{Command, Outcome, Stamped, State, apply, assignments, jobs};
 use orchestrator::leader::LeaseEvent;
@@ -31,6 +32,8 @@ pub struct Cluster<'a> {
     pub hosts: Vec<Host>,
     /// Whether clients keep all autoscaled services busy.
     pub has_load: bool,
+    /// Containers take up to two seconds to start, and up to four to stop.
+    pub is_slow: bool,
     pub events: Vec<EventKind>,
     pub promotions: u64,
     pub trace: &'a mut Trace,
@@ -49,6 +52,7 @@ impl<'a> Cluster<'a> {
             state,
             hosts: case.machines.iter().map(|machine| Host::new(machine.id())).collect(),
             has_load: false,
+            is_slow: false,
             events: Vec::new(),
             promotions: 0,
             trace,
@@ -62,8 +66,12 @@ impl<'a> Cluster<'a> {
     }
 
     pub fn commit(&mut self, command: Command) -> Outcome {
+        self.commit_as(None, command)
+    }
+
+    pub fn commit_as(&mut self, by: Option<Asker>, command: Command) -> Outcome {
         let (seen, wall) = (self.state.events_made(), self.wall());
-        let outcome = apply(&mut self.state, &Stamped { at: self.now, wall, request: None, by: None, command });
+        let outcome = apply(&mut self.state, &Stamped { at: self.now, wall, request: None, by, command });
         for (_, event) in self.state.events_after(seen) {
             self.trace.say(self.now.0, format_args!("{} {}: {}", event.subject, event.kind, event.message));
             self.events.push(event.kind.clone());
@@ -180,7 +188,7 @@ impl<'a> Cluster<'a> {
         }
         host.pass_checks(now);
         end_runs(host, wall);
-        self.is_due[at] = (0..TURNS).take_while(|_| turn(host, now, wall)).count() > 0;
+        self.is_due[at] = (0..TURNS).take_while(|_| turn(host, now, wall, self.is_slow)).count() > 0;
         if is_connected {
             self.report(at);
         }
@@ -214,10 +222,15 @@ fn end_runs(host: &mut Host, wall: Wall) {
 }
 
 /// Returns whether the agent had something to do.
-fn turn(host: &mut Host, now: Time, wall: Wall) -> bool {
+fn turn(host: &mut Host, now: Time, wall: Wall, is_slow: bool) -> bool {
     let (actions, Some(set)) = (host.decide(now, wall), host.set.clone()) else { return false };
     let has_work = !actions.is_empty();
-    for action in actions {
+    let is_pending = |action: &Action| match action {
+        Action::Task { step: Step::Start { .. }, .. } => is_slow && now.0.is_multiple_of(2_000),
+        Action::Task { step: Step::Stop { .. }, .. } => is_slow && !now.0.is_multiple_of(4_000),
+        _ => false,
+    };
+    for action in actions.into_iter().filter(|action| !is_pending(action)) {
         let task =
             if let Action::Task { task, step: Step::Start { .. } } = &action { set.tasks.get(task) } else { None };
         let (Some(Effect::Started(id)), Some(task)) = (host.act(action, now, wall), task) else { continue };

@@ -8,11 +8,11 @@
 //! `docs/internals/features.md` lists what is not promised.
 
 mod case;
-mod cluster;
+pub(super) mod cluster;
 mod machine;
 mod oracle;
 mod play;
-mod project;
+pub(super) mod project;
 mod promises;
 
 use super::many::Simulated;
