@@ -25,6 +25,7 @@ SSH_LISTEN_HOST = ADDRESS
 SSH_LISTEN_PORT = 2222
 SSH_SERVER_HOST_KEYS = DIR/host-key
 OFFLINE_MODE = true
+LFS_START_SERVER = true
 [database]
 DB_TYPE = sqlite3
 [security]
@@ -165,6 +166,20 @@ impl Repository<'_> {
         )
     }
 
+    /// Uploads the content to Git LFS, and writes its pointer to the file.
+    #[track_caller]
+    pub fn store_in_lfs(&self, file: &str, content: &str) {
+        let (token, ca, url) = (&self.gitea.token, self.gitea.ca_file(), self.url());
+        self.sh(&format!(
+            "mkdir -p $(dirname {file}); printf %s {content} >{file}; oid=$(sha256sum <{file} | cut -c-64); size={}
+             curl -sSf --cacert {} -u ada:{token} -T {file} {url}.git/info/lfs/objects/$oid/$size
+             printf 'version https://git-lfs.github.com/spec/v1\\noid sha256:%s\\nsize %s\\n' $oid $size >{file}
+             echo '{file} filter=lfs diff=lfs merge=lfs -text' >>.gitattributes",
+            content.len(),
+            ca.display()
+        ));
+    }
+
     /// Calls the API below the repository. A `POST` must succeed.
     #[track_caller]
     pub fn call(&self, method: &str, path: &str, body: &Value) -> Value {
@@ -235,6 +250,10 @@ impl Repository<'_> {
     /// The link in that status.
     pub fn link(&self, commit: &str, name: &str) -> String {
         self.of_status(commit, name, "target_url")
+    }
+
+    pub fn description(&self, commit: &str, name: &str) -> String {
+        self.of_status(commit, name, "description")
     }
 
     fn of_status(&self, commit: &str, name: &str, field: &str) -> String {

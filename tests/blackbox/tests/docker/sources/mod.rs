@@ -1,11 +1,16 @@
 //! Promise: a push to a Git repository is built and rolled out, and can do no more than its project's deployer.
 
+mod checkout;
 mod console;
 mod data;
 mod forge;
+mod images;
 mod limits;
+mod options;
+mod renames;
 mod three_hosts;
 mod untrusted;
+mod variables;
 
 use serde_json::Value;
 use tests_blackbox::docker::IMAGE;
@@ -60,6 +65,19 @@ pub fn add(host: &Host, gitea: &Gitea, repository: &Repository<'_>, options: &st
 pub fn source(host: &Host, project: &str) -> Value {
     let listed = host.ctl(&["source", "list", "-p", project, "-o", "json"]).out;
     serde_json::from_str::<Value>(&listed).unwrap_or_default()["items"][0].clone()
+}
+
+/// All warnings of the source, as one text.
+fn warnings(host: &Host, project: &str) -> String {
+    let all = source(host, project)["warnings"].as_array().cloned().expect("a list");
+    Vec::from_iter(all.iter().filter_map(Value::as_str)).join("\n")
+}
+
+/// The first command in backticks that has these words.
+#[track_caller]
+fn hinted(said: &str, words: &str) -> String {
+    let commands = said.split('`').skip(1).step_by(2).map(|text| Vec::from_iter(text.split_whitespace()).join(" "));
+    commands.into_iter().find(|text| text.contains(words)).unwrap_or_else(|| panic!("no hint has {words}: {said}"))
 }
 
 /// Waits until the last attempt is for this commit and in this state, and returns it.
