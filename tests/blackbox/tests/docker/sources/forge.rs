@@ -106,7 +106,7 @@ fn ssh_has_a_generated_deploy_key_and_a_pinned_host_key() {
     assert_eq!(served(&cluster, 0), "one");
 
     host.ok(&format!("ssh-keygen -q -t ed25519 -N '' -f other; {add} --replace --host-key-file other.pub"));
-    host.refuses("ctl source sync shop", "--replace and --host-key-file");
-    host.ok(&format!("{add} --replace --host-key-file {}; ctl source sync shop", gitea.host_key_file().display()));
+    host.refuses("ctl source sync shop", "`ctl source set PROJECT --host-key-file FILE`");
+    host.ok(&format!("ctl source set shop --host-key-file {}; ctl source sync shop", gitea.host_key_file().display()));
     assert_eq!(source(host, "shop")["deploy_key"], key);
 }

@@ -63,7 +63,7 @@ fn a_repository_reaches_nothing_of_the_node() {
         (plain("secrets: [key]") + "secrets: {key: {environment: OF_THE_NODE}}\n", "OF_THE_NODE"),
         (plain(&format!("volumes: ['{node}:/node']")), "ctl permission grant host-paths -p shop"),
         (plain("privileged: true"), "ctl permission grant privileged -p shop"),
-        (plain("volumes: ['./app:/data']"), "an admin must decide this: repeat `ctl source add`"),
+        (plain("volumes: ['./app:/data']"), "an admin must decide this, with `ctl source set shop --directory"),
         (compose(&format!("build: {node}")), "is not a directory"),
         (compose("build: directory"), "is not a directory"),
         (compose(&format!("build: {{dockerfile: {node}/Dockerfile}}")), "no Dockerfile"),
