@@ -41,7 +41,7 @@ pub(super) fn run(
 ) -> Result<(), Failure> {
     let dir = compose::absolute(&checkout.dir, Path::new(&step.directory));
     if step.release.is_none() && !dir.is_dir() {
-        return Err(checkout.explain(Failure::refused(format!("the commit has no directory {}", step.directory))));
+        return Err(checkout.explain(step, Failure::refused(format!("the commit has no directory {}", step.directory))));
     }
     // The Compose file can interpolate all that is here.
     let env = BTreeMap::from([("PWD".to_owned(), dir.display().to_string())]);
@@ -112,13 +112,13 @@ async fn apply(
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
     if step.files.is_empty() && manifest_loader::chosen(session).is_empty() {
-        let failure = checkout.explain(Failure::refused("the commit has no Compose file"));
+        let failure = checkout.explain(step, Failure::refused("the commit has no Compose file"));
         return Err(failure.hint("add compose.yaml, or give `ctl source set` the option --path or --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
     let options = manifest_loader::options(session, &manifest)?;
-    let explain = |failure| checkout.explain(failure);
+    let explain = |failure| checkout.explain(step, failure);
     let (mut loaded, owner, preview_id) = match step.parent.parse::<ProjectName>() {
         Ok(parent) => {
             let (loaded, terms) =

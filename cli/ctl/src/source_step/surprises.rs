@@ -8,6 +8,7 @@ use compose::Loaded;
 use proto::command;
 use proto::id::ProjectName;
 use proto::source::Unattended;
+use proto::v1;
 
 use super::checkout::Missing;
 use super::lfs;
@@ -24,9 +25,13 @@ pub(super) struct Checkout {
 
 impl Checkout {
     /// For a failure to read the Compose file, which may name a file in a submodule.
-    pub(super) fn explain(&self, mut failure: Failure) -> Failure {
+    pub(super) fn explain(&self, step: &v1::DeployStep, mut failure: Failure) -> Failure {
         let note = |one: &Missing| format!("the submodule {} was not fetched: {}", one.path.display(), one.cause);
         failure.hints.extend(self.missing.iter().filter(|one| one.is_submodule).take(3).map(note));
+        if !step.ignored_paths.is_empty() {
+            let paths = step.ignored_paths.join(", ");
+            failure.hints.push(format!("the source has the option --ignore, so it fetches no submodule at {paths}"));
+        }
         failure
     }
 }

@@ -118,14 +118,17 @@ fn answers(
 ) -> Result<BTreeMap<PathBuf, DirectoryMode>, Failure> {
     let named = shipment.args.directories.iter().filter_map(|(path, mode)| Some((path.as_ref()?, *mode)));
     let is_mounted = |written: &str| paths.iter().any(|path| path.absolute == found::absolute(&loaded.dir, written));
-    // A commit may drop a mount, which the source's options cannot follow.
+    // A commit may drop a mount, which the source's options cannot follow. Its hints repeat those options.
+    let was_mounted = |written: &str| {
+        let mut known = shipment.cluster.release.iter().flat_map(|release| release.directories.keys());
+        known.any(|key| found::absolute(&loaded.dir, key) == found::absolute(&loaded.dir, written))
+    };
     let (stale, named): (Vec<_>, Vec<_>) =
-        named.partition(|(written, _)| shipment.policy.is_unattended && !is_mounted(written));
+        named.partition(|(written, _)| !is_mounted(written) && (shipment.policy.is_unattended || was_mounted(written)));
     for (written, _) in stale {
-        let text = format!(
-            "the source has a mode for {written}, which no service mounts; an admin can change its modes with \
-             `ctl source set`"
-        );
+        let remedy =
+            if shipment.policy.is_unattended { "; an admin can change that with `ctl source set`" } else { "" };
+        let text = format!("there is a mode for {written}, but no service mounts that path{remedy}");
         session.terminal.notice(NoticeKind::FlagIgnored, text);
     }
     let checked = named.into_iter().map(|(written, mode)| {
