@@ -106,11 +106,11 @@ impl<'a> Leftovers<'a> {
                 hint: self.remedy(&old.key.service),
             }));
         }
-        let heirs = held::heirs_beside_writers(self.state, self.file).into_iter();
+        let heirs = held::beside_writers(self.state, self.file).into_iter();
         problems.extend(heirs.filter(|_| self.state.version >= RENAMES).map(|(new, path, other)| FieldProblem {
             field: format!("services.{new}.volumes"),
-            message: format!("`{new}` would get its former anonymous volume at {path} back, to which `{other}` writes"),
-            hint: format!("mount another volume at {path}, or give the service another name"),
+            message: format!("`{other}` would write to the anonymous volume that `{new}` gets at {path}, and two writers would corrupt it"),
+            hint: format!("give `{new}` another volume at {path}, or take it out of the file"),
         }));
         problems
     }

@@ -2,7 +2,7 @@
 
 use proto_model::command;
 use proto_model::compat::versions::COMPANIONS;
-use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs;
 use proto_model::node::FEATURE_VOLUMES;
 use std::fmt;
@@ -300,8 +300,10 @@ fn former_writer<'a>(state: &'a State, service: &Service, need: &Need) -> Option
 
 /// Another service may have taken the anonymous volume of this one by its name, as before a rollback of a rename.
 fn writer_of_anonymous_volume(state: &State, service: &Service) -> Option<DataRefusal> {
-    let volumes = state.volumes_of_slot(&service.key, Slot(1)).filter(|volume| state.is_node_up(volume.key.node));
-    volumes.filter(|v| v.key.slot().is_some_and(|(.., path)| !service.spec.container.covers(path))).find_map(|volume| {
+    let is_named_too = |name: &str| state.records_of(name).any(|record| record.key.slot().is_none());
+    let mut volumes = state.anonymous_volumes(&service.key);
+    volumes.retain(|(path, volume)| !service.spec.container.covers(path) && is_named_too(&volume.docker_name));
+    volumes.into_iter().filter(|(_, volume)| state.is_node_up(volume.key.node)).find_map(|(_, volume)| {
         let is_it = |need: &Need| need.name == volume.docker_name && need.is_exclusive();
         let mut others = state.tasks_using(volume).filter(|task| task.service != service.key && !task.is_complete());
         let (need, task) = others.find_map(|task| Some((state.needs_of_task(task).into_iter().find(is_it)?, task)))?;

@@ -49,6 +49,15 @@ impl State {
         self.volumes.range(first..).map(|(_, v)| v).take_while(is_of).filter(|v| !v.removing)
     }
 
+    /// The same for all of a service's slots, with their paths.
+    pub(crate) fn anonymous_volumes(&self, service: &ServiceKey) -> Vec<(&str, &Arc<Volume>)> {
+        let prefix = format!("{}.", service.service);
+        let first = VolumeKey { project: service.project.clone(), name: prefix.clone(), node: NodeId(0) };
+        let is_near = |v: &&Arc<Volume>| v.key.project == service.project && v.key.name.starts_with(&prefix);
+        let near = self.volumes.range(first..).map(|(_, v)| v).take_while(is_near).filter(|v| !v.removing);
+        near.filter_map(|v| v.key.slot().filter(|(own, ..)| own == service).map(|(.., path)| (path, v))).collect()
+    }
+
     /// The anonymous volumes that a task inherits from its slot on this node, from mount path to Docker name.
     pub fn slot_volumes(&self, task: &Task) -> BTreeMap<String, String> {
         let here = self.volumes_of_slot(&task.service, task.slot).filter(|v| v.key.node == task.node);

@@ -1,9 +1,9 @@
 //! Compares where the containers of a deployed service have data with what a new file mounts there.
 
-use proto_model::id::{ProjectName, ServiceKey, ServiceName, Slot};
+use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use proto_model::inventory::{describe, is_path};
 use proto_model::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::Service;
 use crate::model::data::name_of;
@@ -38,26 +38,33 @@ fn anonymous<'a>(target: &'a str, name: &str) -> Mounted<'a> {
     Mounted { name: name.to_owned(), target, subpath: None, writes: true, is_anonymous: true }
 }
 
-/// The anonymous volumes that the first replica has had, also if the service is gone.
-fn left_in_slot<'a>(state: &'a State, key: &'a ServiceKey) -> impl Iterator<Item = Mounted<'a>> {
-    let records = state.volumes_of_slot(key, Slot(1)).filter(|volume| volume.is_live());
-    records.filter_map(|volume| Some(anonymous(volume.key.slot()?.2, &volume.docker_name)))
+/// The anonymous volumes that its replicas have had, also if the service is gone.
+fn left_in_slots<'a>(state: &'a State, key: &ServiceKey) -> Vec<Mounted<'a>> {
+    let records = state.anonymous_volumes(key).into_iter().filter(|(_, volume)| volume.is_live());
+    records.map(|(path, volume)| anonymous(path, &volume.docker_name)).collect()
 }
 
-/// What the service writes to and the cluster has a record of. Of several replicas' anonymous volumes, the first counts.
+/// What the service writes to and the cluster has a record of.
 fn held<'a>(state: &'a State, service: &'a Service) -> Vec<Mounted<'a>> {
-    let (key, mut unnamed) = (&service.key, BTreeMap::new());
-    for (path, name) in state.tasks_of(key).flat_map(|task| &task.status.volumes) {
-        let target = path.trim_end_matches('/');
-        unnamed.entry(target).or_insert_with(|| anonymous(target, name));
-    }
-    if !state.tasks_of(key).any(|task| task.has_container()) {
-        unnamed.extend(left_in_slot(state, key).map(|one| (one.target, one)));
-    }
+    let key = &service.key;
+    let unnamed = match state.tasks_of(key).any(|task| task.has_container()) {
+        true => {
+            let all = state.tasks_of(key).flat_map(|task| &task.status.volumes);
+            let by_name = BTreeMap::from_iter(all.map(|(path, name)| (name, path.trim_end_matches('/'))));
+            by_name.into_iter().map(|(name, path)| anonymous(path, name)).collect()
+        }
+        false => left_in_slots(state, key),
+    };
     let mut all = declared(&key.project, &service.spec, &service.volumes);
     all.retain(|one| one.writes && !state.copies(&key.project, &one.name).is_empty());
-    all.extend(unnamed.into_values().filter(|one| !service.spec.container.covers(one.target)));
+    all.extend(unnamed.into_iter().filter(|one| !service.spec.container.covers(one.target)));
     all
+}
+
+/// By the name of the data, a service of the file that writes to it.
+fn writers(spec: &ProjectSpec) -> BTreeMap<String, &ServiceName> {
+    let of = |(name, wanted)| declared(&spec.name, wanted, &spec.volumes).into_iter().map(move |one| (one, name));
+    spec.services.iter().flat_map(of).filter(|(one, _)| one.writes).map(|(one, name)| (one.name, name)).collect()
 }
 
 impl Mounted<'_> {
@@ -68,7 +75,7 @@ impl Mounted<'_> {
 
 /// For each path at which a service of the file loses its data in a way that `other_data` does not report.
 pub(crate) fn emptied_paths(state: &State, spec: &ProjectSpec) -> Vec<String> {
-    let mut notices = Vec::new();
+    let (mut notices, writers) = (Vec::new(), writers(spec));
     for (name, wanted) in &spec.services {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
         let present = state.service(&key).filter(|present| !present.removing);
@@ -76,13 +83,21 @@ pub(crate) fn emptied_paths(state: &State, spec: &ProjectSpec) -> Vec<String> {
         let gets_new_volume = |old: &Mounted<'_>| {
             new.iter().any(|one| one.target == old.target && state.copies(&spec.name, &one.name).is_empty())
         };
+        let other_writer = |old: &Mounted<'_>| writers.get(&old.name).filter(|other| **other != name);
         let had = match present {
             Some(present) => held(state, present),
-            None => left_in_slot(state, &key).filter(gets_new_volume).collect(),
+            None => {
+                let left = left_in_slots(state, &key).into_iter();
+                left.filter(|old| gets_new_volume(old) && other_writer(old).is_none()).collect()
+            }
         };
-        for old in had.iter().filter(|old| !new.iter().any(|one| one.is_same(old))) {
+        // Of several replicas' anonymous volumes at one path, the first stands for all.
+        let mut told = BTreeSet::new();
+        for old in had.iter().filter(|old| !new.iter().any(|one| one.is_same(old)) && told.insert(old.target)) {
             let why = match old.is_anonymous {
-                true => lost_anonymous(present.map_or(wanted, |present| &present.spec), wanted, old),
+                true => lost_anonymous(present.map_or(wanted, |present| &present.spec), wanted, old).map(|why| {
+                    other_writer(old).map_or(why, |other| format!("`{other}` takes its volume `{}`", old.name))
+                }),
                 false => moved(&new, old),
             };
             notices.extend(why.map(|why| format!("service `{name}` will find {} empty, because {why}", old.target)));
@@ -143,10 +158,15 @@ pub(crate) fn left_behind(state: &State, spec: &ProjectSpec, old: &Service, fate
     let (mut of_all, mut of_new, mut has_new, mut has_twin) = (Vec::new(), Vec::new(), false, false);
     for (name, wanted) in &spec.services {
         of_all.extend(declared(&spec.name, wanted, &spec.volumes));
-        if state.service(&ServiceKey { project: spec.name.clone(), service: name.clone() }).is_none_or(|s| s.removing) {
-            of_new.extend(declared(&spec.name, wanted, &spec.volumes));
-            has_new = true;
-            has_twin |= repository(&wanted.container.image) == repository(&old.spec.container.image);
+        let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
+        if state.service(&key).is_none_or(|present| present.removing) {
+            let is_twin = repository(&wanted.container.image) == repository(&old.spec.container.image);
+            // As after the revert of a rename. Only the same image is sure to declare the same volumes.
+            let inherited =
+                || left_in_slots(state, &key).into_iter().filter(|one| is_twin && !wanted.container.covers(one.target));
+            of_all.extend(inherited());
+            of_new.extend(declared(&spec.name, wanted, &spec.volumes).into_iter().chain(inherited()));
+            (has_new, has_twin) = (true, has_twin || is_twin);
         }
     }
     let is_missed = |data: &&Mounted<'_>| {
@@ -165,7 +185,8 @@ pub(crate) fn left_behind(state: &State, spec: &ProjectSpec, old: &Service, fate
              using that data, mount it at {target}{how}"
         )
     };
-    held(state, old).iter().filter(is_missed).map(notice).collect()
+    let mut told = BTreeSet::new();
+    held(state, old).iter().filter(is_missed).filter(|data| told.insert(data.target)).map(notice).collect()
 }
 
 /// The services of the file that would begin to write beside one that has left it, each with the data's name.
@@ -188,21 +209,19 @@ pub(crate) fn new_writers<'a>(state: &State, spec: &'a ProjectSpec, old: &Servic
     found
 }
 
-/// The new services that would inherit, from an earlier one of their name, an anonymous volume that another service of the
-/// file writes to. Each comes with that path and the other service.
-pub(crate) fn heirs_beside_writers<'a>(
-    state: &'a State,
+/// The services of the file that have, or would get back, an anonymous volume to which another one would write. Each comes
+/// with that path and the other service.
+pub(crate) fn beside_writers<'a>(
+    state: &State,
     spec: &'a ProjectSpec,
 ) -> Vec<(&'a ServiceName, String, &'a ServiceName)> {
-    let of = |(name, wanted)| declared(&spec.name, wanted, &spec.volumes).into_iter().map(move |one| (one, name));
-    let writers = spec.services.iter().flat_map(of).filter(|(one, _)| one.writes);
-    let (writers, mut found) = (BTreeMap::from_iter(writers.map(|(one, name)| (one.name, name))), Vec::new());
+    let (writers, mut found) = (writers(spec), Vec::new());
     for (name, wanted) in &spec.services {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
-        for old in left_in_slot(state, &key).filter(|_| state.service(&key).is_none_or(|present| present.removing)) {
-            let other = writers.get(&old.name).filter(|other| **other != name && !wanted.container.covers(old.target));
-            found.extend(other.map(|other| (name, old.target.to_owned(), *other)));
-        }
+        let mut left = left_in_slots(state, &key).into_iter().filter(|old| !wanted.container.covers(old.target));
+        found.extend(left.find_map(|old| {
+            Some((name, old.target.to_owned(), *writers.get(&old.name).filter(|other| **other != name)?))
+        }));
     }
     found
 }

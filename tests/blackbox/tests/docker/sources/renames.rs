@@ -155,3 +155,28 @@ fn a_commit_that_would_empty_a_database_stops_with_steps_that_keep_the_data() {
     until_services(host, "mail");
     host.ok(&format!("docker volume inspect {}", name.trim_start_matches("name: ")));
 }
+
+#[test]
+fn an_anonymous_volume_gets_no_second_writer_under_another_name() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let db = database("db", "/data", "/data").replace("deploy: {", "deploy: {replicas: 2, ");
+    let first = shop.push(&[("compose.yaml", &file(std::slice::from_ref(&db)))]);
+    add(host, &gitea, &shop, "--prune");
+    until_attempt(host, "shop", &first, "deployed");
+    let names = [1, 2].map(|slot| host.ok(&format!("docker volume ls -q --filter name=shop_db-{slot}")));
+    let [one, two] = ["one", "two"].map(|name| database(name, "/data", &format!("{name}:/data")));
+    let with = |services: &[&str]| {
+        let volumes = format!("volumes: {{one: {{name: {}}}, two: {{name: {}}}, other: }}", names[0], names[1]);
+        format!("services:\n{}{volumes}\n", services.concat())
+    };
+
+    assert_has(&sync(host, &shop, &with(&[&db, &two]), 1), &["`two` would write to the anonymous volume"]);
+    assert_has(&sync(host, &shop, &with(&[&one]), 1), &[&names[1]]);
+    sync(host, &shop, &with(&[&one, &two]), 0);
+    sync(host, &shop, &with(&[&db]), 0);
+    sync(host, &shop, &with(&[&one, &two]), 0);
+    assert_has(&sync(host, &shop, &with(&[&db, &one, &two]), 1), &["give `db` another volume at /data"]);
+    sync(host, &shop, &with(&[&database("db", "/data", "other:/data"), &one, &two]), 0);
+    assert_eq!([writers(host, "two", "/data"), writers(host, "db", "/data")], ["db two db two", "db"]);
+}

@@ -28,6 +28,8 @@ pub enum Edit {
     RenameAndAddHost,
     /// `RenameAndAdopt` and `RenameAndBreak` at once.
     RenameAdoptAndBreak,
+    /// It adds a service that names the anonymous volume of one that stays.
+    AdoptBeside,
     /// It adds a database with the name that a service of the first commit had.
     ReuseName,
     Split,
@@ -39,7 +41,7 @@ pub enum Edit {
     CopyHost,
 }
 
-pub const EDITS: [Edit; 18] = {
+pub const EDITS: [Edit; 19] = {
     use Edit::*;
     [
         Update,
@@ -52,6 +54,7 @@ pub const EDITS: [Edit; 18] = {
         RenameAndBreak,
         RenameAndAddHost,
         RenameAdoptAndBreak,
+        AdoptBeside,
         ReuseName,
         Split,
         NameVolume,
@@ -144,6 +147,11 @@ impl File {
             Edit::Add => _ = file.services.insert(new_name.clone(), Service::draw(rng, number)),
             Edit::Remove => return Some(file).filter(|file| !file.services.is_empty()),
             Edit::Rename | Edit::RenameAndBreak => {}
+            Edit::AdoptBeside => {
+                let mount = Some((anonymous(&old_name).filter(|_| service.mount.is_none())?, DATABASE_PATH.to_owned()));
+                let added = Service { identity: number, image: format!("app:{number}"), mount, ..Service::default() };
+                file.services.insert(new_name.clone(), added);
+            }
             Edit::ReuseName => {
                 let name = Some(format!("s{}", service.identity)).filter(|name| !self.services.contains_key(name))?;
                 (service.identity < 10 && anonymous(&name).is_none()).then_some(())?;
