@@ -192,7 +192,12 @@ pub(crate) fn left_behind(state: &State, spec: &ProjectSpec, old: &Service, fate
 /// The services of the file that would begin to write beside one that has left it, each with the data's name.
 pub(crate) fn new_writers<'a>(state: &State, spec: &'a ProjectSpec, old: &Service) -> Vec<(&'a ServiceName, String)> {
     let mut tasks = state.tasks_of(&old.key).peekable();
-    if old.spec.job.is_none() && tasks.peek().is_some() && tasks.all(|task| task.is_complete()) {
+    let is_idle = match &old.spec.job {
+        // Without a schedule, it writes only when a person runs it.
+        Some(job) => job.schedules.is_empty(),
+        None => tasks.peek().is_some() && tasks.all(|task| task.is_complete()),
+    };
+    if is_idle {
         return Vec::new();
     }
     let written =
