@@ -1,12 +1,12 @@
 //! What needs attention in a project although it runs: the warnings of its commit, and those that follow from State.
 
 use proto_model::command;
+use proto_model::duplicate_routes::{Duplicate, duplicates};
 use proto_model::id::{ProjectName, ServiceKey};
 
 use super::{Explanation, Next};
 use orchestrator_engine::git::sources::{running_attempt, running_commit};
 use orchestrator_engine::model::source::Source;
-use orchestrator_engine::networking::duplicates::{Duplicate, duplicates};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::first_few;
 

@@ -10,6 +10,7 @@ pub mod chain;
 pub mod compat;
 pub mod digest;
 pub mod discovery;
+pub mod duplicate_routes;
 pub mod duration;
 pub mod endpoint;
 pub mod event;

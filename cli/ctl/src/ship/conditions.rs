@@ -1,6 +1,7 @@
 //! What `ctl check` cannot decide about a Compose file, because it depends on the cluster.
 
 use compose::Loaded;
+use proto::duplicate_routes::duplicates;
 use proto::needs::{self, Grants};
 use proto::route::{Entrypoints, IMPORT_MIDDLEWARES};
 use proto::spec::MountSource;
@@ -67,6 +68,12 @@ pub fn of(loaded: &Loaded) -> Vec<Condition> {
         services().flat_map(|service| &service.routes).flat_map(|route| route.claims()).collect();
     hosts.remove(AUTOMATIC_HOST);
     add("routes", "other projects must not have routes for ", hosts, "");
+    add(
+        "duplicate-routes",
+        "two routes claim the same requests to ",
+        duplicates(spec).into_iter().filter(|pair| !pair.is_from_labels).map(|pair| pair.host).collect(),
+        "; `ctl apply` refuses that, unless the release that runs already has both",
+    );
     let unnamed = spec.services.iter().filter(|(_, service)| service.routes.iter().any(is_automatic));
     add(
         "zone",

@@ -1,5 +1,6 @@
 //! Admits routes: each is valid, and a host belongs to one project.
 
+use proto_model::duplicate_routes::{duplicates, without};
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
 use proto_model::route::rule::ANY_HOST;
@@ -8,7 +9,6 @@ use proto_model::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::problem;
-use crate::networking::duplicates::{duplicates, without};
 use crate::networking::routes::{Obstacles, ROUTES_MAX_BYTES, publishes, routes, weight};
 use crate::outcome::FieldProblem;
 use crate::state::{ISOLATION, State};

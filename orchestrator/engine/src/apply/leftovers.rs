@@ -4,6 +4,7 @@
 
 use proto_model::command;
 use proto_model::compat::versions::RENAMES;
+use proto_model::duplicate_routes::{overlaps, without};
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::inventory::describe;
 use proto_model::spec::ProjectSpec;
@@ -16,7 +17,6 @@ use crate::git::sources::how_to_remove;
 use crate::model::service::volumes_used;
 use crate::model::source::Source;
 use crate::model::{Origin, Project, Service};
-use crate::networking::duplicates::{overlaps, without};
 use crate::notice::{NoticeKind, Notices};
 use crate::outcome::FieldProblem;
 use crate::state::State;

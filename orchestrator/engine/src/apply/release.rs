@@ -1,5 +1,6 @@
 //! Stores a project's spec as a new release, and creates, updates or removes its services to match.
 
+use proto_model::duplicate_routes::{Duplicate, duplicates};
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::limits::RELEASES_KEPT;
 use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec, VolumeSpec};
@@ -10,7 +11,6 @@ use super::rollout_start;
 use crate::admission;
 use crate::model::service::{replacement_hash, volumes_used, whole_hash};
 use crate::model::{EventKind, Origin, Project, Release, Service, StopFirst, Task};
-use crate::networking::duplicates::{Duplicate, duplicates};
 use crate::networking::networks;
 use crate::notice::{NoticeKind, Notices};
 use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};

@@ -1,7 +1,6 @@
 //! The rules of how services are reached: networks, routes, certificates and the delegated DNS zone.
 
 pub mod certificates;
-pub mod duplicates;
 pub mod networks;
 pub mod routes;
 pub mod zone;

@@ -1,9 +1,9 @@
 //! Finds the routes of a project that claim the same requests, of which only one would ever get any.
 
-use proto_model::id::ServiceName;
-use proto_model::route::rule::{ANY_HOST, replace_host_matchers};
-use proto_model::route::{Route, RouteScheme};
-use proto_model::spec::ProjectSpec;
+use crate::id::ServiceName;
+use crate::route::rule::{ANY_HOST, replace_host_matchers};
+use crate::route::{Route, RouteScheme};
+use crate::spec::ProjectSpec;
 use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Debug, Clone)]
