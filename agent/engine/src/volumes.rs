@@ -47,6 +47,24 @@ pub fn are_in_use(set: &AssignmentSet, assignment: &Assignment, observed: &Obser
     })
 }
 
+/// Why an image whose `VOLUME`s are `declared` may not run: it would leave data behind, and nobody has agreed to that.
+pub fn left_behind(assignment: &Assignment, declared: &[String]) -> Option<String> {
+    let declared = Vec::from_iter(declared.iter().map(|path| format!("/{}", path.trim_matches('/'))));
+    let lost = assignment.kept_paths.iter().find(|path| !declared.contains(path))?;
+    let is_new = |path: &&String| !assignment.slot_volumes.contains_key(*path) && !assignment.container.covers(path);
+    let instead = match declared.iter().find(is_new) {
+        Some(path) => format!(", and {path} would start empty"),
+        None if assignment.desired == Desired::Prepare => String::new(),
+        // With no container to replace, the volume may have been left on purpose long ago.
+        None => return None,
+    };
+    Some(format!(
+        "the new image has no VOLUME at {lost}, where the service has data{instead}. To keep using that data, mount a \
+         volume with `name: {}`; to start without it, apply this commit once from a clone",
+        assignment.slot_volumes.get(lost)?
+    ))
+}
+
 fn is_of_slot(assignment: &Assignment, container: &Container) -> bool {
     container.slot == assignment.slot && container.service == assignment.service
 }

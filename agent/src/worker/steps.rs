@@ -19,6 +19,7 @@ use crate::copies::UnfinishedInstalls;
 use crate::dataplane::gate::NetworkGate;
 use crate::engine::health::ImageCheck;
 use crate::engine::observed::VolumesByPath;
+use crate::engine::volumes::left_behind;
 use crate::engine::{Container, Outcome, Step, StepFailure};
 use crate::export::LogSpool;
 use crate::files::{Files, TaskFiles};
@@ -154,6 +155,7 @@ impl StepRunner {
     async fn fetch(&self, context: &StepContext) -> Result<(Outcome, ContainerLook), StepError> {
         paths(context).await?;
         let image = self.image(context, context.assignment.container.pull).await?;
+        keeps_data(context, &image)?;
         self.files(context).await?;
         Ok((Outcome::Fetched(image_check(image)), ContainerLook::Unknown))
     }
@@ -171,6 +173,7 @@ impl StepRunner {
         };
         paths(context).await?;
         let image = self.image(context, pull).await?;
+        keeps_data(context, &image)?;
         let placed = self.files(context).await?;
         let filled = self.with_sealed_values(context).await?;
         self.fill_volumes(context).await?;
@@ -394,6 +397,12 @@ impl StepRunner {
 
 fn image_check(image: ImageInfo) -> ImageCheck {
     image.health.map_or(ImageCheck::Absent, ImageCheck::Present)
+}
+
+fn keeps_data(context: &StepContext, image: &ImageInfo) -> Result<(), StepError> {
+    // An opaque image gets all the volumes of its slot.
+    let refusal = left_behind(&context.assignment, &image.volumes).filter(|_| !image.is_opaque);
+    refusal.map_or(Ok(()), |why| Err(StepError::Failed(StepFailure::Refused(why))))
 }
 
 /// Names an anonymous volume for each `VOLUME` of the image and each bare path in the manifest. Reuses the slot's

@@ -134,6 +134,9 @@ pub struct Assignment {
     /// gets the same ones.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub slot_volumes: BTreeMap<String, String>,
+    /// Paths of anonymous volumes that nobody has agreed to leave behind, and that only its image can still declare.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub kept_paths: BTreeSet<String>,
     /// A container that was never healthy may take so long after its start before it is ended, in milliseconds; its check's
     /// `start_period` is added.
     #[serde(default = "ready_within_default_ms")]

@@ -81,6 +81,7 @@ fn set() -> AssignmentSet {
         ready_within_ms: 12,
         fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
+        kept_paths: ["/data".to_owned()].into(),
         data_checks: Vec::new(),
         granted: Default::default(),
         node_name: Default::default(),

@@ -59,6 +59,10 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
     }
     nodes.extend(State::volumes_changed(before, after).flatten().flatten().map(|volume| volume.key.node));
     for [old, new] in State::projects_changed(before, after) {
+        // A new task's kept paths depend on who has made its release.
+        let services = new.into_iter().flat_map(|project| after.services_of(&project.name));
+        let tasks = services.flat_map(|service| after.tasks_of(&service.key));
+        nodes.extend(tasks.filter(|task| !task.has_container()).map(|task| task.node));
         // Volumes are held only for as long as their project exists.
         if old.map(|project| project.deletion) != new.map(|project| project.deletion) {
             let volumes = old.or(new).into_iter().flat_map(|project| after.volumes_in(&project.name));

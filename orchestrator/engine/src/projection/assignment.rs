@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use super::affected_nodes::{AffectedNodes, affected_nodes};
 use super::data_assignment::{self, DataProjection};
+use super::kept_paths::kept_paths;
 use crate::model::Task;
 use crate::networking::routes::{shared_port, stand_ins};
 use crate::state::State;
@@ -92,6 +93,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         drain_ms: task.drain_ms,
         drain_max_ms: drain_max_ms(state, task),
         slot_volumes: state.slot_volumes(task),
+        kept_paths: kept_paths(state, task),
         ready_within_ms: service.map_or(UPDATE_DEADLINE_DEFAULT_MS, |s| s.spec.update.deadline_ms),
         fenced: task.lease_ms.is_some(),
         depends_on: service.map(|s| s.spec.depends_on.keys().cloned().collect()).unwrap_or_default(),

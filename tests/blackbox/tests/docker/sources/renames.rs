@@ -180,3 +180,39 @@ fn an_anonymous_volume_gets_no_second_writer_under_another_name() {
     sync(host, &shop, &with(&[&database("db", "/data", "other:/data"), &one, &two]), 0);
     assert_eq!([writers(host, "two", "/data"), writers(host, "db", "/data")], ["db two db two", "db"]);
 }
+
+#[test]
+fn an_image_that_declares_its_data_elsewhere_does_not_replace_a_database() {
+    let (cluster, gitea) = one_host(EngineKind::Containerd, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let with = |tag: &str, volume: &str, dir: &str| {
+        host.ok(&format!("printf 'FROM {IMAGE}\\n{volume}\\n' | docker build -q -t database:{tag} -"));
+        let db = database("db", dir, "").replace("volumes: [''], ", "").replace("echo db", &format!("echo {tag}"));
+        file(&[db.replace(IMAGE, &format!("database:{tag}"))])
+    };
+    let first = shop.push(&[("compose.yaml", &with("17", "VOLUME /data", "/data"))]);
+    add(host, &gitea, &shop, "");
+    until_attempt(host, "shop", &first, "deployed");
+    let containers = host.running_containers();
+
+    let moved = with("18", "VOLUME /new", "/new");
+    assert_has(&sync(host, &shop, &moved, 1), &["no VOLUME at /data", "/new would start empty"]);
+    let dropped = with("19", "LABEL volumes=none", "/data");
+    let name = hinted(&sync(host, &shop, &dropped, 1), "name: ");
+    assert_eq!(host.running_containers(), containers);
+
+    let named =
+        dropped.replace("user:", "volumes: ['data:/data'], user:").replace("data: ,", &format!("data: {{{name}}},"));
+    sync(host, &shop, &named, 0);
+    assert_eq!(writers(host, "db", "/data"), "17 19");
+
+    shop.push(&[("compose.yaml", &moved)]);
+    host.ok(&format!("cd {}; ctl apply -p shop", shop.clone.display()));
+    sync(host, &shop, &with("20", "VOLUME /new", "/new"), 0);
+    let moved_again = with("21", "VOLUME /newer", "/newer");
+    sync(host, &shop, &moved_again, 1);
+    assert_eq!(writers(host, "db", "/new"), "18 20");
+    host.ok(&format!("cd {}; ctl apply -p shop; ctl source sync shop", shop.clone.display()));
+    sync(host, &shop, &with("22", "VOLUME /newer", "/newer"), 0);
+    assert_eq!(writers(host, "db", "/newer"), "21 22");
+}
