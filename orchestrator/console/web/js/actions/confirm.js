@@ -16,6 +16,9 @@ const RESEND_AFTER_MS = 1000;
 const client = String(crypto.getRandomValues(new BigUint64Array(1))[0]);
 let sequence = 0;
 
+/** @returns {Api.RequestId} */
+export const newRequestId = () => ({ client, sequence: String(++sequence) });
+
 /**
  * ctl would take a name that begins with `-` for an option.
  * @param {string} name
@@ -32,6 +35,7 @@ export const sameInTerminal = (line) =>
  * @property {string} verb The text of the button.
  * @property {boolean} [isDisruptive]
  * @property {() => Child} body
+ * @property {() => void} [back] Returns to the dialog before this one.
  * @property {() => string} command Empty while the change cannot be sent.
  * @property {(request: Api.RequestId) => Promise<string>} send Returns what to tell the user.
  */
@@ -68,7 +72,7 @@ export function confirmChange(change) {
   async function submit(event) {
     event.preventDefault();
     if (isSending || !change.command()) return;
-    request ??= { client, sequence: String(++sequence) };
+    request ??= newRequestId();
     [isSending, problem] = [true, ""];
     try {
       toast(await deliver(request));
@@ -98,6 +102,7 @@ export function confirmChange(change) {
       problem && isInDoubt && h("small", "It is safe to send it again from here: it happens at most once."),
       h(
         "div.actions",
+        change.back && !request && h("button.button", { type: "button", onclick: change.back }, "Back"),
         h("button.button", { type: "button", autofocus: true, onclick: closeDialog }, request ? "Close" : "Cancel"),
         h(
           "button.button",

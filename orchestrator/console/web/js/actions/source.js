@@ -7,7 +7,8 @@ import { call } from "../data/api.js";
 import { may } from "../data/session.js";
 import { button } from "../ui/controls.js";
 import { confirmChange } from "./confirm.js";
-import { putSource } from "./source-form.js";
+import { changeSource } from "./source-form.js";
+import { checkNeeds } from "./source-needs.js";
 
 const STEERING = /** @type {const} */ ({
   Sync: {
@@ -45,7 +46,8 @@ export function sourceActions(source) {
   return [
     may("Sources/SteerSource", project) &&
       verbs.map((verb) => button(verb, () => steer(project, verb), STEERING[verb].picture)),
-    may("Sources/PutSource", project) && button("Change", () => putSource(source)),
+    may("Sources/InspectSource", project) && button("Check what it needs", () => checkNeeds(source)),
+    may("Sources/PutSource", project) && button("Change", () => changeSource(source)),
     may("Sources/RemoveSource", project) && button("Remove", () => remove(project)),
   ];
 }

@@ -3,6 +3,7 @@
 import { filter, setFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { icon } from "./icons.js";
+import { prose } from "./text.js";
 
 /** Browsers must not remember the text, or send it to a spelling service. */
 export const UNASSISTED = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
@@ -10,6 +11,37 @@ export const UNASSISTED = { autocomplete: "off", autocapitalize: "off", spellche
 /** @param {string} text @param {() => unknown} onclick @param {import("./icons.js").IconName} [picture] */
 export const button = (text, onclick, picture) =>
   h("button.button", { type: "button", onclick }, picture && icon(picture), text);
+
+/** @param {Child} label @param {boolean} checked @param {(isOn: boolean) => void} set */
+export const checkbox = (label, checked, set) =>
+  h(
+    "label.check",
+    h("input", { type: "checkbox", checked, onchange: (event) => set(event.currentTarget.checked) }),
+    h("span", label),
+  );
+
+/**
+ * @param {string} id
+ * @param {string} label
+ * @param {Props & {value: string, set: (text: string) => void, hint?: string}} field With `rows`, it has several lines.
+ */
+export function textField(id, label, { set, hint, ...given }) {
+  /** @type {Props} */
+  const props = {
+    ...UNASSISTED,
+    ...given,
+    id,
+    "aria-describedby": hint ? `${id}-note` : undefined,
+    oninput: (event) => set(event.currentTarget.value),
+  };
+  return h(
+    "div.field.full",
+    { key: id },
+    h("label", { for: id }, label),
+    given.rows ? h("textarea", props) : h("input", { ...props, type: "text" }),
+    hint && h("small", { id: `${id}-note` }, prose(hint)),
+  );
+}
 
 /** @param {string} label */
 export function searchField(label) {

@@ -11,6 +11,7 @@ import { previewsOf } from "../parts/previews.js";
 import { problemList } from "../parts/problems.js";
 import { recentReleases } from "../parts/releases.js";
 import { hasUpdate, rolloutCard } from "../parts/rollout.js";
+import { followedRef } from "../parts/sources.js";
 import { loaded, section } from "../ui/layout.js";
 import { aside, link, state } from "../ui/text.js";
 
@@ -47,8 +48,8 @@ export function open(page) {
 function sourceSection({ project, options, cause, state: word }) {
   const what = h(
     "div.grow",
-    link(sourceAddress(project), `Branch ${options?.branch} of ${options?.url}`),
+    link(sourceAddress(project), options && `${followedRef(options)} of ${options.url}`),
     aside(cause),
   );
-  return section("Source", h("ul.card.rows", h("li", what, state(word))));
+  return section("Source", h("ul.card.rows", h("li", what, state(word))), link(sourceAddress(project), "Host names"));
 }

@@ -3,6 +3,7 @@
 import { fullName } from "../core/format.js";
 import { gateway } from "../data/problems.js";
 import { worstFirst } from "../data/states.js";
+import { certificateAdvice } from "../parts/certificates.js";
 import { searched, searchField } from "../ui/controls.js";
 import { empty, heading, lines, loaded, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
@@ -27,7 +28,10 @@ export function open() {
         fullName(route.service),
         ...route.urls,
       ]);
-      return [routeTable(snapshot, routes), routes.length > 0 && section("Certificates", certificateTable(routes))];
+      return [
+        routeTable(snapshot, routes),
+        routes.length > 0 && section("Certificates", [certificateTable(routes), certificateAdvice(answer, routes)]),
+      ];
     }),
   ];
 }
@@ -50,7 +54,7 @@ function routeTable(snapshot, routes) {
     wide: ["Reason", "Middlewares"],
     none: empty(
       "No routes yet",
-      "For HTTPS, add `x-wherry: {http: {host: example.com}}` to a service in its Compose file.",
+      "For HTTPS, add `x-wherry: {http: {host: example.com}}` to a service, or add a host name to its source.",
     ),
   });
 }

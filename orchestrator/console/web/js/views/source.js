@@ -1,4 +1,4 @@
-// One Git source: why it is in its state, its attempts with the log of one, and its repository.
+// One Git source: why it is in its state, its host names, its attempts with the log of one, and its repository.
 
 import { sourceActions } from "../actions/source.js";
 import { filter, projectAddress, sourceAddress, withFilters } from "../core/address.js";
@@ -8,7 +8,16 @@ import { now } from "../data/cluster.js";
 import { query } from "../data/query.js";
 import { may } from "../data/session.js";
 import { attemptLog } from "../logs/attempt.js";
-import { commitId, commitWithSubject, forgeSetUp, newestCommit } from "../parts/sources.js";
+import { hostNames } from "../parts/host-names.js";
+import {
+  commitId,
+  commitWithSubject,
+  followedRef,
+  forgeSetUp,
+  justStored,
+  newestCommit,
+  notesOf,
+} from "../parts/sources.js";
 import { deadEnd, empty, facts, heading, loaded, notice, section } from "../ui/layout.js";
 import { table } from "../ui/table.js";
 import { age, aside, externalLink, hostLink, link, prose, state } from "../ui/text.js";
@@ -22,18 +31,24 @@ export function open({ project, signal }) {
   if (!may("Sources/GetSources", project)) return notFound;
   const answer = query("Sources/GetSources", { project }, signal);
   const logOf = logs(project, signal);
+  signal.addEventListener("abort", () => {
+    justStored.answer = undefined;
+  });
   return (snapshot) => {
     if (!answer.value) return [heading(project, { trail: TRAIL }), loaded(answer, () => undefined)];
     const [source] = answer.value.sources;
     if (!source) return notFound();
+    const stored = justStored.answer?.source?.project === project ? justStored.answer : undefined;
     return [
       heading(project, { trail: TRAIL, badge: state(source.state), actions: sourceActions(source) }),
       loaded(answer, () => status(snapshot, source)),
+      notesOf(stored),
       source.warnings.map((warning) => notice(warning)),
       source.status_problem && notice(`The commit status could not be posted: ${source.status_problem}`),
+      hostNames(snapshot, source),
       chosenAttempt(source, logOf),
       section("Attempts", attemptTable(snapshot, source)),
-      section("Repository", h("div.card.padded.stack", repository(source), forgeSetUp(source))),
+      section("Repository", h("div.card.padded.stack", repository(source), forgeSetUp(source, stored?.webhook_secret))),
     ];
   };
 }
@@ -123,7 +138,7 @@ function repository(source) {
     options &&
     facts({
       URL: externalLink(options.url),
-      Branch: options.branch,
+      Follows: followedRef(options),
       "Newest commit": newestCommit(source),
       Path: options.directory,
       "Compose files": options.files.join(", "),

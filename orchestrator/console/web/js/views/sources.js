@@ -1,12 +1,12 @@
 // The list of Git sources.
 
-import { putSource } from "../actions/source-form.js";
+import { addSource } from "../actions/source-form.js";
 import { filter, setFilters, sourceAddress } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { query } from "../data/query.js";
 import { may } from "../data/session.js";
 import { worstFirst } from "../data/states.js";
-import { newestCommit } from "../parts/sources.js";
+import { followedRef, newestCommit } from "../parts/sources.js";
 import { button } from "../ui/controls.js";
 import { empty, heading, loaded } from "../ui/layout.js";
 import { table } from "../ui/table.js";
@@ -18,12 +18,12 @@ export function open({ signal }) {
   const mayAdd = may("Sources/PutSource");
   if (mayAdd && filter("add")) {
     setFilters({ add: "" });
-    putSource();
+    addSource();
   }
   return () => [
     heading("Sources", {
       summary: "Git branches that the cluster builds and deploys after each push.",
-      actions: mayAdd && button("Add a source", () => putSource()),
+      actions: mayAdd && button("Add a source", addSource),
     }),
     loaded(answer, ({ sources }) =>
       table({
@@ -33,12 +33,12 @@ export function open({ signal }) {
         columns: {
           Project: ({ project }) => link(sourceAddress(project), project),
           State: (source) => state(source.state),
-          Branch: ({ options }) => options?.branch,
+          Follows: ({ options }) => options && followedRef(options),
           "Newest commit": newestCommit,
           Cause: ({ cause, warnings }) => [prose(cause), warnings.map((text) => h("p.warn", "Warning: ", prose(text)))],
         },
         wide: ["Cause"],
-        none: empty("No sources yet", "An admin can add a repository that has a Compose file."),
+        none: empty("No sources yet", "An admin can add a repository that has a Compose file or a Dockerfile."),
       }),
     ),
   ];
