@@ -25,11 +25,11 @@ class Answer:
         return json.loads(self.text)
 
 
-def request(url: str, body: object = None, headers: dict[str, str] | None = None) -> Answer:
+def request(url: str, body: object = None, headers: dict[str, str] | None = None, gateway: str = GATEWAY) -> Answer:
     """A POST if it has a body. Names under .test lead to the gateway."""
     parts = urlsplit(url)
     name, is_secure = parts.hostname or "", parts.scheme == "https"
-    address = (GATEWAY if name.endswith(".test") else name, parts.port or (443 if is_secure else 80))
+    address = (gateway if name.endswith(".test") else name, parts.port or (443 if is_secure else 80))
     connection = http.client.HTTPConnection(parts.netloc)
     try:
         connection.sock = socket.create_connection(address, PATIENCE_S)
@@ -44,9 +44,9 @@ def request(url: str, body: object = None, headers: dict[str, str] | None = None
         connection.close()
 
 
-def is_served(url: str) -> bool:
+def is_served(url: str, gateway: str = GATEWAY) -> bool:
     try:
-        return request(url).status == 200
+        return request(url, gateway=gateway).status == 200
     except OSError:
         return False
 

@@ -32,16 +32,18 @@ def add_the_source(ada):
     for name, text in ("Project", "shop"), ("Repository URL", os.environ["REPOSITORY_URL"]), ("Token", TOKEN):
         ada.role("textbox", name).fill(text)
     ada.dialog.get_by_text("Remove a service when a commit drops it").click()
-    expect(ada.dialog.locator(".command")).to_contain_text("--prune")
     ada.dialog.get_by_text("More options").click()
     ada.role("textbox", "CA certificates").fill(CA.read_text())
     ada.role("textbox", "Path").fill("../other")
     ada.dialog.get_by_text("More options").click()
-    ada.role("button", "Add").click()
+    ada.role("button", "Continue").click()
     expect(ada.role("textbox", "Path")).to_have_accessible_description(re.compile("must be a relative path"))
-    assert TOKEN not in ada.dialog.locator(".command").inner_text()
     assert ada.barriers() == []
     ada.role("textbox", "Path").fill("")
+    # The way out if a repository cannot be inspected.
+    ada.role("button", "Add without checking").click()
+    expect(ada.dialog.locator(".command")).to_contain_text("--prune")
+    assert TOKEN not in ada.dialog.locator(".command").inner_text()
     ada.role("button", "Add").click()
     expect(ada.role("button", "Copy webhook secret")).to_be_visible()
     ada.role("link", "Go to the source").click()
@@ -85,7 +87,7 @@ def deploy_with_a_variable(ada):
     steer(ada, "Sync")
     expect(ada.role("region", "Attempt 3")).to_contain_text(re.compile("deployed · .* Fix the build"))
     ada.role("link", "Go to the project").click()
-    ada.role("region", "Source").get_by_role("link").click()
+    ada.role("region", "Source").get_by_role("link", name="Branch main of").click()
     expect(ada.role("region", "Status")).to_contain_text("was deployed as release 1")
 
 
