@@ -21,6 +21,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 
 use crate::chunks;
+use crate::direct_grpc::DirectGrpc;
 use crate::layer::SparingWriter;
 use crate::platform::{self, LocalStream};
 
@@ -33,6 +34,8 @@ const REGISTRY_WITHIN: Duration = Duration::from_secs(4);
 const TRANSFER_SILENCE: Duration = Duration::from_secs(1_800);
 const ANSWER_MAX_BYTES: usize = 16 << 20;
 const HEAD_MAX_BYTES: usize = 16 << 10;
+/// How the headers begin that describe a `BuildSession`.
+const SESSION_HEADER: &str = "X-Docker-Expose-Session-";
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 
@@ -218,7 +221,8 @@ impl Engine {
         failure.map_or(Ok(()), |message| Err(EngineError::Refused { status: 500, message }))
     }
 
-    /// A connection to BuildKit's control API; or, with a session, one on which BuildKit calls us.
+    /// A connection to BuildKit's control API; or, with a session, one on which BuildKit calls us. Docker's API 1.53
+    /// deprecates the two endpoints for these, so an engine that lacks one is asked in the new way.
     pub async fn buildkit(&self, session: Option<&BuildSession>) -> Result<LocalStream, EngineError> {
         let path = if session.is_some() { "/session" } else { "/grpc" };
         let mut head = format!("POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n");
@@ -228,7 +232,7 @@ impl Engine {
                     "cannot start the build: the value `{name}` for Docker contains a control character"
                 )));
             }
-            head.push_str(&format!("X-Docker-Expose-Session-{name}: {value}\r\n"));
+            head.push_str(&format!("{SESSION_HEADER}{name}: {value}\r\n"));
         }
         let upgrade = async {
             let mut stream = platform::connect(&self.socket).await?;
@@ -245,13 +249,29 @@ impl Engine {
             101 => Ok(stream),
             status @ (404 | 405 | 410 | 501) => {
                 let message = format!(
-                    "the Docker Engine does not offer the API endpoint {path}, which ctl needs to build; build the \
-                     image with `docker build`, set `image` to its name, and run `ctl apply --no-build`"
+                    "the Docker Engine does not offer the API endpoint {path} or BuildKit over HTTP/2, one of which \
+                     ctl needs to build; build the image with `docker build`, set `image` to its name, and run \
+                     `ctl apply --no-build`"
                 );
-                Err(EngineError::Refused { status, message })
+                Box::pin(self.buildkit_directly(session)).await?.ok_or(EngineError::Refused { status, message })
             }
             status => Err(EngineError::Refused { status, message: line }),
         }
+    }
+
+    /// `None` if BuildKit does not answer on the socket itself.
+    async fn buildkit_directly(&self, session: Option<&BuildSession>) -> Result<Option<LocalStream>, EngineError> {
+        let open = async {
+            let socket = platform::connect(&self.socket).await.map_err(|e| self.lost(&e))?;
+            Ok(DirectGrpc::open(socket).await.ok())
+        };
+        let Some(direct) = self.within(LOOK_WITHIN, open).await? else { return Ok(None) };
+        Ok(Some(match session {
+            Some(session) => {
+                direct.session(session.headers().map(|(name, value)| (format!("{SESSION_HEADER}{name}"), value)))?
+            }
+            None => direct.control()?,
+        }))
     }
 
     async fn json(&self, asked: Request<Body>, limit: Duration) -> Result<Value, EngineError> {

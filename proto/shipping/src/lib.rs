@@ -4,6 +4,7 @@
 //! be reached. Nothing here knows the cluster. What differs between Linux, macOS and Windows is in `platform`.
 
 pub mod chunks;
+mod direct_grpc;
 pub mod docker_config;
 pub mod engine;
 pub mod layer;

@@ -1,6 +1,7 @@
 //! Images built by the engine.
 
 use crate::runtime::lab::{DOCKERFILE, Lab, build, built, context, docker, images};
+use crate::runtime::newer_engine;
 use crate::runtime::strange_engine::{Answer, StrangeEngine};
 use agent::runtime::ContainerRuntime;
 use builder::{BuildError, BuildLine};
@@ -112,4 +113,28 @@ async fn an_engine_without_the_endpoints_of_buildkit_is_told_apart() {
     assert!(error.contains("does not offer the API endpoint /session") && error.contains("--no-build"), "{error}");
     let on_a_node = engine.buildkit(None).await.unwrap_err().to_string();
     assert!(on_a_node.contains("does not offer the API endpoint /grpc"), "{on_a_node}");
+}
+
+#[tokio::test]
+async fn an_engine_with_grpc_on_its_socket_builds_without_the_endpoints() {
+    let lab = Lab::new().await;
+    let (engine, tag) = (newer_engine::start(lab.dir.path()), format!("{}:direct", lab.image));
+    let step = r#"RUN --mount=type=secret,id=word cp /run/secrets/word /word && echo "copied $(cat /word)""#;
+    let context = context(&format!("{DOCKERFILE}{step}\n"));
+    let mut spec = BuildSpec {
+        context: BuildContext::Directory(context.path().to_owned()),
+        tags: vec![tag.clone()],
+        no_cache: true,
+        secrets: BTreeMap::from([("word".to_owned(), BuildSecret(b"sesame".to_vec().into()))]),
+        ..BuildSpec::default()
+    };
+    let (mut lines, _alone) = (Vec::new(), images());
+    Box::pin(builder::build_image(&engine, &spec, None, &mut |line| lines.push(line))).await.unwrap();
+    assert!(lines.iter().any(|line| matches!(line, BuildLine::Output(text) if text.contains("copied sesame"))), "{lines:?}");
+    assert!(engine.image(&tag).await.unwrap().is_some());
+    docker(&["rmi", &tag]);
+
+    spec.dockerfile = Dockerfile::Inline(format!("FROM {}\nRUN exit 7\n", lab.image));
+    let error = Box::pin(builder::build_image(&engine, &spec, None, &mut |_| ())).await.unwrap_err();
+    assert!(matches!(&error, BuildError::Failed { cause, .. } if cause.contains('7')), "{error}");
 }

@@ -11,4 +11,5 @@ mod inventory;
 mod keys;
 mod lab;
 mod misbehaving;
+mod newer_engine;
 mod strange_engine;
