@@ -50,7 +50,39 @@ pub(super) fn failure(packet: &[u8], rcode: ResponseCode, out: &mut Vec<u8>) -> 
     out.extend_from_slice(&[0x80 | header[2] & 0x79, 0x80 | header[3] & 0x10 | rcode.low()]);
     out.extend_from_slice(&[0, u8::from(question.is_some()), 0, 0, 0, 0, 0, 0]);
     out.extend_from_slice(question.unwrap_or_default());
+    // Without one, the client would conclude that we lack EDNS (RFC 6891 section 7).
+    if let Some(opt) = opt(packet) {
+        push_opt(out, 0, opt[6] & 0x80 != 0);
+    }
     true
+}
+
+/// The fixed fields of the packet's OPT record: type, size, code, version, flags and length.
+fn opt(packet: &[u8]) -> Option<&[u8; 10]> {
+    let (header, mut rest) = packet.split_first_chunk::<HEADER_BYTES>()?;
+    let count = |at: usize| usize::from(u16::from_be_bytes([header[at], header[at + 1]]));
+    for _ in 0..count(4) {
+        rest = after_name(rest)?.get(4..)?;
+    }
+    for _ in 0..count(6) + count(8) + count(10) {
+        let (fields, data) = after_name(rest)?.split_first_chunk::<10>()?;
+        if fields[..2] == [0, 41] {
+            return Some(fields);
+        }
+        rest = data.get(usize::from(u16::from_be_bytes([fields[8], fields[9]]))..)?;
+    }
+    None
+}
+
+fn after_name(mut bytes: &[u8]) -> Option<&[u8]> {
+    loop {
+        match *bytes.first()? {
+            0 => return bytes.get(1..),
+            length @ 1..=63 => bytes = bytes.get(1 + usize::from(length)..)?,
+            0xc0.. => return bytes.get(2..),
+            _ => return None,
+        }
+    }
 }
 
 /// The bytes of the first question: uncompressed name, type and class. `None` for a name over 255 bytes (RFC 1035

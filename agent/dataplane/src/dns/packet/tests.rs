@@ -93,6 +93,27 @@ fn what_is_no_query_gets_no_reply() {
 }
 
 #[test]
+fn an_error_has_an_opt_record_if_the_query_has_one() {
+    let plain = query("web.shop.", RecordType::A);
+    for (mut message, has_opt) in [(with_edns(plain.clone(), 4_096, 0), true), (plain, false)] {
+        let mut status = message.to_vec().expect("encodes");
+        let mut failed = Vec::new();
+        failure(&status, ResponseCode::ServFail, &mut failed);
+        status[2] = 2 << 3;
+        message.add_query(Query::query(Name::from_ascii("db.shop.").expect("a name"), RecordType::A));
+        let two_questions = message.to_vec().expect("encodes");
+        for (out, rcode) in [
+            (failed, ResponseCode::ServFail),
+            (exchange(&zone(), &status, Transport::Udp).1, ResponseCode::NotImp),
+            (exchange(&zone(), &two_questions, Transport::Udp).1, ResponseCode::FormErr),
+        ] {
+            let reply = Message::from_vec(&out).expect("a message");
+            assert_eq!((reply.metadata.response_code, reply.edns.is_some()), (rcode, has_opt));
+        }
+    }
+}
+
+#[test]
 fn what_is_not_understood_is_said_so() {
     let good = query("web.shop.", RecordType::A).to_vec().expect("encodes");
     let changed = |at: usize, to: u8| {
