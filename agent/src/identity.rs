@@ -12,7 +12,7 @@ use proto::peer::{
     EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, now_ms, renew, sleep_until,
 };
 use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -221,9 +221,7 @@ fn token(join: &Join) -> Result<Option<JoinToken>, IdentityError> {
 
 /// Reads at most a token's length, in case the path names some large file.
 fn read_token_file(path: &Path) -> io::Result<String> {
-    let mut text = String::new();
-    File::open(path)?.take(JOIN_TOKEN_MAX_BYTES as u64).read_to_string(&mut text)?;
-    Ok(text)
+    proto::saved_text::read(File::open(path)?, JOIN_TOKEN_MAX_BYTES)
 }
 
 // === impl NodeIdentity ===

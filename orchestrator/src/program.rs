@@ -8,7 +8,6 @@ use proto::peer::{AGENTS_PORT, OPERATORS_PORT, with_port};
 use proto::ranges::Cidr;
 use sd_notify::NotifyState;
 use std::ffi::OsString;
-use std::io::Read;
 use std::net::IpAddr;
 use std::num::NonZeroU64;
 use std::path::PathBuf;
@@ -142,10 +141,11 @@ fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
     }
     let text = match &arguments.token_file {
         Some(path) if path.as_os_str() == "-" => {
-            std::io::read_to_string(std::io::stdin().take(JOIN_TOKEN_MAX_BYTES as u64))
+            proto::saved_text::read(std::io::stdin(), JOIN_TOKEN_MAX_BYTES)
                 .context("the join token cannot be read from standard input")?
         }
-        Some(path) => std::fs::read_to_string(path)
+        Some(path) => std::fs::File::open(path)
+            .and_then(|file| proto::saved_text::read(file, JOIN_TOKEN_MAX_BYTES))
             .with_context(|| format!("the join token in {} cannot be read", path.display()))?,
         None => std::env::var("WHERRY_TOKEN").map_err(|_| {
             anyhow::anyhow!(

@@ -69,6 +69,12 @@ pub fn without_line_end(bytes: &[u8]) -> &[u8] {
     bytes.strip_suffix(b"\r\n").or(bytes.strip_suffix(b"\n")).unwrap_or(bytes)
 }
 
+/// A password loses the newline that `echo` or an editor has added. A key of several lines needs its last one.
+pub fn as_value(bytes: &[u8]) -> &[u8] {
+    let line = without_line_end(bytes);
+    if line.trim_ascii_end().contains(&b'\n') { bytes } else { line }
+}
+
 /// Prints what `items` finds in the settings of each project. The third heading is for the user name or the time.
 pub async fn list(
     session: &mut Session,

@@ -65,14 +65,21 @@ pub fn read_one_of(
 
 /// Reads up to the maximum token length. Longer input must be the wrong file, and is rejected.
 fn bounded(from: impl Read, shown: &str) -> Result<String, Failure> {
-    let mut text = String::new();
+    let mut bytes = Vec::new();
     let limit = JOIN_TOKEN_MAX_BYTES as u64;
-    from.take(limit + 1).read_to_string(&mut text).map_err(|e| unreadable(shown, &e))?;
-    if text.len() > JOIN_TOKEN_MAX_BYTES {
+    from.take(limit + 1).read_to_end(&mut bytes).map_err(|e| unreadable(shown, &e))?;
+    if bytes.len() > JOIN_TOKEN_MAX_BYTES {
         return Err(Failure::refused(format!("the text {shown} is longer than a join token (over {limit} bytes)"))
             .hint("specify a file that contains the output of `ctl token create`"));
     }
-    Ok(text)
+    decoded(&bytes)
+}
+
+/// The text of a file with a token or a value: UTF-8, or UTF-16 with a byte-order mark. Nothing is trimmed.
+pub fn decoded(bytes: &[u8]) -> Result<String, Failure> {
+    proto::saved_text::decode(bytes).map_err(|_| {
+        Failure::refused("the input is neither UTF-8 text nor UTF-16 with a byte-order mark").hint("save it as UTF-8")
+    })
 }
 
 fn unreadable(shown: &str, error: &io::Error) -> Failure {
@@ -89,6 +96,20 @@ mod tests {
         match given {
             Err(failure) => failure.message,
             Ok(given) => panic!("it was taken: {}", given.is_some()),
+        }
+    }
+
+    #[test]
+    fn a_token_may_be_saved_by_powershell() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (session, ..) = session(dir.path().to_owned(), None);
+        let (kind, cluster) = (TokenKind::Operator, proto::id::ClusterId(1));
+        let text = JoinToken { kind, cluster, pin: [2; 32], id: 3, secret: [4; 16] }.reveal();
+        let marked = format!("\u{feff}{text}\r\n");
+        for bytes in [Vec::from_iter(marked.encode_utf16().flat_map(u16::to_le_bytes)), marked.into_bytes()] {
+            std::fs::write(dir.path().join("token"), bytes).expect("writes");
+            let given = read(&session, Some(Path::new("token")), kind).expect("is read").expect("is given");
+            assert_eq!(given.text, text);
         }
     }
 

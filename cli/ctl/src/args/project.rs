@@ -97,7 +97,7 @@ pub struct SecretCreateArgs {
     /// A file with the secret's content; `-` for standard input
     #[arg(value_name = "FILE", required_unless_present = "command", conflicts_with = "command")]
     pub file: Option<PathBuf>,
-    /// A command that prints the secret's content; one trailing newline is dropped
+    /// A command that prints the secret's content; a single line loses its newline
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     /// Replace an existing secret; the next `ctl apply` rolls out the new value

@@ -40,7 +40,7 @@ async fn add(session: &mut Session, args: &AlertAddArgs) -> Result<(), Failure> 
             let typed = crate::tty::hidden_line(|| session.terminal.say_inline("URL: "));
             let bytes = typed
                 .map_or_else(|| stored::read(std::io::stdin().lock(), CHANNEL_URL_MAX_BYTES + 2, "the URL"), Ok)?;
-            String::from_utf8_lossy(&bytes).trim().to_owned()
+            crate::token_text::decoded(&bytes)?.trim().to_owned()
         }
     };
     let (client, project) = (session.client().await?, args.project.clone().unwrap_or_default());

@@ -35,8 +35,8 @@ async fn login(session: &mut Session, args: &LoginArgs) -> Result<Exit, Failure>
         None if args.password_stdin => stored::read(std::io::stdin().lock(), PASSWORD_MAX_BYTES, "the password")?,
         None => return Err(Failure::usage("there is no terminal to ask for the password").hint("add --password-stdin")),
     };
-    let password = String::from_utf8(stored::without_line_end(&bytes).to_vec());
-    let password = password.map_err(|_| Failure::refused("the password is not UTF-8 text"))?;
+    let mut password = crate::token_text::decoded(&bytes)?;
+    password.truncate(stored::without_line_end(password.as_bytes()).len());
     let login = v1::Login { registry: args.registry.clone(), username: args.username.clone(), password };
     let project = args.project.as_deref().unwrap_or_default();
     let request = v1::PutLoginRequest { request: None, project: project.to_owned(), login: Some(login) };

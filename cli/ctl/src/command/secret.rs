@@ -70,7 +70,7 @@ fn output_of(words: &[OsString]) -> Result<Vec<u8>, Failure> {
         child.stdout.take().map(|stdout| stored::read(stdout, BLOB_MAX_BYTES, &format!("the output of `{name}`")));
     let status = child.wait().map_err(|e| failed(&e))?;
     match output.filter(|output| status.success() || output.is_err() && status.code().is_none()) {
-        Some(output) => Ok(stored::without_line_end(&output?).to_vec()),
+        Some(output) => Ok(stored::as_value(&output?).to_vec()),
         None => Err(failed(&status)),
     }
 }

@@ -130,9 +130,8 @@ fn text_of(session: &Session, path: Option<&Path>, what: &str) -> Result<String,
             what,
         )?,
     };
-    let text = str::from_utf8(&bytes).ok().map(|text| text.trim_start_matches('\u{feff}').trim());
-    let text = text.filter(|text| !text.is_empty() && !text.contains('\0'));
-    text.map(str::to_owned).ok_or_else(|| Failure::refused(format!("{what} is empty, or is not UTF-8 text")))
+    let text = crate::token_text::decoded(&bytes).ok().map(|text| text.trim().to_owned());
+    text.filter(|text| !text.is_empty()).ok_or_else(|| Failure::refused(format!("{what} is empty, or is not UTF-8 text")))
 }
 
 fn describe(now: &v1::Publication) -> String {

@@ -25,8 +25,9 @@ const SECRET_ENDINGS: [&str; 8] =
     ["PASSWORD", "PASSWD", "_PASS", "SECRET", "TOKEN", "SECRET_KEY", "API_KEY", "PRIVATE_KEY"];
 
 /// Fills the request, and returns a line for each variable that is used where no secret can go.
-pub(super) fn prepare(
+pub(super) async fn prepare(
     session: &mut Session,
+    client: &Client,
     args: &EnvImportArgs,
     manifest: &ManifestArgs,
     before: &Stored,
@@ -46,7 +47,15 @@ pub(super) fn prepare(
             Some(key) => Some(files.into_values().find(|file| file.key == key).ok_or_else(|| no_such_env_file(key))?),
         };
     }
-    let values = parse(session, before, &name, &bytes, target.as_ref().is_some_and(|file| file.is_raw))?;
+    let (is_raw, mut visible) = (target.as_ref().is_some_and(|file| file.is_raw), before.clone());
+    for (name, value) in as_first_imported(&name, &bytes, is_raw, before, &session.env) {
+        let own = v1::NewVariable { name, value, plain: false };
+        let Some(old) = before.variables.get(&own.name).filter(|old| old.value != StoredValue::Lost) else { continue };
+        if !differs(client, &request.project, &old.value, &own).await? {
+            visible.variables.remove(&own.name);
+        }
+    }
+    let values = parse(session, &visible, &name, &bytes, is_raw)?;
     request.env_file = target.map(|file| file.key).unwrap_or_default();
     let mut plain = variables_to_store_plain(options.as_ref(), before, &values, &request.env_file)?;
     let is_password = |name: &String| {
@@ -62,6 +71,17 @@ pub(super) fn prepare(
         .collect();
     lines.extend(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")));
     Ok(lines)
+}
+
+/// What the file gives its variables if none of them is stored, as in `PORT=${PORT:-8000}`. A stored variable that has
+/// this value came from the file, and is no input to it. Only those whose value depends on being stored are returned.
+fn as_first_imported(name: &str, bytes: &[u8], is_raw: bool, before: &Stored, shell: &Values) -> Values {
+    let read = |stored: &Stored| compose::env_file(name, bytes, is_raw, stored, shell).unwrap_or_default().0;
+    let (now, mut without) = (read(before), before.clone());
+    without.variables.retain(|name, _| !now.contains_key(name));
+    let mut first = read(&without);
+    first.retain(|name, value| now.get(name) != Some(&*value));
+    first
 }
 
 /// Returns a line for each stored variable that the import changes.
@@ -119,7 +139,14 @@ fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_ra
         let message = format!(
             "`{key}` in {name} needs the sealed variable `{sealed}`, which ctl cannot read; nothing was stored"
         );
-        return Err(Failure::refused(message).hint("move that line to the service's `environment` in the Compose file"));
+        let hint = match key == sealed {
+            true => format!(
+                "to keep the stored value, remove that line; to discard it, run `{}`",
+                command!("{} env unset {} -p {}", before.ctl, key, before.project)
+            ),
+            false => "move that line to the service's `environment` in the Compose file".to_owned(),
+        };
+        return Err(Failure::refused(message).hint(hint));
     }
     for selector in SELECTORS.into_iter().filter(|selector| values.remove(*selector).is_some()) {
         session.terminal.notes([format!(
@@ -135,7 +162,7 @@ fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_ra
 
 /// With all its profiles, since any of them may be applied later.
 fn compose_file(session: &mut Session, manifest: &ManifestArgs) -> Result<Option<LoadOptions>, Failure> {
-    if manifest.file.is_empty() && manifest_loader::chosen(session).is_empty() {
+    if manifest.file.is_empty() && manifest_loader::chosen(session).is_empty() && !manifest_loader::has_dockerfile(session) {
         session
             .terminal
             .notes(["there is no Compose file here to tell which variables must be plain; specify one with `-f FILE`"]);
@@ -188,4 +215,31 @@ fn survey(
         options.env.remove(name);
     }
     compose::variable_use(&options, &Checkout(Some(after))).map_err(|problems| manifest_loader::refuse(&problems))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::tests::fake::session;
+
+    #[test]
+    fn a_file_that_refers_to_its_own_variables_can_be_imported_again() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (session, ..) = session(dir.path().to_owned(), None);
+        let stored = |(name, text): (&str, &str)| {
+            let value = StoredValue::sealed(BlobDigest(String::new()), text);
+            (name.to_owned(), StoredVariable { value, env_files: BTreeSet::new(), changed_at: Wall(0) })
+        };
+        let own = [("LEVEL", "info"), ("FLAGS", "--log=info")];
+        let before = Stored {
+            project: "shop".parse().expect("a name"),
+            variables: own.into_iter().chain([("COLOR", "red")]).map(stored).collect(),
+            ctl: session.ctl(),
+            revision: 1,
+            committed_env: compose::CommittedEnv::Ignored,
+        };
+        let file = b"LEVEL=${LEVEL:-info}\nFLAGS=--log=${LEVEL}\nCOLOR=red\n";
+        let first = as_first_imported("a.env", file, false, &before, &Values::new());
+        assert_eq!(first, Values::from(own.map(|(name, text)| (name.to_owned(), text.to_owned()))));
+    }
 }

@@ -41,7 +41,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
             (request.set, request.env_file) = (values(session, args)?, args.env_file.clone().unwrap_or_default())
         }
         EnvCommand::Import(args) => {
-            details = import::prepare(session, args, &manifest, &before, &mut request)?;
+            details = Box::pin(import::prepare(session, &client, args, &manifest, &before, &mut request)).await?;
             details.extend(import::replacements(&client, &before, &request).await?);
         }
         EnvCommand::Unset(args) => request.unset.clone_from(&args.keys),
@@ -89,16 +89,20 @@ fn values(session: &mut Session, args: &EnvSetArgs) -> Result<Vec<v1::NewVariabl
 fn typed(session: &mut Session, name: &str) -> Result<String, Failure> {
     let bytes = match crate::tty::hidden_line(|| session.terminal.say_inline(&format!("Value of {name}: "))) {
         Some(typed) => typed,
-        None => stored::read(std::io::stdin().lock(), VALUE_MAX_BYTES + "\r\n".len(), "the value")?,
+        // UTF-16 takes twice the space, and has a mark and a line ending besides. The server checks the value's size.
+        None => stored::read(std::io::stdin().lock(), 2 * (VALUE_MAX_BYTES + 3), "the value")?,
     };
-    match std::str::from_utf8(stored::without_line_end(&bytes)) {
-        Ok("") => {
-            Err(Failure::refused("the value is empty; nothing was stored")
-                .hint("for an empty value, write `--plain KEY=`"))
-        }
-        Ok(text) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        Err(_) => Err(Failure::refused("the value is not UTF-8 text; nothing was stored")),
+    value_of(&bytes)
+}
+
+fn value_of(bytes: &[u8]) -> Result<String, Failure> {
+    let mut text = crate::token_text::decoded(bytes)?;
+    text.truncate(stored::as_value(text.as_bytes()).len());
+    if text.is_empty() {
+        let failure = Failure::refused("the value is empty; nothing was stored");
+        return Err(failure.hint("for an empty value, write `--plain KEY=`"));
     }
+    Ok(text)
 }
 
 fn summary(request: &v1::ChangeVariablesRequest, is_changed: bool) -> String {
@@ -154,5 +158,28 @@ async fn next_deploy(client: &Client, project: &str) -> String {
             format!("with the next commit, or now with `{}`", command!("ctl source sync {} --keep-commit", project))
         }
         None => "at the next `ctl apply`".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_single_line_loses_its_newline() {
+        for (bytes, value) in [
+            (&b"word\n"[..], "word"),
+            (b"word\r\n", "word"),
+            (b"word\n\n", "word\n"),
+            (b"\xef\xbb\xbfword", "word"),
+            (b"\xff\xfep\0w\0\r\0\n\0", "pw"),
+            (b"BEGIN\nkey\nEND\n", "BEGIN\nkey\nEND\n"),
+            (b"one\ntwo", "one\ntwo"),
+        ] {
+            assert_eq!(value_of(bytes).as_deref(), Ok(value), "{bytes:?}");
+        }
+        for bytes in [&b"\n"[..], b"\xef\xbb\xbf\r\n", b"caf\xe9"] {
+            assert!(value_of(bytes).is_err(), "{bytes:?}");
+        }
     }
 }

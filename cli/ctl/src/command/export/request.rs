@@ -47,9 +47,9 @@ fn read(path: &Path) -> Result<String, Failure> {
     let is_stdin = path == Path::new("-");
     let name = if is_stdin { "standard input".to_owned() } else { path.display().to_string() };
     let bytes = stored::read_file(Path::new(""), path, RECEIVER_BYTES_MAX)?;
-    match str::from_utf8(&bytes).map(|text| text.trim_start_matches('\u{feff}')) {
+    match crate::token_text::decoded(&bytes) {
         Ok(text) if text.trim().is_empty() => Err(Failure::refused(format!("{name} is empty"))),
-        Ok(text) => Ok(text.to_owned()),
+        Ok(text) => Ok(text),
         Err(_) => Err(Failure::refused(format!("{name} is not UTF-8 text"))),
     }
 }

@@ -100,5 +100,5 @@ fn read_secret(session: &Session, setting: &str, given: &str) -> Result<String, 
             stored::read(std::fs::File::open(&path).map_err(cannot("read", &path))?, KEY_MAX_BYTES, name)?
         }
     };
-    Ok(String::from_utf8_lossy(&bytes).trim().to_owned())
+    Ok(crate::token_text::decoded(&bytes)?.trim().to_owned())
 }
