@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::net::Ipv4Addr;
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,9 @@ use crate::tty::EndSignals;
 const CONNECTIONS_MAX: usize = 128;
 /// A dev cluster that is away at two looks has been stopped, not restarted.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// A browser that is a snap, like Ubuntu's Firefox, has its own `/tmp`, and reads only files in the home directory
+/// that are not hidden.
+const SNAP_PROGRAMS: [&str; 2] = ["/snap/bin", "/var/lib/snapd/snap/bin"];
 
 pub async fn run(session: &mut Session, args: &ConsoleArgs) -> Result<(), Failure> {
     let (client, port) = (session.client().await?, args.port.unwrap_or(0));
@@ -86,13 +90,20 @@ fn lines_of_input() -> mpsc::Receiver<()> {
 /// Opens a private file that redirects to the link: as an argument, other users could read the link in `ps`.
 fn open_browser(link: &str) -> Option<NamedTempFile> {
     let mut opener = tokio::process::Command::new(file_opener()?);
-    let mut page = tempfile::Builder::new().prefix("wherry-console-").suffix(".html").tempfile().ok()?;
+    let has_snaps = SNAP_PROGRAMS.iter().any(|dir| Path::new(dir).is_dir());
+    let mut page = new_page(std::env::home_dir().filter(|_| has_snaps).as_deref())?;
     write!(page, "<!doctype html><meta http-equiv=\"refresh\" content=\"0;url={link}\"><title>Wherry</title>").ok()?;
     // Ctrl-C must not reach a browser that this has started.
     #[cfg(unix)]
     opener.process_group(0);
     opener.arg(page.path()).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().ok()?;
     Some(page)
+}
+
+/// In `preferred` if that can be written to, and otherwise among the temporary files.
+fn new_page(preferred: Option<&Path>) -> Option<NamedTempFile> {
+    let create = |dir: &Path| tempfile::Builder::new().prefix("wherry-console-").suffix(".html").tempfile_in(dir).ok();
+    preferred.and_then(create).or_else(|| create(&std::env::temp_dir()))
 }
 
 /// Never returns for another kind of cluster, but learns its servers, so that the console outlives the first of them.
@@ -109,4 +120,17 @@ async fn dev_cluster_stopped(client: &Client) {
     }
     let _ = client.snapshot("", 0).await;
     std::future::pending().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_page_is_where_a_snap_can_read_it() {
+        let home = tempfile::tempdir().expect("a directory");
+        let page = new_page(Some(home.path())).expect("a page");
+        assert!(page.path().strip_prefix(home.path()).is_ok_and(|name| !name.to_string_lossy().starts_with('.')));
+        assert!(new_page(Some(&home.path().join("absent"))).is_some());
+    }
 }
