@@ -92,6 +92,9 @@ pub struct ShipArgs {
     /// Only these services and their dependencies [default: all services]
     #[arg(value_name = "SERVICE", conflicts_with_all = ["prune", "take_over"])]
     pub services: Vec<String>,
+    /// Leave the dependencies of these services as they are deployed
+    #[arg(long, requires = "services", conflicts_with_all = ["prune", "take_over"])]
+    pub no_deps: bool,
     /// Build images even if they already exist
     #[arg(long, conflicts_with = "no_build")]
     pub build: bool,
@@ -131,6 +134,7 @@ impl ShipArgs {
     pub fn with_profiles(&self, manifest: &ManifestArgs) -> ManifestArgs {
         let mut manifest = manifest.clone();
         manifest.profile.extend(self.services.iter().map(|name| format!("{}{name}", compose::PROFILES_OF_SERVICE)));
+        manifest.profile.extend(self.no_deps.then(|| compose::WITHOUT_DEPENDENCIES.to_owned()));
         manifest
     }
 
@@ -240,6 +244,7 @@ const APPLY_HELP: &str = "\
 EXAMPLES
   ctl apply                    apply the Compose file in this directory
   ctl apply db                 apply only db and the services it depends on
+  ctl apply --no-deps web      apply only web, and leave its database as it is
   ctl apply -f shop.yaml -f prod.yaml --timeout 2m
   ctl apply --profile debug    also start the services of the debug profile
   ctl apply --prune            also remove services no longer in the file

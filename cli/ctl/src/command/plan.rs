@@ -126,6 +126,7 @@ fn show(
 fn suggest(session: &mut Session, args: &PlanArgs, present_release: u64) {
     let mut words = vec![session.ctl(), command!("apply")];
     words.extend(args.ship.services.iter().map(|service| command!("{}", service)));
+    words.extend(args.ship.no_deps.then(|| command!("--no-deps")));
     words.extend(args.manifest.file.iter().map(|file| command!("-f {}", file.display())));
     words.extend(args.manifest.project.iter().map(|project| command!("-p {}", project)));
     words.extend(args.manifest.profile.iter().map(|profile| command!("--profile {}", profile)));

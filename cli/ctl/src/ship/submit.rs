@@ -126,7 +126,7 @@ pub async fn prepare(
     may_wait: bool,
     take_over: bool,
 ) -> Result<Prepared, Failure> {
-    let (whole, selected) = (loaded, selection::of_project(loaded, &args.services)?);
+    let (whole, selected) = (loaded, selection::of_project(loaded, &args.services, args.no_deps)?);
     let (loaded, partial) = (&*selected, !args.services.is_empty());
     loaded.notices.iter().for_each(|notice| session.terminal.notice(NoticeKind::Compose(notice.kind), notice));
     if purpose == Purpose::Apply {
@@ -140,6 +140,9 @@ pub async fn prepare(
     let context = context(cluster, whole, partial);
     judge_notices(session, policy)?;
     check_fields_are_known(client, cluster, &loaded.spec, partial).await?;
+    if args.no_deps {
+        selection::check_dependencies(&loaded.spec, cluster.release.as_ref())?;
+    }
     let mut obstacles = Obstacles::default();
     obstacles.check(check_files_fit(cluster, loaded));
     let stored = obstacles.check(stored_secrets(session, cluster, loaded)).unwrap_or_default();
