@@ -20,6 +20,7 @@ pub fn recipe_digest(spec: &BuildSpec, more: &[&str]) -> Option<String> {
     let is_url = |context: &BuildContext| matches!(context, BuildContext::Remote(_)) && image_of(context).is_none();
     if spec.pull
         || spec.no_cache
+        || !spec.no_cache_filter.is_empty()
         || may_add_url(&recipe.text)
         || spec.contexts.values().chain([&spec.context]).any(is_url)
     {

@@ -279,6 +279,8 @@ fn attributes(spec: &BuildSpec, recipe: Option<&Recipe>) -> BTreeMap<String, Str
     spec.platform.iter().for_each(|platform| set("platform", platform.clone()));
     if spec.no_cache {
         set("no-cache", String::new());
+    } else if !spec.no_cache_filter.is_empty() {
+        set("no-cache", spec.no_cache_filter.join(","));
     }
     set("image-resolve-mode", if spec.pull { "pull" } else { "local" }.to_owned());
     for (name, context) in &spec.contexts {
@@ -354,6 +356,8 @@ mod tests {
         let plain = "filename=Dockerfile\nimage-resolve-mode=local";
         assert_eq!(told(&BuildSpec::default()), plain);
         let text = |text: &str| text.to_owned();
+        let filtered = BuildSpec { no_cache_filter: vec![text("deps"), text("test")], ..BuildSpec::default() };
+        assert!(told(&filtered).lines().any(|line| line == "no-cache=deps,test"));
         let spec = BuildSpec {
             args: BTreeMap::from([(text("A"), text("1"))]),
             labels: BTreeMap::from([(text("l"), text("2"))]),

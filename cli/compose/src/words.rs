@@ -121,10 +121,10 @@ pub fn bytes(text: &str) -> Result<u64, String> {
     let (number, unit) = text.split_at(digits);
     let factor = match unit.trim_start().to_ascii_lowercase().as_str() {
         "" | "b" => 1,
-        "k" | "kb" | "kib" => 1 << 10,
-        "m" | "mb" | "mib" => 1 << 20,
-        "g" | "gb" | "gib" => 1 << 30,
-        "t" | "tb" | "tib" => 1 << 40,
+        "k" | "kb" | "ki" | "kib" => 1 << 10,
+        "m" | "mb" | "mi" | "mib" => 1 << 20,
+        "g" | "gb" | "gi" | "gib" => 1 << 30,
+        "t" | "tb" | "ti" | "tib" => 1 << 40,
         _ => return Err(hint()),
     };
     scaled(number, factor).ok_or_else(hint)
@@ -213,6 +213,7 @@ mod tests {
         {
             assert_eq!(bytes(text), Ok(want), "{text}");
         }
+        assert_eq!((bytes("512Mi"), bytes("2Gi")), (Ok(512 << 20), Ok(2 << 30)));
         for bad in ["", "m", "-1m", "1x", "1.2.3m", "99999999999999999999g", "18446744073709551615g"] {
             assert!(bytes(bad).is_err(), "{bad}");
         }

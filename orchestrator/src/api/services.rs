@@ -68,7 +68,9 @@ impl Services for Api {
     async fn configure_gateway(&self, request: Request<v1::ConfigureGatewayRequest>) -> Answer<v1::ChangeResponse> {
         let (call, request) = admit_change(request)?;
         let names_zone = request.settings.contains_key(ZONE);
-        let change = GatewayChange::Configure(Box::pin(self.admit_settings(&call, request.settings)).await?);
+        let mut settings = request.settings;
+        proto::route::convert_host_names(&mut settings);
+        let change = GatewayChange::Configure(Box::pin(self.admit_settings(&call, settings)).await?);
         let outcome = self.change(&call, request.request, Command::ChangeGateway { change }).await?;
         if names_zone {
             // So that the client is told which records exist already. `ctl doctor` reports a failure.

@@ -29,6 +29,9 @@ pub struct BuildSpec {
     pub platform: Option<String>,
     /// Do not use the build cache.
     pub no_cache: bool,
+    /// The stages that do not use the build cache. Not serialized if empty, which keeps the digests of other builds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub no_cache_filter: Vec<String>,
     /// Always check the registry for newer base images.
     pub pull: bool,
     /// Further contexts by the name that `FROM` and `--from` use.

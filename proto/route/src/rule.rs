@@ -283,8 +283,25 @@ pub fn host_name(text: &str) -> Result<String, String> {
             && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
     };
     let is_valid = name.len() <= 253 && name.strip_prefix("*.").unwrap_or(name).split('.').all(is_label);
-    let fault = || format!("`{text:.80}` is not a host name such as shop.example.com or *.example.com");
+    let fault = || match ascii_form(text) {
+        Some(ascii) => format!("`{text:.80}` is an international host name; write it as `{ascii}`"),
+        None => format!("`{text:.80}` is not a host name such as shop.example.com or *.example.com"),
+    };
     is_valid.then(|| name.to_ascii_lowercase()).ok_or_else(fault)
+}
+
+/// Like `host_name`, but converts an international name. For users' input only: what is stored is always ASCII.
+pub fn typed_host_name(text: &str) -> Result<String, String> {
+    ascii_form(text).map_or_else(|| host_name(text), Ok)
+}
+
+/// The `xn--` form, if the text is an international host name.
+pub fn ascii_form(text: &str) -> Option<String> {
+    // No longer text fits a name, and the conversion takes quadratic time.
+    if text.is_ascii() || text.len() > 4 * 253 {
+        return None;
+    }
+    host_name(&idna::domain_to_ascii(text).ok().filter(|ascii| ascii.is_ascii())?).ok()
 }
 
 /// A path as clients send it: spaces and what is not ASCII are escaped.

@@ -6,7 +6,7 @@ use http::{HeaderName, Uri};
 use serde::{Deserialize, Serialize};
 
 use crate::entrypoints::{Entrypoints, entrypoint_names};
-use crate::rule::{host_name, is_local_name, is_one_host};
+use crate::rule::{ascii_form, host_name, is_local_name, is_one_host};
 use crate::values::{address_ranges, comma_list};
 
 const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
@@ -311,6 +311,17 @@ impl GatewaySettings {
     pub fn port_suffix(&self, https: bool) -> String {
         let (port, usual) = if https { (self.https_port, 443) } else { (self.http_port, 80) };
         port.filter(|port| *port != usual).map(|port| format!(":{port}")).unwrap_or_default()
+    }
+}
+
+/// Converts the international host names in a change of the settings. The API does that before the change enters the
+/// log, so that servers of all versions apply it alike.
+pub fn convert_host_names(changes: &mut std::collections::BTreeMap<String, String>) {
+    for (_, value) in changes.iter_mut().filter(|(name, _)| [ZONE, "local-dns-hosts"].contains(&name.as_str())) {
+        if !value.is_ascii() && value.len() <= VALUE_MAX_BYTES {
+            let hosts = comma_list(value).into_iter().map(|host| ascii_form(&host).unwrap_or(host));
+            *value = Vec::from_iter(hosts).join(",");
+        }
     }
 }
 

@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 const SCHEMA: &str = include_str!("../../../cli/compose/schema/compose-spec.json");
 /// Keys that Docker documents and our copy of the schema lacks. They need fixtures too.
-const NEWER_KEYS: [&str; 8] = [
+const NEWER_KEYS: [&str; 9] = [
     "jobs",
     "jobs.triggers",
     "jobs.triggers.manual",
@@ -34,6 +34,7 @@ const NEWER_KEYS: [&str; 8] = [
     "jobs.triggers.schedule.timezone",
     "jobs.triggers.schedule.concurrency",
     "jobs.triggers.schedule.missed_fires",
+    "services.build.no_cache_filter",
 ];
 const DIRECTORY: &str = "/home/me/shop";
 

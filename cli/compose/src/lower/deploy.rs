@@ -8,7 +8,7 @@ use proto_model::limits::MEMORY_MIN_BYTES;
 use proto_model::limits::REPLICAS_MAX;
 use proto_model::spec::{DeviceRequest, EndpointMode, Limits, PlacementSpec, Reservations, RestartPolicy, ServiceMode};
 
-use super::super::tree::Mark;
+use super::super::tree::{Mark, Value};
 use super::super::words;
 use super::update::{self, Updates};
 use super::{devices, keys, placement, restart};
@@ -113,15 +113,15 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
     if let Some(field) = keys.take("limits")
         && let Some(mut keys) = cx.map(&field)
     {
-        deploy.limits.cpu_millis = keys.take("cpus").and_then(|f| cpus(cx, &f));
-        deploy.limits.memory_bytes = keys.take("memory").and_then(|f| memory(cx, &f, MEMORY_MIN_BYTES));
+        deploy.limits.cpu_millis = keys.take("cpus").filter(|f| !is_zero(f)).and_then(|f| cpus(cx, &f));
+        deploy.limits.memory_bytes = keys.take("memory").filter(|f| !is_zero(f)).and_then(|f| memory(cx, &f, MEMORY_MIN_BYTES));
         deploy.limits.pids = keys.take("pids").and_then(|f| pids(cx, &f));
         keys.finish(cx, keys::LIMITS);
     }
     if let Some(field) = keys.take("reservations")
         && let Some(mut keys) = cx.map(&field)
     {
-        deploy.reservations.cpu_millis = keys.take("cpus").and_then(|f| cpus(cx, &f)).unwrap_or_default();
+        deploy.reservations.cpu_millis = keys.take("cpus").filter(|f| !is_zero(f)).and_then(|f| cpus(cx, &f)).unwrap_or_default();
         deploy.reservations.memory_bytes = keys.take("memory").and_then(|f| memory(cx, &f, 0)).unwrap_or_default();
         deploy.devices = keys.take("devices").map(|f| devices::reserved(cx, &f)).unwrap_or_default();
         keys.finish(cx, keys::RESERVATIONS);
@@ -142,6 +142,12 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
         }
     }
     keys.finish(cx, &[]);
+}
+
+/// In Docker, 0 means unlimited. It may be written as `0.0` or `0m` too.
+pub fn is_zero(field: &Field<'_>) -> bool {
+    let is_nothing = |text: &str| words::bytes(text).is_ok() && !text.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
+    matches!(&field.node.value, Value::Scalar(scalar) if is_nothing(&scalar.text))
 }
 
 /// Parses a CPU count into millicores.

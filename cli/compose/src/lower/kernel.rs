@@ -32,14 +32,14 @@ fn short_forms(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy)
     let below = "deploy.resources.limits";
     let mut cpus_at = deploy.limits.cpu_millis.map(|_| format!("{below}.cpus"));
     if let Some(field) = keys.take("cpus")
-        && !is_zero(&field)
+        && !deploy::is_zero(&field)
     {
         let cpus = deploy::cpus(cx, &field);
         cpus_at = Some("cpus".to_owned());
         agree(cx, &field, cpus, &mut deploy.limits.cpu_millis, &format!("{below}.cpus"));
     }
     if let Some(field) = keys.take("mem_limit")
-        && !is_zero(&field)
+        && !deploy::is_zero(&field)
     {
         let bytes = deploy::memory(cx, &field, MEMORY_MIN_BYTES);
         agree(cx, &field, bytes, &mut deploy.limits.memory_bytes, &format!("{below}.memory"));
@@ -49,11 +49,6 @@ fn short_forms(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy)
         agree(cx, &field, pids, &mut deploy.limits.pids, &format!("{below}.pids"));
     }
     cpus_at
-}
-
-/// In Docker, 0 means unlimited.
-fn is_zero(field: &Field<'_>) -> bool {
-    matches!(&field.node.value, Value::Scalar(scalar) if scalar.text == "0")
 }
 
 fn agree<T: PartialEq>(cx: &mut Context<'_>, field: &Field<'_>, short: Option<T>, long: &mut Option<T>, name: &str) {
@@ -85,7 +80,7 @@ fn memory(cx: &mut Context<'_>, keys: &mut Fields<'_>, deploy: &mut Deploy) -> M
 
 /// `mem_reservation` is both a scheduling reservation and the kernel's soft memory limit.
 fn soft_limit(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) -> Option<u64> {
-    if is_zero(field) {
+    if deploy::is_zero(field) {
         return None;
     }
     let bytes = deploy::memory(cx, field, MEMORY_MIN_BYTES)?;
@@ -103,7 +98,7 @@ fn soft_limit(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) -> O
 }
 
 fn with_swap(cx: &mut Context<'_>, field: &Field<'_>, limit: Option<u64>) -> Option<i64> {
-    if is_zero(field) {
+    if deploy::is_zero(field) {
         return None;
     }
     let Some(limit) = limit else {

@@ -49,7 +49,7 @@ pub const MOUNT_BIND: NotYet = &[("recursive", "remove this key")];
 pub const MOUNT_VOLUME: NotYet = &[];
 
 /// Unsupported keys in a step of `pre_start`.
-pub const PRE_START: NotYet = &[("per_replica", "remove this key: a `pre_start` step runs once for the whole service")];
+pub const PRE_START: NotYet = &[];
 
 /// Unsupported keys in a top-level volume.
 pub const VOLUME: NotYet = &[];

@@ -24,6 +24,12 @@ fn step(cx: &mut Context<'_>, item: &Field<'_>) -> Option<Step> {
     let image = keys.take("image").and_then(|f| cx.filled_text(&f).map(str::to_owned));
     let entrypoint = keys.take("entrypoint").and_then(|f| cx.command(&f));
     let hook = hooks::one(cx, &mut keys);
+    if let Some(field) = keys.take("per_replica")
+        && cx.boolean(&field) == Some(true)
+    {
+        let message = format!("`{}: true` is not supported", field.path);
+        cx.problem(field.at, message, "remove this key: a `pre_start` step runs once for the whole service");
+    }
     keys.finish(cx, keys::PRE_START);
     Some(Step { hook, image, entrypoint, at: item.at })
 }

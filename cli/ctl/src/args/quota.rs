@@ -1,6 +1,7 @@
 //! `ctl quota`.
 
 use clap::{ArgGroup, Args as ClapArgs, Subcommand};
+use proto::limits::MEMORY_MIN_BYTES;
 use proto::pool::Pool;
 
 use super::project::SettingsListArgs;
@@ -50,7 +51,7 @@ pub struct QuotaSetArgs {
     #[arg(long, value_name = "N", value_parser = |text: &str| limit(text, compose::cpu_millis), group = "setting")]
     pub cpus: Option<QuotaLimit>,
     /// The maximum total of the memory limits of the project's replicas, such as 8g, or `none`
-    #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, compose::bytes), group = "setting")]
+    #[arg(long, value_name = "SIZE", value_parser = |text: &str| limit(text, memory), group = "setting")]
     pub memory: Option<QuotaLimit>,
     /// The project's share of the pool `files`, `mounted-secrets`, `images` or `registrations`, such as images=500g, or
     /// images=default; can be repeated
@@ -67,6 +68,18 @@ pub struct QuotaLimit(pub Option<u64>);
 
 fn limit(text: &str, parse: fn(&str) -> Result<u64, String>) -> Result<QuotaLimit, String> {
     (text != "none").then(|| parse(text)).transpose().map(QuotaLimit)
+}
+
+/// No container would fit into less, so the unit was probably forgotten.
+fn memory(text: &str) -> Result<u64, String> {
+    match compose::bytes(text)? {
+        bytes if bytes < MEMORY_MIN_BYTES => Err(format!(
+            "that is {bytes} bytes, but a container's memory limit is at least {} MiB; write a size with a unit, such \
+             as `8g`, or `none` for no quota",
+            MEMORY_MIN_BYTES >> 20
+        )),
+        bytes => Ok(bytes),
+    }
 }
 
 fn pool_limit(text: &str) -> Result<(Pool, Option<u64>), String> {
@@ -88,3 +101,16 @@ EXAMPLES
 
 For an autoscaled service, its `max` number of replicas counts against the
 quota. Lowering a quota does not stop running containers.";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_memory_quota_has_room_for_a_container() {
+        assert_eq!((memory("6m"), memory("1Gi")), (Ok(6 << 20), Ok(1 << 30)));
+        for text in ["0", "16", "5m"] {
+            assert!(memory(text).is_err_and(|why| why.contains("at least 6 MiB")), "{text}");
+        }
+    }
+}

@@ -3,7 +3,7 @@
 use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::identity::OperatorRole;
-use proto::route::rule::{host_name, is_one_host};
+use proto::route::rule::{typed_host_name, is_one_host};
 use proto::v1;
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -98,7 +98,7 @@ pub(super) fn rights(field: &str, role: &str, project: &str) -> Result<(Operator
 
 fn host(text: &str) -> Result<String, Status> {
     let wrong = || wrong_field("host", &format!("`{text:.80}` is not a host name such as console.example.com"), "");
-    host_name(text).ok().filter(|name| is_one_host(name)).ok_or_else(wrong)
+    typed_host_name(text).ok().filter(|name| is_one_host(name)).ok_or_else(wrong)
 }
 
 /// Without `openid`, a provider sends no ID token.

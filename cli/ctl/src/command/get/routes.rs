@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::time::Duration;
 
-use proto::route::rule::{Rule, RuleInput, host_name, is_one_host};
+use proto::route::rule::{Rule, RuleInput, typed_host_name, is_one_host};
 use proto::route::{FALLBACK_CERTIFICATE, wildcard_of};
 use proto::spec::ProjectSpec;
 use proto::states::{CertificateIssuer, RouteState};
@@ -170,7 +170,7 @@ pub async fn why(client: &Client, project: Option<&str>, asked: &str) -> Result<
 async fn dns_status(client: &Client, project: Option<&str>, host: &str) -> Result<Option<v1::DnsStatus>, Failure> {
     let is_name =
         |host: &String| is_one_host(host) && !host.ends_with(".localhost") && host.parse::<Ipv4Addr>().is_err();
-    let Some(host) = host_name(host).ok().filter(is_name) else { return Ok(None) };
+    let Some(host) = typed_host_name(host).ok().filter(is_name) else { return Ok(None) };
     // On a thread of its own, because the runtime would wait for a lookup that hangs before ctl exits.
     let (sender, found) = tokio::sync::oneshot::channel();
     let name = host.clone();
