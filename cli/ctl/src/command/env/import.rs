@@ -237,6 +237,8 @@ mod tests {
             ctl: session.ctl(),
             revision: 1,
             committed_env: compose::CommittedEnv::Ignored,
+            hosts: Vec::new(),
+            checkout: None,
         };
         let file = b"LEVEL=${LEVEL:-info}\nFLAGS=--log=${LEVEL}\nCOLOR=red\n";
         let first = as_first_imported("a.env", file, false, &before, &Values::new());
