@@ -2,14 +2,14 @@
 
 use proto_model::command;
 use proto_model::id::ProjectName;
-use proto_model::preview::{name_of, name_of_pull_request, project_of};
+use proto_model::preview::{how_to_choose_link, name_of, name_of_pull_request, project_of};
 use proto_model::revision::Wall;
 use proto_model::route::{ChallengeKind, is_local_name};
 use proto_model::states::{PreviewState, ServiceState, SourceState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, Next, source};
-use orchestrator_engine::git::previews::{is_held, obstacle, pull_request_source};
+use orchestrator_engine::git::previews::{is_held, link, obstacle, pull_request_source};
 use orchestrator_engine::model::preview::{Preview, PreviewPhase, PreviewPolicy};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{first_few, span};
@@ -89,7 +89,7 @@ pub(super) fn add_to_project(told: &mut Explanation, state: &State, project: &Pr
     told.detail.extend((!preview.is_removing()).then(|| format!("it is a preview of {parent}, and expires in {left}")));
 }
 
-/// What keeps pull requests from their previews, and previews from their certificates.
+/// What keeps pull requests from their previews, and previews from their links and certificates.
 pub fn notices(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> Vec<String> {
     let (gateway, domain) = (&state.gateway().settings, &policy.settings.domain);
     let has_wildcard = gateway.zone.as_ref() == Some(domain) || gateway.acme.challenge == ChallengeKind::Dns;
@@ -115,7 +115,25 @@ pub fn notices(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> V
         }
         _ => notices.extend(without_preview(state, parent, policy)),
     }
+    notices.extend(without_link(state, parent, policy));
     notices
+}
+
+fn without_link(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> Option<String> {
+    let deployed =
+        state.previews_of(parent).filter(|(it, preview)| !preview.is_removing() && state.project(it).is_some());
+    let unlinked = deployed.filter(|(project, _)| link(state, project).is_none());
+    let names = Vec::from_iter(unlinked.map(|(project, _)| name_of(parent, project)));
+    let cause = match &policy.settings.link {
+        Some(link) => {
+            format!("--link names {link}, but the last release lacks that service or is older than the setting")
+        }
+        None => {
+            "no service has a route, and there is not exactly one published port that may be a web app's".to_owned()
+        }
+    };
+    (!names.is_empty())
+        .then(|| format!("no link for {}: {cause}; {}", first_few(names, NAMED), how_to_choose_link(parent)))
 }
 
 fn without_preview(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> Vec<String> {
@@ -124,10 +142,18 @@ fn without_preview(state: &State, parent: &ProjectName, policy: &PreviewPolicy) 
         let name = name_of_pull_request(*number);
         let cause = match project_of(parent, &name) {
             Ok(project) if state.preview(&project).is_some_and(|preview| preview.parent == *parent) => None,
+            Ok(_) if pull_request.lacks_label => policy
+                .settings
+                .label
+                .as_ref()
+                .map(|label| format!("only pull requests with the label {label:?} get one")),
             Ok(_) if pull_request.is_dismissed => Some(format!(
                 "it has expired or was removed, and returns with the next commit or with `{}`",
                 command!("ctl preview reset NAME -p {}", parent)
             )),
+            Ok(project) if pull_request.is_draft => {
+                obstacle(state, parent, policy, &project).map(|why| format!("drafts give way to others, and {why}"))
+            }
             Ok(project) => obstacle(state, parent, policy, &project),
             Err(why) => Some(why),
         };

@@ -3,16 +3,16 @@
 use std::ops::RangeInclusive;
 
 use proto::command;
-use proto::compat::versions::PREVIEWS;
+use proto::compat::versions::{PREVIEW_CHOICES, PREVIEWS};
 use proto::convert::parsed;
 use proto::duration::span;
 use proto::id::ProjectName;
 use proto::preview::{
-    EXPIRE_AFTER_DEFAULT_MS, PREVIEWS_PER_PROJECT_DEFAULT, PREVIEWS_PER_PROJECT_MAX, PULL_REQUEST,
-    SLEEP_AFTER_DEFAULT_MS, name_of, project_of, urls,
+    EXPIRE_AFTER_DEFAULT_MS, LABEL_MAX_CHARS, PREVIEWS_PER_PROJECT_DEFAULT, PREVIEWS_PER_PROJECT_MAX, PULL_REQUEST,
+    PreviewLink, SLEEP_AFTER_DEFAULT_MS, name_of, project_of, urls,
 };
 use proto::revision::Wall;
-use proto::route::rule::{host_name, is_one_host};
+use proto::route::rule::{is_one_host, typed_host_name};
 use proto::route::{IMPORT_MIDDLEWARES, Middleware, middleware_name};
 use proto::v1;
 use proto::v1::previews_server::Previews;
@@ -136,6 +136,14 @@ fn settings(
         return Err(wrong_field("settings.max", &format!("must be at most {PREVIEWS_PER_PROJECT_MAX}"), ""));
     }
     let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    // A client that does not know these two must not remove them.
+    let known = state.preview_policy(parent).map(|policy| &policy.settings);
+    let link = wire.link.as_deref().map_or_else(|| Ok(known.and_then(|known| known.link.clone())), link)?;
+    let label = wire.label.as_deref().map_or_else(|| Ok(known.and_then(|known| known.label.clone())), label)?;
+    if (link.is_some() || label.is_some()) && state.version() < PREVIEW_CHOICES {
+        let why = "some servers are too old for --link and --label; upgrade them with `ctl cluster upgrade`";
+        return Err(Status::failed_precondition(why));
+    }
     Ok(PreviewSettings {
         domain: domain(given(&wire.domain).or_else(|| super::spec::zone(state, is_dev).map(str::to_owned)))?,
         max: if wire.max == 0 { PREVIEWS_PER_PROJECT_DEFAULT } else { wire.max },
@@ -143,7 +151,22 @@ fn settings(
         idle_ms: time("idle_ms", wire.idle_ms, SLEEP_AFTER_DEFAULT_MS, IDLE_MS)?,
         login: given(&wire.login).map(|name| login(state, &name)).transpose()?,
         seed: given(&wire.seed).map(|name| seed(state, parent, &name)).transpose()?,
+        link,
+        label,
     })
+}
+
+fn link(text: &str) -> Result<Option<PreviewLink>, Status> {
+    let link = (!text.is_empty()).then(|| text.parse::<PreviewLink>()).transpose();
+    link.map_err(|why| wrong_field("settings.link", &format!("{why:.200}"), "write `--link web:3000`, for example"))
+}
+
+fn label(text: &str) -> Result<Option<String>, Status> {
+    if text.chars().count() > LABEL_MAX_CHARS || text.contains(char::is_control) {
+        let why = format!("must be one line of at most {LABEL_MAX_CHARS} characters");
+        return Err(wrong_field("settings.label", &why, ""));
+    }
+    Ok(Some(text.trim().to_owned()).filter(|label| !label.is_empty()))
 }
 
 fn domain(text: Option<String>) -> Result<String, Status> {
@@ -152,7 +175,7 @@ fn domain(text: Option<String>) -> Result<String, Status> {
     let is_domain = |name: &String| {
         is_one_host(name) && name.len() <= DOMAIN_MAX_BYTES && name.parse::<std::net::IpAddr>().is_err()
     };
-    host_name(&text).ok().filter(is_domain).ok_or_else(|| wrong("is not a domain name"))
+    typed_host_name(&text).ok().filter(is_domain).ok_or_else(|| wrong("is not a domain name"))
 }
 
 fn time(field: &str, ms: u64, default_ms: u64, range: RangeInclusive<u64>) -> Result<u64, Status> {
@@ -186,11 +209,12 @@ fn seed(state: &State, parent: &ProjectName, name: &str) -> Result<ProjectName, 
 }
 
 fn policy_view(state: &State, parent: &ProjectName, policy: &PreviewPolicy) -> v1::PreviewPolicy {
-    let PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed } = policy.settings.clone();
+    let PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed, link, label } = policy.settings.clone();
+    let (link, label) = (Some(link.map(|link| link.to_string()).unwrap_or_default()), Some(label.unwrap_or_default()));
     let (login, seed) = (login.unwrap_or_default(), seed.map(String::from).unwrap_or_default());
     v1::PreviewPolicy {
         project: parent.to_string(),
-        settings: Some(v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed }),
+        settings: Some(v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed, link, label }),
         group: policy.group.to_string(),
         follows_pull_requests: pull_request_source(state, parent).is_some(),
         notices: explain::preview::notices(state, parent, policy),

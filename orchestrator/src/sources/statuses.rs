@@ -63,7 +63,8 @@ impl Driver {
         let of_preview = previews::link(&state, &self.project).filter(|_| attempt.state == AttemptState::Deployed);
         let (verdict, description) = match attempt.state {
             AttemptState::Deployed if state.preview(&self.project).is_some() => {
-                (Verdict::Passed, "The preview is ready".to_owned())
+                let without_link = "The preview runs, but has no link (`ctl preview list` says how to choose one)";
+                (Verdict::Passed, if of_preview.is_some() { "The preview is ready" } else { without_link }.to_owned())
             }
             AttemptState::Building | AttemptState::RollingOut => (Verdict::Running, "Deploying".to_owned()),
             AttemptState::Deployed => {
@@ -77,7 +78,8 @@ impl Driver {
         };
         let has_warnings = verdict == Verdict::Passed && !warnings::of_project(&state, &self.project).is_empty();
         let description = description + if has_warnings { ", with warnings" } else { "" };
-        let branch = Some(source.settings.branch.clone()).filter(|_| state.preview(&self.project).is_none());
+        let branch = Some(source.settings.branch.clone())
+            .filter(|branch| state.preview(&self.project).is_none() && proto::git_refs::tag_pattern(branch).is_none());
         let page = |url| format!("{url}#/sources/{}?attempt={}", self.project, attempt.number);
         let link = of_preview.or_else(|| console::url(&state).map(page));
         // All previews have one name, which a forge can require. GitLab counts it as a job of the pipeline.

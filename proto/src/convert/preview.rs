@@ -7,10 +7,11 @@ use crate::v1;
 
 impl From<PreviewTerms> for v1::PreviewTerms {
     fn from(terms: PreviewTerms) -> v1::PreviewTerms {
-        let PreviewTerms { project, id, domain, login, idle_ms, port_suffixes } = terms;
+        let PreviewTerms { project, id, domain, login, idle_ms, port_suffixes, link } = terms;
         let ([http_port_suffix, https_port_suffix], login) = (port_suffixes, login.unwrap_or_default());
         let (project, id) = (project.to_string(), id.0);
-        v1::PreviewTerms { project, id, domain, login, idle_ms, http_port_suffix, https_port_suffix }
+        let link = link.map(|link| link.to_string()).unwrap_or_default();
+        v1::PreviewTerms { project, id, domain, login, idle_ms, http_port_suffix, https_port_suffix, link }
     }
 }
 
@@ -25,6 +26,7 @@ impl TryFrom<v1::PreviewTerms> for PreviewTerms {
             login: Some(wire.login).filter(|login| !login.is_empty()),
             idle_ms: wire.idle_ms,
             port_suffixes: [wire.http_port_suffix, wire.https_port_suffix],
+            link: wire.link.parse().ok(),
         })
     }
 }

@@ -1,6 +1,6 @@
 //! Promise: a role for a project's previews reaches nothing else, and no caller can hand a preview its parent's secrets.
 
-use proto::preview::PREVIEWS_PER_PROJECT_MAX;
+use proto::preview::{LABEL_MAX_CHARS, PREVIEWS_PER_PROJECT_MAX};
 use proto::v1;
 use proto::v1::control_client::ControlClient;
 use proto::v1::previews_client::PreviewsClient;
@@ -69,6 +69,27 @@ async fn a_role_for_previews_reaches_only_those_of_its_project() {
     }
     let mut viewer = PreviewsClient::new(with_role(&site, "vera", "viewer", "shop").await);
     assert_eq!(viewer.reset_preview(first_of("shop")).await.expect_err("refused").code(), Code::PermissionDenied);
+    site.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_link_and_a_label_are_checked_and_outlast_a_client_that_does_not_know_them() {
+    let site = Site::new(LONG).await;
+    let mut previews = PreviewsClient::new(with_role(&site, "ada", "admin", "").await);
+    let choosing = |link: &str, label: String| {
+        let mut request = enabling("shop", 1);
+        let settings = request.settings.as_mut().expect("it has some");
+        (settings.link, settings.label) = (Some(link.to_owned()), Some(label));
+        request
+    };
+    for wrong in [choosing("web:0", String::new()), choosing("web", "é".repeat(LABEL_MAX_CHARS + 1))] {
+        assert_eq!(previews.enable_previews(wrong).await.expect_err("refused").code(), Code::InvalidArgument);
+    }
+    previews.enable_previews(choosing("web:80", "é".repeat(LABEL_MAX_CHARS))).await.expect("enabled");
+    previews.enable_previews(enabling("shop", 2)).await.expect("enabled");
+    let listed = previews.get_previews(v1::GetPreviewsRequest::default()).await.expect("listed").into_inner();
+    let settings = listed.policies[0].settings.clone().expect("it has some");
+    assert_eq!((settings.link(), settings.label().chars().count()), ("web:80", LABEL_MAX_CHARS));
     site.shutdown().await;
 }
 

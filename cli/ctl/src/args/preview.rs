@@ -73,7 +73,14 @@ pub struct PreviewEnableArgs {
     /// Restore this project's newest backup into each new preview; needs a login. `none` starts previews empty
     #[arg(long, value_name = "PROJECT", add = NameKind::Projects)]
     pub seed: Option<String>,
-    /// Accept that another domain, login or seed removes the existing previews with their data
+    /// The service and container port that get the link if the project has no route; `none` removes the choice
+    /// [default: the only published port that may be a web app's]
+    #[arg(long, value_name = "SERVICE[:PORT]")]
+    pub link: Option<String>,
+    /// Give a preview only to pull requests with this label; `none` gives one to all
+    #[arg(long, value_name = "LABEL")]
+    pub label: Option<String>,
+    /// Accept that another domain, login, seed or label removes existing previews with their data
     #[arg(long)]
     pub replace: bool,
 }
@@ -92,6 +99,8 @@ const ENABLE_HELP: &str = "\
 EXAMPLES
   ctl preview enable shop --domain apps.example.net
   ctl preview enable shop --seed staging --login reviewers
+  ctl preview enable shop --link web:3000 --label preview
 
 Settings that you leave out stay as they are. If the project has a Git source
-with a status token, each open pull request gets a preview.";
+with a status token, each open pull request gets a preview. Drafts give way to
+other pull requests.";

@@ -1,15 +1,19 @@
 //! The rules of previews: which names they may have, what their removal does next, and where a seed is restored.
 
 use proto_model::command;
+use proto_model::compat::versions::PREVIEW_CHOICES;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::node::FEATURE_SOURCES;
-use proto_model::preview::{PREVIEWS_MAX, is_adapted, is_volume_of, parent_of_group, parent_of_pull_request, urls};
+use proto_model::preview::{
+    PREVIEWS_MAX, is_adapted, is_volume_of, name_of_pull_request, parent_of_group, parent_of_pull_request, project_of,
+    urls,
+};
 use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::copies::{backup, takes_copies};
 use crate::git::sources::{NO_BUILD_NODE, build_nodes, differs_beyond_numbers, unreported};
-use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy};
+use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy, PullRequestMarks};
 use crate::model::source::Source;
 use crate::model::{Node, Volume, VolumeKey};
 use crate::placement::filter::check_eligible;
@@ -115,11 +119,9 @@ pub fn obstacle(state: &State, parent: &ProjectName, policy: &PreviewPolicy, pro
     let max = policy.settings.max as usize;
     let (removing, live): (Vec<_>, Vec<_>) = state.previews_of(parent).partition(|(_, one)| one.is_removing());
     let list = || command!("ctl preview list -p {}", parent);
-    let has_settings = || state.settings_of(Some(project)).map(|_| "a project with stored settings");
-    let is_for_other = || reserved_for(state, project).filter(|other| other != parent).map(|_| "other previews");
     Some(if removing.iter().any(|(name, _)| *name == project) {
         format!("the earlier preview {project} is still being removed; see `{}`", list())
-    } else if let Some(what) = what_uses_name(state, project).or_else(has_settings).or_else(is_for_other) {
+    } else if let Some(what) = name_holder(state, parent, project) {
         format!("the name {project} belongs to {what}")
     } else if live.len() >= max {
         format!("project {parent} may have at most {max} previews; remove one, or ask an admin to raise `--max`")
@@ -132,6 +134,34 @@ pub fn obstacle(state: &State, parent: &ProjectName, policy: &PreviewPolicy, pro
     })
 }
 
+/// What keeps a new preview of `parent` from having this name.
+pub(crate) fn name_holder(state: &State, parent: &ProjectName, project: &ProjectName) -> Option<&'static str> {
+    let has_settings = || state.settings_of(Some(project)).map(|_| "a project with stored settings");
+    let is_for_other = || reserved_for(state, project).filter(|other| other != parent).map(|_| "other previews");
+    what_uses_name(state, project).or_else(has_settings).or_else(is_for_other)
+}
+
+/// How many of the places that `--max` allows are in use.
+pub fn places_taken(state: &State, parent: &ProjectName) -> usize {
+    state.previews_of(parent).filter(|(_, preview)| !preview.is_removing()).count()
+}
+
+/// The pull requests that have no place, and whose commits have no status that says so. The newest comes first.
+pub fn unannounced(state: &State, parent: &ProjectName) -> Vec<(u64, String)> {
+    let is_followed = pull_request_source(state, parent).is_some_and(|source| !source.is_paused);
+    let is_on = is_followed && !state.is_paused() && state.version() >= PREVIEW_CHOICES;
+    let Some(policy) = state.preview_policy(parent).filter(|_| is_on) else { return Vec::new() };
+    // One that is being removed may still post the outcome of its build.
+    let has_preview = |number: u64| {
+        project_of(parent, &name_of_pull_request(number)).is_ok_and(|project| state.preview(&project).is_some())
+    };
+    // Two pull requests of one branch share their statuses, and the link of one must stay.
+    let is_shown = |commit: &String| state.previews_of(parent).any(|(it, _)| commit_of(state, it) == Some(commit));
+    let waiting = policy.pull_requests.iter().rev().filter(|(_, one)| one.wants_preview() && !one.is_announced);
+    let waiting = waiting.filter(|(number, one)| !has_preview(**number) && !is_shown(&one.commit));
+    waiting.map(|(number, one)| (*number, one.commit.clone())).collect()
+}
+
 /// The source whose pull requests get previews. Only a forge's API tells a fork from a branch.
 pub fn pull_request_source<'a>(state: &'a State, parent: &ProjectName) -> Option<&'a Source> {
     state.preview_policy(parent)?;
@@ -139,11 +169,15 @@ pub fn pull_request_source<'a>(state: &'a State, parent: &ProjectName) -> Option
 }
 
 /// Whether a listing differs from what State has.
-pub fn is_news(policy: &PreviewPolicy, listed: &Result<BTreeMap<u64, String>, String>) -> bool {
+pub fn is_news(
+    policy: &PreviewPolicy,
+    listed: &Result<BTreeMap<u64, String>, String>,
+    marks: &PullRequestMarks,
+) -> bool {
     match listed {
         Ok(open) => {
             let known = policy.pull_requests.iter().map(|(number, known)| (number, &known.commit));
-            !policy.listing_problem.is_empty() || known.ne(open)
+            !policy.listing_problem.is_empty() || known.ne(open) || policy.marks() != *marks
         }
         Err(text) => differs_beyond_numbers(text, &policy.listing_problem),
     }

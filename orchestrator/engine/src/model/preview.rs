@@ -1,7 +1,10 @@
 //! Previews as State keeps them: a policy for each parent, and a record for each preview beside its project.
 
+use proto_model::compat::versions::{PREVIEW_CHOICES, PREVIEWS};
 use proto_model::id::{NodeId, ProjectName};
+use proto_model::preview::PreviewLink;
 use proto_model::revision::{Revision, Wall};
+use proto_model::spec::is_default;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,14 +31,37 @@ pub struct PreviewSettings {
     /// A named middleware.
     pub login: Option<String>,
     pub seed: Option<ProjectName>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub link: Option<PreviewLink>,
+    /// Only pull requests with it get a preview.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub label: Option<String>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PullRequest {
     pub commit: String,
     /// Its preview has expired, or a person has removed it. It gets another with its next commit.
     pub is_dismissed: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_draft: bool,
+    /// It is not known to have the label of the settings.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lacks_label: bool,
+    /// Its commit has the status that says that it has no place.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_announced: bool,
+}
+
+/// What a listing says of the pull requests besides their commits.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PullRequestMarks {
+    /// The label that was looked for.
+    pub label: Option<String>,
+    pub unlabelled: BTreeSet<u64>,
+    pub drafts: BTreeSet<u64>,
 }
 
 /// It exists from before its project's first release until nothing is left of that project.
@@ -84,6 +110,13 @@ pub enum PreviewChange {
     Listed {
         configured: Revision,
         open: Result<BTreeMap<u64, String>, String>,
+        #[serde(default, skip_serializing_if = "is_default")]
+        marks: PullRequestMarks,
+    },
+    /// The forge has accepted the status that says that this commit of a pull request has no place.
+    Announced {
+        number: u64,
+        commit: String,
     },
     /// Takes the step that `previews::next_step` names.
     Advance(ProjectName),
@@ -100,6 +133,37 @@ pub enum PreviewChange {
         since: Revision,
         outcome: Result<String, String>,
     },
+}
+
+impl PreviewChange {
+    /// The State version that it needs.
+    pub fn version(&self) -> u32 {
+        match self {
+            PreviewChange::Enable { settings, .. } if settings.link.is_some() || settings.label.is_some() => {
+                PREVIEW_CHOICES
+            }
+            PreviewChange::Listed { marks, .. } if !is_default(marks) => PREVIEW_CHOICES,
+            PreviewChange::Announced { .. } => PREVIEW_CHOICES,
+            _ => PREVIEWS,
+        }
+    }
+}
+
+impl PreviewPolicy {
+    /// As a listing would have them if nothing had changed.
+    pub fn marks(&self) -> PullRequestMarks {
+        let those = |has: fn(&PullRequest) -> bool| {
+            BTreeSet::from_iter(self.pull_requests.iter().filter(|(_, one)| has(one)).map(|(number, _)| *number))
+        };
+        let label = self.settings.label.clone();
+        PullRequestMarks { label, unlabelled: those(|one| one.lacks_label), drafts: those(|one| one.is_draft) }
+    }
+}
+
+impl PullRequest {
+    pub fn wants_preview(&self) -> bool {
+        !self.is_dismissed && !self.lacks_label
+    }
 }
 
 impl Preview {

@@ -47,6 +47,7 @@ impl State {
             login: settings.login.clone(),
             idle_ms: settings.idle_ms,
             port_suffixes: [false, true].map(|is_tls| self.gateway.settings.port_suffix(is_tls)),
+            link: settings.link.clone(),
         })
     }
 }

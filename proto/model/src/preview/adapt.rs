@@ -8,13 +8,16 @@ use std::sync::Arc;
 
 use super::hosts::{self, RenamedHosts};
 use super::rules::{NO_PROXY_LABEL, is_proxy_label, login_place};
-use super::{PreviewTerms, volume_name};
+use super::{PreviewTerms, link, volume_name};
 use crate::duration::age;
 use crate::id::ServiceName;
 use crate::needs::{Permission, asks_of_deployer};
 use crate::route::rule::ANY_HOST;
 use crate::route::{HeaderChanges, Middleware, Route, RouteScheme};
-use crate::spec::{NetworkAttachment, ProjectSpec, ScaleSpec, ServiceMode, ServiceSpec, VolumeSpec, scaling_problems};
+use crate::spec::{
+    HealthCheck, HealthSpec, NetworkAttachment, Probe, ProjectSpec, ScaleSpec, ServiceMode, ServiceSpec, VolumeSpec,
+    scaling_problems,
+};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Adaptation {
@@ -31,6 +34,7 @@ pub fn adapt(spec: &mut ProjectSpec, terms: &PreviewTerms) -> Adaptation {
                 .push(format!("{name}: its routes with TLS passthrough are dropped, because they cannot have a login"));
         }
     }
+    changes.extend(link::add_route(spec, terms));
     let hosts = hosts::rename(spec, terms);
     changes.extend(hosts.0.iter().map(|(claim, host)| match claim.as_str() {
         ANY_HOST => format!("routes without a host get {host}"),
@@ -108,12 +112,33 @@ fn of_container(service: &mut ServiceSpec, hosts: &RenamedHosts) -> Vec<String> 
     if logs_remotely {
         container.logging = Default::default();
     }
-    let renamed = container.environment.iter_mut().filter_map(|(key, value)| hosts.rename_in(value).then_some(&**key));
-    let renamed = Vec::from_iter(renamed).join(", ");
+    let renamed = rename_hosts(service, hosts).join(", ");
     said([
         (logs_remotely, "its logs stay on the node"),
         (!renamed.is_empty(), &format!("the preview's hosts are used in {renamed}")),
     ])
+}
+
+/// Returns the variables and the keys of the Compose file that it has changed.
+fn rename_hosts(service: &mut ServiceSpec, hosts: &RenamedHosts) -> Vec<String> {
+    let container = Arc::make_mut(&mut service.container);
+    let variables = container.environment.iter_mut();
+    let mut renamed = Vec::from_iter(variables.filter_map(|(key, value)| hosts.rename_in(value).then(|| key.clone())));
+    let mut rename = |key: &str, texts: Vec<&mut String>| {
+        let changed = texts.into_iter().map(|text| usize::from(hosts.rename_in(text))).sum::<usize>();
+        renamed.extend((changed > 0).then(|| format!("`{key}`")));
+    };
+    rename("command", container.command.iter_mut().flatten().collect());
+    rename("entrypoint", container.entrypoint.iter_mut().flatten().collect());
+    rename("labels", container.labels.values_mut().chain(service.labels.values_mut()).collect());
+    for (key, hooks) in [("post_start", &mut container.hooks.post_start), ("pre_stop", &mut container.hooks.pre_stop)] {
+        let texts = hooks.iter_mut().flat_map(|hook| hook.command.iter_mut().chain(hook.environment.values_mut()));
+        rename(key, texts.collect());
+    }
+    if let HealthSpec::Check(HealthCheck { probe: Probe::Exec { argv }, .. }) = &mut service.health {
+        rename("healthcheck", argv.iter_mut().collect());
+    }
+    renamed
 }
 
 fn of_route(route: &mut Route, terms: &PreviewTerms, hosts: &RenamedHosts) -> Vec<String> {
@@ -128,6 +153,9 @@ fn of_route(route: &mut Route, terms: &PreviewTerms, hosts: &RenamedHosts) -> Ve
                 hosts.rename_in(&mut redirect.replacement);
             }
             Middleware::Cors(cors) => cors.origins.iter_mut().for_each(|origin| _ = hosts.rename_in(origin)),
+            Middleware::Headers(set) => {
+                set.request.values_mut().chain(set.response.values_mut()).for_each(|value| _ = hosts.rename_in(value));
+            }
             _ => {}
         }
     }

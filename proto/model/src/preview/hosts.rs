@@ -6,11 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use super::PreviewTerms;
-use crate::id::{ServiceKey, ServiceName};
+use crate::id::{ProjectName, ServiceKey, ServiceName};
 use crate::route::Route;
 use crate::route::rule::{ANY_HOST, Rule, is_one_host, replace_host_matchers};
 use crate::spec::ProjectSpec;
 use crate::zone::{AUTOMATIC_HOST, automatic_host, is_reserved_for};
+
+/// No host name is longer.
+const HOST_BYTES: usize = 253;
 
 /// The preview's host for each claim of the original routes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -81,15 +84,39 @@ fn choose_names(spec: &ProjectSpec, terms: &PreviewTerms) -> RenamedHosts {
 impl RenamedHosts {
     /// Renames the whole host names in a text, such as in a URL, but not in an e-mail address. Returns whether it had any.
     pub fn rename_in(&self, text: &mut String) -> bool {
-        let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        let (mut renamed, is_url) = (String::new(), text.contains("://"));
-        for piece in text.split_inclusive(|c| !is_in_name(c)) {
-            let name = piece.trim_end_matches(|c| !is_in_name(c));
-            let is_public = name.contains('.') && name.parse::<IpAddr>().is_err();
-            let is_meant = is_public && (is_url || !renamed.ends_with('@'));
-            renamed += self.0.get(&name.to_ascii_lowercase()).filter(|_| is_meant).map_or(name, String::as_str);
-            renamed += &piece[name.len()..];
+        let mut renamed = String::new();
+        for (name, is_host, rest) in words(text) {
+            let new = is_host.then(|| self.0.get(&name.to_ascii_lowercase())).flatten();
+            renamed += new.map_or(name, String::as_str);
+            renamed += rest;
         }
         std::mem::replace(text, renamed) != *text
     }
+
+    /// The first name in a text that is production's: a host of its routes, a name below one, such as a cookie's
+    /// domain, or an automatic name of `parent`.
+    pub fn remaining_in(&self, text: &str, terms: &PreviewTerms, parent: &ProjectName) -> Option<String> {
+        let is_claimed = |name: &str| self.0.contains_key(name) || self.0.contains_key(&format!("*.{name}"));
+        let is_productions = |name: &String| {
+            let above = name.match_indices('.').map(|(at, _)| &name[at + 1..]);
+            let mut domains = above.chain([name.as_str()]).filter(|domain| domain.contains('.'));
+            (domains.any(is_claimed) || is_reserved_for(name, &terms.domain, parent)) && !is_own(name, terms)
+        };
+        let hosts = words(text).filter(|(name, is_host, _)| *is_host && name.len() <= HOST_BYTES);
+        hosts.map(|(name, ..)| name.trim_end_matches('.').to_ascii_lowercase()).find(is_productions)
+    }
+}
+
+/// Splits a text into names, each with whether it may be a public host, and with the character that follows it.
+fn words(text: &str) -> impl Iterator<Item = (&str, bool, &str)> {
+    let is_in_name = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let (mut at, mut is_in_url) = (0, false);
+    text.split_inclusive(move |c| !is_in_name(c)).map(move |piece| {
+        let (before, name) = (&text[..at], piece.trim_end_matches(|c| !is_in_name(c)));
+        at += piece.len();
+        let is_new_word = before.ends_with(|c: char| c.is_whitespace() || c == '"' || c == '\'');
+        is_in_url = !is_new_word && (is_in_url || before.ends_with("://"));
+        let is_public = name.contains('.') && name.parse::<IpAddr>().is_err();
+        (name, is_public && (is_in_url || !before.ends_with('@')), &piece[name.len()..])
+    })
 }

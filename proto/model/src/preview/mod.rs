@@ -4,6 +4,7 @@
 
 mod adapt;
 mod hosts;
+mod link;
 mod rules;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use crate::route::{Route, RouteScheme};
 use crate::spec::{ProjectSpec, ServiceSpec};
 pub use adapt::{Adaptation, adapt};
 pub use hosts::RenamedHosts;
+pub use link::{PreviewLink, how_to_choose_link};
 pub use rules::{Violation, is_adapted, violations};
 
 /// The default of `--expire-after`: a week.
@@ -33,6 +35,8 @@ pub const PREVIEWS_MAX: usize = 300;
 pub const POLICIES_MAX: usize = 100;
 /// The open pull requests that are kept for one project.
 pub const PULL_REQUESTS_MAX: usize = 500;
+/// The length of `--label`. GitLab allows the longest labels, of 255 characters.
+pub const LABEL_MAX_CHARS: usize = 255;
 const PREVIEW_NAME_MAX_BYTES: usize = 40;
 const GROUP: &str = "previews";
 /// How the names of previews of pull requests begin.
@@ -52,6 +56,8 @@ pub struct PreviewTerms {
     pub idle_ms: u64,
     /// What follows the host in a URL for plain HTTP, and for HTTPS.
     pub port_suffixes: [String; 2],
+    /// What gets a route if the project has none.
+    pub link: Option<PreviewLink>,
 }
 
 /// The name under which the previews of `parent` have their variables, secrets, logins, quota and roles.

@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use super::*;
 use crate::route::{Middleware, Redirect};
+use crate::web_ports::tests::publishing;
 
 fn terms() -> PreviewTerms {
     let (project, domain) = ("shop-pr-1".parse().unwrap(), "apps.test".to_owned());
     let port_suffixes = [String::new(), ":8443".to_owned()];
-    PreviewTerms { project, id: Revision(7), domain, login: None, idle_ms: 60_000, port_suffixes }
+    PreviewTerms { project, id: Revision(7), domain, login: None, idle_ms: 60_000, port_suffixes, link: None }
 }
 
 /// A project with a route for each pair of a service and a rule.
@@ -76,6 +77,53 @@ fn a_renamed_host_is_also_renamed_in_variables_and_redirects() {
     assert_eq!(Vec::from_iter(web.container.environment.values().map(short)), expected);
     let Middleware::Redirect(redirect) = &web.routes[0].middlewares[0] else { panic!("{web:?}") };
     assert_eq!([&redirect.pattern, &redirect.replacement].map(short), ["^https://web-3/(.*)", "https://web-2/${1}"]);
+}
+
+/// The routes of the adapted project, as `SERVICE:PORT`.
+fn linked(mut spec: ProjectSpec, link: Option<&str>) -> Vec<String> {
+    let terms = PreviewTerms { link: link.map(|text| text.parse().unwrap()), ..terms() };
+    adapt(&mut spec, &terms);
+    assert_eq!(violations(&spec, &terms), []);
+    assert_eq!(adapt(&mut spec.clone(), &terms), Adaptation::default());
+    let routes = spec.services.iter().flat_map(|(name, service)| service.routes.iter().map(move |route| (name, route)));
+    routes.map(|(name, route)| format!("{name}:{}", route.port)).collect()
+}
+
+#[test]
+fn a_project_without_a_route_links_to_the_chosen_port_or_the_only_candidate() {
+    let one = || publishing(&[("db", "postgres", &[5432]), ("mail", "mailpit", &[8025]), ("web", "a", &[3000, 9229])]);
+    let two = || publishing(&[("api", "a", &[8000]), ("web", "a", &[3000, 9229]), ("worker", "a", &[])]);
+    assert_eq!(urls(&adapted(one()), &terms())[0].1, "https://web--shop-pr-1.apps.test:8443");
+    assert_eq!(linked(one(), None), ["web:3000"]);
+    assert_eq!(linked(one(), Some("gone:80")), ["web:3000"]);
+    assert_eq!(linked(one(), Some("mail")), ["mail:8025"]);
+    assert_eq!(linked(two(), None), [""; 0]);
+    assert_eq!(linked(two(), Some("web")), ["web:3000"]);
+    assert_eq!(linked(two(), Some("api:81")), ["api:81"]);
+    assert_eq!(linked(two(), Some("worker")), ["worker:0"]);
+    assert_eq!(linked(project(&[("web", "Host(`shop.test`)")]), Some("web:81")), ["web:80"]);
+    for wrong in ["", "web:", "web:0", "web:65536", "web:80:80", ":80"] {
+        wrong.parse::<PreviewLink>().expect_err(wrong);
+    }
+}
+
+#[test]
+fn a_host_is_renamed_in_a_command_and_found_where_it_remains() {
+    let mut spec = project(&[("web", "Host(`shop.test`)")]);
+    let command = ["--url=https://shop.test", "--api https://shop.test/v1 --from ada@shop.test"];
+    let web = spec.services.values_mut().next().unwrap();
+    Arc::make_mut(&mut web.container).command = Some(command.map(String::from).into());
+    let hosts = adapt(&mut spec, &terms()).hosts;
+    let command = spec.services.values().next().unwrap().container.command.clone().unwrap().join(" ");
+    let expected = "--url=https://web --api https://web/v1 --from ada@shop.test";
+    assert_eq!(command.replace("--shop-pr-1.apps.test", ""), expected);
+    let remaining = |text: &str| hosts.remaining_in(text, &terms(), &"shop".parse().unwrap());
+    for name in ["shop.test", ".shop.test", "static.shop.test", "web--shop.apps.test"] {
+        assert_eq!(remaining(&format!("é = '{name}.'")).as_deref(), Some(name));
+    }
+    for text in [command.as_str(), "workshop.test", "shop.test.example", "other.test"] {
+        assert_eq!(remaining(text), None, "{text}");
+    }
 }
 
 #[test]

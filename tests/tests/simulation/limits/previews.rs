@@ -1,8 +1,9 @@
 //! The limits of previews, and what ends or holds one.
 
 use orchestrator::engine::command::Omitted;
+use orchestrator::engine::git::previews::{link, unannounced};
 use orchestrator::engine::git::sources::stopped_service;
-use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
+use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings, PullRequestMarks};
 use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{LifecycleAction, RecoveryStep};
 use orchestrator::engine::{Command, Outcome, Rejection, assignments};
@@ -117,9 +118,28 @@ impl Cluster {
     }
 
     fn list(&mut self, open: Result<BTreeMap<u64, String>, String>) {
-        let configured = self.state.source(&name("shop")).expect("it has one").configured;
-        self.accept(of("shop", PreviewChange::Listed { configured, open }));
+        self.accept(self.listing(open, PullRequestMarks::default()));
         self.run();
+    }
+
+    fn listing(&self, open: Result<BTreeMap<u64, String>, String>, marks: PullRequestMarks) -> Command {
+        let configured = self.state.source(&name("shop")).expect("it has one").configured;
+        of("shop", PreviewChange::Listed { configured, open, marks })
+    }
+
+    /// Each pull request has a commit of its own.
+    fn list_marked(&mut self, numbers: &[u64], marks: PullRequestMarks) {
+        self.accept(self.listing(Ok(numbers.iter().map(|number| (*number, format!("{number:040}"))).collect()), marks));
+        self.run();
+    }
+
+    /// Posts the statuses that are due, and returns the numbers of their pull requests.
+    fn announce(&mut self) -> Vec<u64> {
+        let due = unannounced(&self.state, &name("shop"));
+        for (number, commit) in due.clone() {
+            self.accept(of("shop", PreviewChange::Announced { number, commit }));
+        }
+        due.into_iter().map(|(number, _)| number).collect()
     }
 
     fn notices(&self) -> String {
@@ -178,6 +198,63 @@ fn the_newest_pull_requests_get_the_places_and_a_failed_listing_removes_nothing(
     }
     cluster.list(pull_requests([1, 3], "a"));
     assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-3"]);
+}
+
+#[test]
+fn drafts_give_way_and_a_commit_without_a_place_is_told_once() {
+    let drafts = |numbers: &[u64]| PullRequestMarks { drafts: numbers.iter().copied().collect(), ..Default::default() };
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.follow_forge();
+    cluster.list_marked(&[1, 2, 3], drafts(&[2, 3]));
+    assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-3"]);
+    assert_eq!(cluster.announce(), [2]);
+    cluster.restart();
+    cluster.list_marked(&[1, 2, 3], drafts(&[2, 3]));
+    assert!(cluster.announce().is_empty());
+
+    cluster.list_marked(&[1, 2, 3, 4], drafts(&[3]));
+    assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-4"]);
+    assert!(cluster.notices().contains("no preview for pr-3: drafts give way"), "{}", cluster.notices());
+    assert_eq!(cluster.announce(), [3]);
+    cluster.list_marked(&[1, 2, 3, 4], drafts(&[1, 3]));
+    assert_eq!(cluster.previews(), ["shop-pr-2", "shop-pr-4"]);
+    assert_eq!(cluster.announce(), [1]);
+    cluster.list_marked(&[1, 2, 3, 4], drafts(&[2, 3]));
+    assert_eq!(cluster.announce(), [2]);
+}
+
+#[test]
+fn a_label_chooses_the_pull_requests() {
+    let label = || Some("preview".to_owned());
+    let without = |number: u64| PullRequestMarks { label: label(), unlabelled: [number].into(), drafts: [].into() };
+    let settings = PreviewSettings { label: label(), ..preview_settings(2) };
+    let refused = Cluster::of_version(12).ask(None, enable("shop", settings.clone()));
+    assert!(matches!(refused, Outcome::Rejected(Rejection::TooNew { .. })), "{refused:?}");
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.follow_forge();
+    cluster.list(pull_requests([1], "a"));
+    cluster.refuse(enable("shop", settings.clone()), "add --replace");
+    cluster.accept(of("shop", PreviewChange::Enable { settings, replace: true }));
+    cluster.refuse(cluster.listing(pull_requests([1, 2], "a"), PullRequestMarks::default()), "the label has changed");
+    assert_eq!(cluster.previews(), ["shop-pr-1"]);
+
+    cluster.list_marked(&[1, 2], without(1));
+    assert_eq!(cluster.previews(), ["shop-pr-2"]);
+    assert!(cluster.notices().contains("pr-1: only pull requests with the label"), "{}", cluster.notices());
+    assert!(cluster.announce().is_empty());
+    cluster.accept(enable("shop", preview_settings(2)));
+    assert_eq!(cluster.previews(), ["shop-pr-1", "shop-pr-2"]);
+}
+
+#[test]
+fn a_preview_without_a_link_says_how_to_choose_one() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    cluster.deploy(project(DEMO, [("web", service(1))]));
+    assert!(cluster.notices().contains("ctl preview enable shop --link SERVICE:PORT"), "{}", cluster.notices());
+    cluster.accept(enable("shop", PreviewSettings { link: "web:3000".parse().ok(), ..preview_settings(2) }));
+    cluster.deploy(project(DEMO, [("web", service(1))]));
+    assert_eq!(link(&cluster.state, &name(DEMO)).as_deref(), Some("https://web--shop-demo.apps.example.net"));
+    assert!(!cluster.notices().contains("no link"), "{}", cluster.notices());
 }
 
 #[test]

@@ -24,7 +24,12 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
     };
     client.call(request).await?;
     let v1::PreviewPolicy { settings, group, follows_pull_requests, notices, .. } = policy(&client, project).await?;
-    let v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed } = settings.unwrap_or_default();
+    let v1::PreviewSettings { domain, max, expire_after_ms, idle_ms, login, seed, link, label } =
+        settings.unwrap_or_default();
+    if link.is_none() && (args.link.is_some() || args.label.is_some()) {
+        let failure = Failure::refused("the cluster is too old for --link and --label, and has stored only the rest");
+        return Err(failure.hint("upgrade it with `ctl cluster upgrade`"));
+    }
     let previews = client.previews(project).await?.previews;
     let (ctl, terminal) = (session.ctl(), &mut session.terminal);
     terminal.line(&format!("previews of {project} are enabled"))?;
@@ -36,6 +41,8 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
         ("expiry", format!("{} after the last apply", age(expire_after_ms))),
         ("login", or(login, "none; anybody who has a link can use that preview")),
         ("seed", or(seed.clone(), "none; volumes start empty")),
+        ("link", or(link.unwrap_or_default(), "the service with a route, or else the only published web port")),
+        ("label", or(label.unwrap_or_default(), "none; each pull request gets a preview")),
     ];
     facts.iter().try_for_each(|(name, text)| terminal.line(&format!("  {name:6}  {text}")))?;
     let removed = Vec::from_iter(
@@ -79,5 +86,7 @@ fn settings(args: &PreviewEnableArgs, known: v1::PreviewSettings) -> v1::Preview
         idle_ms: ms(args.sleep_after, known.idle_ms),
         login: name(&args.login, known.login),
         seed: name(&args.seed, known.seed),
+        link: args.link.is_some().then(|| name(&args.link, String::new())),
+        label: args.label.is_some().then(|| name(&args.label, String::new())),
     }
 }

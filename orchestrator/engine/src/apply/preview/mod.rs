@@ -49,7 +49,10 @@ fn make(state: &mut State, parent: &ProjectName, change: &PreviewChange) -> Resu
             let policy = state.preview_policy(parent).cloned().ok_or_else(|| not_enabled(parent))?;
             life::open(state, parent, &policy, project)
         }
-        PreviewChange::Listed { configured, open } => pull_requests::listed(state, parent, *configured, open),
+        PreviewChange::Listed { configured, open, marks } => {
+            pull_requests::listed(state, parent, *configured, open, marks)
+        }
+        PreviewChange::Announced { number, commit } => pull_requests::announced(state, parent, *number, commit),
         PreviewChange::Reset(project)
             if state.preview(project).is_none() && pull_requests::clear_dismissal(state, parent, project) =>
         {
@@ -92,6 +95,8 @@ fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, r
     let is_for_previews = |name: &ProjectName| state.preview(name).is_some() || reserved_for(state, name).is_some();
     let binding = |one: &PreviewSettings| (one.domain.clone(), one.login.clone(), one.seed.clone());
     let is_other = earlier.as_ref().is_some_and(|earlier| binding(&earlier.settings) != binding(settings));
+    let was = earlier.as_ref().map(|earlier| earlier.settings.clone());
+    let has_other_label = was.as_ref().is_some_and(|was| was.label != settings.label);
     if is_for_previews(parent) || settings.seed.as_ref().is_some_and(is_for_previews) {
         return Err("a preview cannot have previews, or be their seed".to_owned());
     } else if settings.seed.as_ref() == Some(parent) {
@@ -110,6 +115,9 @@ fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, r
                     --replace"
                 .to_owned(),
         );
+    } else if has_other_label && settings.label.is_some() && !replace && pull_requests::has_previews(state, parent) {
+        let why = "the previews of pull requests without that label are removed with their data";
+        return Err(format!("{why}; to accept that, add --replace"));
     }
     let (pull_requests, listing_problem) =
         earlier.map(|was| (was.pull_requests.clone(), was.listing_problem.clone())).unwrap_or_default();
@@ -117,6 +125,12 @@ fn enable(state: &mut State, parent: &ProjectName, settings: &PreviewSettings, r
     state.preview_policies.insert(parent.clone(), Arc::new(policy));
     if is_other {
         remove_all(state, parent, "the domain, login or seed of previews was changed");
+    }
+    if has_other_label {
+        pull_requests::forget_labels(state, parent);
+    }
+    if was.is_some_and(|was| was.link != settings.link) {
+        pull_requests::deploy_again(state, parent);
     }
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Promise: each pull request gets a running copy of its project, which cannot touch production and leaves nothing behind.
 
+mod choices;
 mod from_ci;
 mod pull_requests;
 mod sleeping;

@@ -2,7 +2,7 @@
 
 use orchestrator::engine::command::Omitted;
 use orchestrator::engine::git::previews;
-use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings};
+use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings, PullRequestMarks};
 use orchestrator::engine::{Command, State};
 use proto::id::ProjectName;
 use proto::preview::adapt;
@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 
 use super::draw::{Draw, name};
 
-/// Without a login or a seed.
+/// Without a login, a seed, a link or a label.
 pub fn preview_settings(max: u32) -> PreviewSettings {
     let domain = "apps.example.net".to_owned();
-    PreviewSettings { domain, max, expire_after_ms: 86_400_000, idle_ms: 60_000, login: None, seed: None }
+    let (login, seed, link, label) = Default::default();
+    PreviewSettings { domain, max, expire_after_ms: 86_400_000, idle_ms: 60_000, login, seed, link, label }
 }
 
 fn of(parent: &ProjectName, change: PreviewChange) -> Command {
@@ -33,6 +34,10 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
     let Some((parent, _)) = draw.known(draw.state.preview_policies()) else {
         return enable(draw, &draw.known_project());
     };
+    if let Some((number, commit)) = previews::unannounced(draw.state, parent).pop().filter(|_| draw.chance(300)) {
+        let (number, commit) = if draw.is_odd() { (draw.range(1, 4), "a".repeat(40)) } else { (number, commit) };
+        return of(parent, PreviewChange::Announced { number, commit });
+    }
     let any = || name(&format!("{parent}-{}", draw.word(&["pr-1", "pr-2", "demo", "previews"])));
     let Some((project, preview)) = draw.known(draw.state.previews_of(parent)).filter(|_| draw.chance(850)) else {
         return if draw.flip() { of(parent, PreviewChange::Open(any())) } else { listed(draw, parent) };
@@ -62,15 +67,21 @@ fn enable(draw: &Draw<'_>, parent: &ProjectName) -> Command {
     let seed = draw.maybe(600, || if draw.is_odd() { draw.known_project() } else { name("staging") });
     let login = (seed.is_some() != draw.is_odd()).then(|| "small".to_owned());
     let expire_after_ms = draw.one(&[60_000, 86_400_000, 86_400_000]);
-    let settings = PreviewSettings { seed, login, expire_after_ms, ..preview_settings(draw.range(1, 3) as u32) };
+    let link = draw.maybe(300, || name(&draw.word(&["web", "web:8080", "db", "gone:80"])));
+    let label = draw.maybe(250, || draw.word(&["preview", "review"]));
+    let usual = preview_settings(draw.range(1, 3) as u32);
+    let settings = PreviewSettings { seed, login, expire_after_ms, link, label, ..usual };
     of(parent, PreviewChange::Enable { settings, replace: draw.flip() })
 }
 
 fn listed(draw: &Draw<'_>, parent: &ProjectName) -> Command {
     let Some(source) = draw.state.source(parent) else { return super::sources::put(draw, parent) };
-    let commit = |number| draw.maybe(700, || (number, draw.word(&["a", "b"]).repeat(40)));
+    let commit = |number: u64| draw.maybe(700, || (number, format!("{number}{}", draw.word(&["a", "b"]).repeat(39))));
     let open = if draw.chance(850) { Ok(BTreeMap::from_iter((1..=3).filter_map(commit))) } else { Err(draw.text()) };
-    of(parent, PreviewChange::Listed { configured: draw.revision(source.configured), open })
+    let label = draw.state.preview_policy(parent).and_then(|it| it.settings.label.clone()).filter(|_| !draw.is_odd());
+    let unlabelled = (1..=3).filter(|_| label.is_some() && draw.chance(300)).collect();
+    let marks = PullRequestMarks { label, unlabelled, drafts: (1..=3).filter(|_| draw.chance(250)).collect() };
+    of(parent, PreviewChange::Listed { configured: draw.revision(source.configured), open, marks })
 }
 
 /// A project that is made up as any other, and nearly always adapted.
