@@ -49,7 +49,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "wherry.v1.PutSecretRequest",
         "wherry.v1.SealVariableRequest",
         "wherry.v1.DeployStep",
+        "wherry.v1.GetBuildSecretsResponse",
         "wherry.v1.GitRemote",
+        "wherry.v1.InspectSourceRequest",
+        "wherry.v1.MissingVariable",
         "wherry.v1.NotifySourceRequest",
         "wherry.v1.PutSourceRequest",
         "wherry.v1.PutSourceResponse",
@@ -60,6 +63,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".wherry.v1.StreamInput")
         .bytes(".wherry.v1.StreamOutput")
         .boxed(".wherry.v1.GetImagesAction.container")
+        .boxed(".wherry.v1.SourceAction.step.inspect")
+        .boxed(".wherry.v1.SourceResult.needs")
         .skip_debug(unshown)
         .compile_fds(descriptors)?;
     Ok(())

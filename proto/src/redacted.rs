@@ -17,9 +17,12 @@ show_only! {
     DeployStep { commit }
     EnrolResponse { subject }
     FetchSealingKeyResponse {}
+    GetBuildSecretsResponse {}
     GitRemote { url }
+    InspectSourceRequest { project }
     Login { registry }
     MirrorListener { address }
+    MissingVariable { name }
     NewVariable { name }
     NotifySourceRequest { project }
     OpenIdProvider { issuer }

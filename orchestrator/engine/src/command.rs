@@ -29,8 +29,8 @@ use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, BUILD_INPUTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE,
     FIRST_VERSION, GATEWAY, IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS,
-    PREVIEWS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS,
-    SLOT_VOLUMES, SOURCES, UNATTENDED, UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
+    PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
+    SOURCES, UNATTENDED, UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -354,7 +354,7 @@ impl Command {
             Command::ChangeAlerts { .. } => ALERTS,
             Command::ChangeSource { change, .. } if change.needs_state_13() => UNATTENDED,
             Command::ChangeSource { .. } => SOURCES,
-            Command::ChangePreview { .. } => PREVIEWS,
+            Command::ChangePreview { change, .. } => change.version(),
             Command::ChangeExport { change, .. } if change.is_multiline() => MULTILINE,
             Command::ChangeExport { .. } => EXPORTS,
             Command::ReportConditions { conditions, .. }

@@ -22,7 +22,7 @@ pub struct SourceStatus {
 }
 
 pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> SourceStatus {
-    let branch = &source.settings.branch;
+    let (branch, followed) = (&source.settings.branch, proto_model::git_refs::describe(&source.settings.branch));
     let (word, cause, next) = match (&source.head, source.head_attempt()) {
         _ if let Some(running) = source.running() => of_attempt(state, project, running),
         _ if let Some(commit) = &source.redeploy => (
@@ -40,7 +40,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
         ),
         _ if let Some(problem) = &source.poll_problem => (
             SourceState::Unreachable,
-            format!("branch {branch} cannot be read (first failure {}): {}", ago(problem.since, wall), problem.text),
+            format!("{followed} cannot be read (first failure {}): {}", ago(problem.since, wall), problem.text),
             format!("polling continues; to try now, run `{}`", command!("ctl source sync {}", project)),
         ),
         (Some(BranchHead { commit, status: DeployStatus::Overridden(how), .. }), _) if source.sync.is_none() => (
@@ -62,9 +62,7 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
             (SourceState::Waiting, format!("commit {:.7} on {branch} is not deployed yet: {why}", head.commit), next)
         }
         (Some(_), Some(last)) if source.sync.is_none() => of_attempt(state, project, last),
-        _ => {
-            (SourceState::Waiting, format!("branch {branch} is being read"), "its newest commit is deployed".to_owned())
-        }
+        _ => (SourceState::Waiting, format!("{followed} is being read"), "its newest commit is deployed".to_owned()),
     };
     SourceStatus { state: word, cause, next }
 }

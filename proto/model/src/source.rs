@@ -107,6 +107,37 @@ impl GitUrl {
     }
 }
 
+/// What a URL from a browser may mean.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct UrlReading {
+    pub url: String,
+    /// Empty if the URL does not say.
+    pub branch: String,
+    pub directory: String,
+}
+
+/// The URL itself comes first, since a repository may be called `tree`. It is never empty.
+pub fn readings(pasted: &str) -> Vec<UrlReading> {
+    let reading = |url: &str, branch: &str, directory: &str| UrlReading {
+        url: url.to_owned(),
+        branch: branch.to_owned(),
+        directory: directory.to_owned(),
+    };
+    let Some((scheme, rest)) = pasted.trim().split_once("://").filter(|(scheme, _)| scheme.starts_with("http")) else {
+        return vec![reading(pasted.trim(), "", "")];
+    };
+    let url = format!("{scheme}://{}", rest.split(['?', '#']).next().unwrap_or_default());
+    let mut all = vec![reading(&url, "", "")];
+    // GitLab, Gitea, GitHub and Bitbucket. The repository has at least a host and an owner before it.
+    let pages = ["/-/tree/", "/src/branch/", "/tree/", "/src/"].into_iter().filter_map(|word| url.split_once(word));
+    if let Some((repository, rest)) = pages.into_iter().find(|(repository, _)| repository.matches('/').count() > 3) {
+        let rest = rest.trim_end_matches('/');
+        let splits = rest.match_indices('/').take(2).map(|(at, _)| (&rest[..at], &rest[at + 1..]));
+        all.extend(splits.chain([(rest, "")]).map(|(branch, directory)| reading(repository, branch, directory)));
+    }
+    all
+}
+
 impl FromStr for GitUrl {
     type Err = String;
 
@@ -132,17 +163,20 @@ impl FromStr for GitUrl {
             Some((host, port)) => (host, Some(port.parse().map_err(|_| "has an invalid port")?)),
             None => (place, None),
         };
-        if !is_plain(host, ".-_") || !user.is_none_or(|user| is_plain(user, ".-_+")) {
+        let user = user.map(|user| user.replace("%2B", "+").replace("%2b", "+"));
+        if !is_plain(host, ".-_") || !user.as_ref().is_none_or(|user| is_plain(user, ".-_+")) {
             return Err("has an invalid host or user name".to_owned());
         }
-        let is_path = is_plain(path.trim_start_matches('/'), "./-_~+") && path.split('/').all(|part| part != "..");
+        // Azure DevOps allows spaces in names.
+        let plain = if scheme == Scheme::Ssh { path.to_owned() } else { path.replace("%20", "_") };
+        let is_path = is_plain(plain.trim_start_matches('/'), "./-_~+") && path.split('/').all(|part| part != "..");
         if !is_path || text.len() > SOURCE_NAME_MAX_BYTES {
             return Err("must have a path of letters, digits and the characters . / - _ ~ +".to_owned());
         }
         if scheme == Scheme::Ssh && user.is_none() {
             return Err("must name the SSH user, which is usually `git`".to_owned());
         }
-        Ok(GitUrl { scheme, user: user.map(str::to_owned), host: host.to_lowercase(), port, path: path.to_owned() })
+        Ok(GitUrl { scheme, user, host: host.to_lowercase(), port, path: path.to_owned() })
     }
 }
 
@@ -151,6 +185,12 @@ impl fmt::Display for GitUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.origin(), self.path.trim_start_matches('/'))
     }
+}
+
+/// For showing a URL. The user of one for HTTP may be a token.
+pub fn without_user(text: &str) -> String {
+    let url = text.parse::<GitUrl>().ok().filter(|url| url.scheme != Scheme::Ssh && url.user.is_some());
+    url.map_or_else(|| text.to_owned(), |url| url.to_string())
 }
 
 fn is_plain(text: &str, others: &str) -> bool {
@@ -208,6 +248,25 @@ mod tests {
             let url: GitUrl = text.parse().unwrap();
             assert_eq!((url.origin().as_str(), url.repository()), (origin, repository));
         }
+    }
+
+    #[test]
+    fn a_page_of_a_repository_names_its_branch_and_directory() {
+        let read = |pasted| {
+            let others = readings(pasted).into_iter().rev().take(2);
+            Vec::from_iter(others.map(|it| format!("{} {} {}", it.url, it.branch, it.directory).trim().to_owned()))
+        };
+        assert_eq!(read(" https://host/ada/shop?tab=readme-ov-file#top"), ["https://host/ada/shop"]);
+        assert_eq!(read("https://host/ada/shop/src/branch/main")[0], "https://host/ada/shop main");
+        assert_eq!(
+            read("https://host/a/b/-/tree/v2/app?ref_type=heads"),
+            ["https://host/a/b v2/app", "https://host/a/b v2 app"]
+        );
+        assert_eq!(read("https://host/tree/shop"), ["https://host/tree/shop"]);
+        assert_eq!(read("git@host:ada/shop/tree/x"), ["git@host:ada/shop/tree/x"]);
+        let url: GitUrl = "https://gitlab%2Bdeploy-token-7@host/My%20Project/_git/shop".parse().unwrap();
+        assert_eq!(url.user.as_deref(), Some("gitlab+deploy-token-7"));
+        assert!(["git@host:My%20Project", "https://host/a%2e%2e/b"].iter().all(|it| it.parse::<GitUrl>().is_err()));
     }
 
     #[test]

@@ -28,7 +28,7 @@ const WEBHOOK: usize = WEBHOOK_MAX_BYTES + 4096;
 
 /// For calls during which nodes save, copy or pull an image. The server ends one that makes no progress.
 const TRANSFER: Duration = Duration::from_secs(4 * 3_600);
-/// Longer than the server waits for the receiver of an alert.
+/// Longer than the server waits for the receiver of an alert, or for a Git repository.
 const RECEIVER: Duration = Duration::from_secs(45);
 /// Longer than the server waits for a backup repository, so that its message arrives.
 const REPOSITORY: Duration = Duration::from_secs(90);
@@ -171,9 +171,11 @@ calls! {
     sources "wherry.v1.Sources", max WEBHOOK {
         GetSources           No  No  Yes Own Own No  Leader      Read   "reading the sources"               |r| List(&mut r.project);
         PutSource            No  No  Yes No  No  No  Leader      Change "adding the source"                 |r| One(&r.project);
+        InspectSource        No  No  Yes No  No  No  Leader      Slow(RECEIVER) "reading the repository"    |r| One(&r.project);
         RemoveSource         No  No  Yes No  No  No  Leader      Change "removing the source"               |r| One(&r.project);
         SteerSource          No  No  Yes Own No  No  Leader      Change "changing the source"               |r| One(&r.project);
         GetSourceLog         No  No  Yes Own No  No  Leader      Read   "reading the attempt's log"         |r| One(&r.project);
+        GetBuildSecrets      No  No  Yes Own No  No  Leader      Read   "reading the build's secrets"       |r| One(&r.project);
         NotifySource         No  No  Yes Yes Yes Yes Leader                                                 |_| Nothing;
     }
     previews "wherry.v1.Previews", max FULL {

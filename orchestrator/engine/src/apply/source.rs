@@ -5,10 +5,11 @@
 //! person's apply or undo ends any attempt, and the source then waits for the next commit or for a sync.
 
 use proto_model::command;
+use proto_model::git_refs::DEFAULT_REF;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::release_source::SOURCE_TEXT_MAX_BYTES;
 use proto_model::revision::Revision;
-use proto_model::source::{ATTEMPTS_KEPT, SOURCES_MAX};
+use proto_model::source::{ATTEMPTS_KEPT, SOURCES_MAX, is_branch};
 use proto_model::spec::ProjectSpec;
 use proto_model::states::AttemptState;
 use std::sync::Arc;
@@ -57,13 +58,19 @@ fn changed(state: &mut State, project: &ProjectName, change: &SourceChange) -> R
         }
         SourceChange::Sync => (edit.source.sync, edit.source.redeploy) = (Some(edit.state.revision), None),
         SourceChange::Redeploy => edit.redeploy()?,
-        SourceChange::Polled { configured, .. } | SourceChange::Begin { configured, .. }
+        SourceChange::Polled { configured, .. }
+        | SourceChange::FoundBranch { configured, .. }
+        | SourceChange::Begin { configured, .. }
             if *configured != edit.source.configured =>
         {
             return Err(OUTDATED.to_owned());
         }
         SourceChange::Polled { .. } if edit.source.is_paused => return Err(OUTDATED.to_owned()),
         SourceChange::Polled { sync, commit, .. } => edit.polled(*sync, commit),
+        SourceChange::FoundBranch { branch, .. } if edit.source.settings.branch == DEFAULT_REF && is_branch(branch) => {
+            Arc::make_mut(&mut edit.source.settings).branch.clone_from(branch);
+        }
+        SourceChange::FoundBranch { .. } => return Err(OUTDATED.to_owned()),
         SourceChange::Await { commit, awaited } => edit.due(commit)?.awaited = bounded(awaited),
         SourceChange::Begin { commit, node, token, .. } => edit.begin(commit, *node, token)?,
         SourceChange::RenewToken { attempt, token } => {

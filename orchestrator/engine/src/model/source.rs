@@ -43,6 +43,7 @@ pub struct Source {
 #[serde(deny_unknown_fields)]
 pub struct SourceSettings {
     pub url: String,
+    /// Or what else `git_refs` can follow.
     pub branch: String,
     pub directory: String,
     pub files: Vec<String>,
@@ -67,6 +68,9 @@ pub struct SourceSettings {
     /// Where submodules and Git LFS files are neither fetched nor missed.
     #[serde(default, skip_serializing_if = "is_default")]
     pub ignored_paths: Vec<String>,
+    /// Each is a `SourceHost`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub hosts: Vec<String>,
     /// False for a source from before that version, which keeps deploying what it did, with a warning.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_strict: bool,
@@ -182,6 +186,11 @@ pub enum SourceChange {
         sync: Option<Revision>,
         commit: Result<String, String>,
     },
+    /// A poll has found the branch of a source that was stored without one. Since State version 13.
+    FoundBranch {
+        configured: Revision,
+        branch: String,
+    },
     /// The commit's checks have not passed.
     Await {
         commit: String,
@@ -238,9 +247,10 @@ impl SourceChange {
     pub fn needs_state_13(&self) -> bool {
         match self {
             SourceChange::Put { settings: new, .. } => {
-                new.prune || new.is_strict || !new.submodules.is_empty() || !new.ignored_paths.is_empty()
+                let lists = [&new.submodules, &new.ignored_paths, &new.hosts];
+                new.prune || new.is_strict || lists.iter().any(|list| !list.is_empty())
             }
-            other => *other == SourceChange::Redeploy,
+            other => matches!(other, SourceChange::Redeploy | SourceChange::FoundBranch { .. }),
         }
     }
 }

@@ -57,6 +57,7 @@ impl Lab {
             prune: false,
             submodules: Vec::new(),
             ignored_paths: Vec::new(),
+            hosts: Vec::new(),
             is_strict: false,
         };
         assert!(self.change(SourceChange::Put { settings: Arc::new(settings), replace: true }));

@@ -282,6 +282,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("zone-12", super::sample_zone::history()));
     all.extend(of_history("git-sources-12", super::sample_git::history()));
     all.extend(of_history("previews-12", super::sample_previews::history()));
+    all.extend(of_history("previews-13", super::sample_previews::with_choices()));
     all.extend(of_history("pools-12", super::sample_pools::history()));
     all.extend(of_history("commits-13", super::sample_commits::history()));
     let (_, scale) = sample::every_command().swap_remove(6);

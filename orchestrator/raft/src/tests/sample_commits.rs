@@ -71,7 +71,14 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     let holder = ArtifactChange::AddHolder { manifest, node: node().id, sizes: Vec::new() };
     let source = MountSource::Image { reference: "shop-assets".to_owned(), subpath: None, image_id: id() };
     let mount = Mount { source, target: "/assets".to_owned(), read_only: true, selinux: None };
+    let hosts = vec!["web:8000=shop.example.com".to_owned()];
+    let settings = SourceSettings { hosts, ..super::sample_git::settings() }.into();
     let commands = vec![
+        ("put-source-hosts-13", change(SourceChange::Put { settings, replace: true })),
+        (
+            "source-found-branch-13",
+            change(SourceChange::FoundBranch { configured: Revision(5), branch: "trunk".to_owned() }),
+        ),
         ("put-source-13", put),
         ("source-redeploy-13", change(SourceChange::Redeploy)),
         ("put-release-13", release("3f2a1bc", "web", vec![mount])),

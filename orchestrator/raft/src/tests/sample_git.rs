@@ -27,6 +27,7 @@ pub(super) fn settings() -> SourceSettings {
         prune: false,
         submodules: Vec::new(),
         ignored_paths: Vec::new(),
+        hosts: Vec::new(),
         is_strict: false,
     }
 }

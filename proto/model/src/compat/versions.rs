@@ -120,5 +120,7 @@ pub const RENAMES: u32 = 13;
 pub const DUPLICATE_HOSTS: u32 = 13;
 /// A release records which changes of the stored variables it has, and a committed `.env` counts below them.
 pub const VARIABLE_CHANGES: u32 = 13;
+/// An admin can choose a preview's link and a label for pull requests. Drafts give way, and one without a place is told.
+pub const PREVIEW_CHOICES: u32 = 13;
 /// A built image records its inputs, and a container can mount one.
 pub const BUILD_INPUTS: u32 = 13;

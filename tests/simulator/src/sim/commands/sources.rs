@@ -8,6 +8,7 @@ use orchestrator::engine::model::source::{
     AttemptToken, Ending, ForgeSettings, SourceChange, SourceSettings, caller_name,
 };
 use proto::compat::versions::UNATTENDED;
+use proto::git_refs::DEFAULT_REF;
 use proto::id::{BlobDigest, ProjectName};
 use proto::release_source::ReleaseSource;
 use proto::states::ForgeKind;
@@ -35,13 +36,18 @@ pub fn source_settings(blob: &BlobDigest) -> Arc<SourceSettings> {
         prune: false,
         submodules: Vec::new(),
         ignored_paths: Vec::new(),
+        hosts: Vec::new(),
         is_strict: false,
     })
 }
 
 pub(super) fn put(draw: &Draw<'_>, project: &ProjectName) -> Command {
     let mut settings = source_settings(&draw.blob());
-    Arc::make_mut(&mut settings).prune = draw.state.version() >= UNATTENDED && draw.flip();
+    if draw.state.version() >= UNATTENDED {
+        let new = Arc::make_mut(&mut settings);
+        (new.prune, new.branch) = (draw.flip(), draw.word(&["main", DEFAULT_REF, "refs/tags/v*"]).to_owned());
+        new.hosts.extend(draw.flip().then(|| "web:8000=shop.example.com".to_owned()));
+    }
     let change = SourceChange::Put { settings, replace: draw.flip() };
     Command::ChangeSource { project: project.clone(), change: Box::new(change) }
 }
@@ -61,6 +67,9 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
         (1, _) => SourceChange::Pause,
         (2..12, _) if source.is_paused => SourceChange::Resume,
         (2, _) => SourceChange::Sync,
+        (3..12, _) if source.settings.branch == DEFAULT_REF => {
+            SourceChange::FoundBranch { configured, branch: "trunk".to_owned() }
+        }
         (5..12, None) if sources::running_commit(draw.state, project, source).is_ok() && source.redeploy.is_none() => {
             SourceChange::Redeploy
         }
