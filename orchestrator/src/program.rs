@@ -140,10 +140,8 @@ fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
         return Ok(None);
     }
     let text = match &arguments.token_file {
-        Some(path) if path.as_os_str() == "-" => {
-            proto::saved_text::read(std::io::stdin(), JOIN_TOKEN_MAX_BYTES)
-                .context("the join token cannot be read from standard input")?
-        }
+        Some(path) if path.as_os_str() == "-" => proto::saved_text::read(std::io::stdin(), JOIN_TOKEN_MAX_BYTES)
+            .context("the join token cannot be read from standard input")?,
         Some(path) => std::fs::File::open(path)
             .and_then(|file| proto::saved_text::read(file, JOIN_TOKEN_MAX_BYTES))
             .with_context(|| format!("the join token in {} cannot be read", path.display()))?,

@@ -30,6 +30,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         usable.variables.extend(settings.variables.clone());
     }
     let pulled = state.settings_of(Some(project)).into_iter().flat_map(|settings| &settings.pulled);
+    let source = state.source(state.preview(project).map_or(project, |preview| &preview.parent));
     v1::GetDeploymentResponse {
         release: state.project(project).map(|project| (&outline(project.spec())).into()),
         volumes: volumes.into_iter().cloned().collect(),
@@ -38,6 +39,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         settings: Some(settings_view(state, Some(state.settings_owner(project)), &usable, true)),
         is_admin: is_admin && !state.policy(project).restricts_admins,
         preview: state.preview_terms(project).map(Into::into),
+        source_hosts: source.map(|source| source.settings.hosts.clone()).unwrap_or_default(),
         state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),

@@ -1,4 +1,4 @@
-//! Turns a forge's `POST /hooks/PROJECT` into the call `NotifySource`. The body is passed on as bytes, and never parsed.
+//! Turns a forge's `POST /hooks/PROJECT` into the call `NotifySource`. The body is passed on as bytes.
 
 use prost::Message;
 use proto::source::{WEBHOOK_MAX_BYTES, WEBHOOK_PATH};
@@ -20,7 +20,10 @@ pub(super) fn to_grpc(route: &'static Route, request: Request<SharedBody>) -> Re
     parts.headers.remove(header::AUTHORIZATION);
     let text =
         |name: &str| parts.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned();
-    let (signature, token) = (text("x-hub-signature-256"), text("x-gitlab-token"));
+    // Bitbucket sends its SHA-256 in the header in which others send a SHA-1.
+    let signature =
+        Some(text("x-hub-signature-256")).filter(|it| !it.is_empty()).unwrap_or_else(|| text("x-hub-signature"));
+    let token = text("x-gitlab-token");
     let project = parts.uri.path().trim_start_matches(WEBHOOK_PATH).to_owned();
     super::request::call(route, parts, async move {
         let body = body.read(WEBHOOK_MAX_BYTES, true).await?;

@@ -37,6 +37,8 @@ pub use forge::status_name;
 
 /// Above the node's own limit for a poll, so that its message arrives.
 const ANSWER_WITHIN: Duration = Duration::from_secs(20);
+/// With the check of the repository, this must fit the deadline of a REST request.
+const FORGE_CHECKED_WITHIN: Duration = Duration::from_secs(3);
 /// How many nodes are tried in turn. One may lack `git`, or be unable to reach the forge.
 const NODES_ASKED: usize = 3;
 /// Otherwise a new leader would poll all sources at once, and again each minute.
@@ -132,6 +134,25 @@ impl SourceControl {
         let blob =
             state.blob(digest).ok_or_else(|| Status::data_loss("a credential is missing; add the source again"))?;
         Ok(unsalted(&self.sealer.unseal(blob).map_err(|error| Status::data_loss(error.to_string()))?))
+    }
+
+    /// What a build may read of a sealed variable. For a preview, that is one of its group.
+    pub fn build_secret(&self, project: &ProjectName, name: &str) -> Result<String, Status> {
+        let state = self.state();
+        let variable = state.settings_of(Some(state.settings_owner(project))).and_then(|own| own.variables.get(name));
+        let blob = variable.and_then(|variable| state.blob(variable.value.digest()?));
+        let blob =
+            blob.ok_or_else(|| Status::not_found(format!("project {project} has no sealed variable {name:.255}")))?;
+        let value = self.sealer.unseal(blob).map_err(|error| Status::data_loss(error.to_string()))?;
+        Ok(String::from_utf8_lossy(&value).into_owned())
+    }
+
+    /// Why the forge's API cannot be used with these settings, if it cannot.
+    pub async fn forge_problem(&self, settings: &SourceSettings) -> Option<String> {
+        settings.forge.as_ref()?;
+        let asked = async { forge::Forge::of(self, settings)?.check_access().await };
+        let asked = tokio::time::timeout(FORGE_CHECKED_WITHIN, Box::pin(asked)).await;
+        asked.unwrap_or_else(|_| Err("it has not answered in time".into())).err().map(|error| error.to_string())
     }
 
     fn remote(&self, settings: &SourceSettings) -> Result<v1::GitRemote, Status> {

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use proto::git_refs::DEFAULT_REF;
 use proto::id::NodeId;
 use proto::source::is_full_commit;
 use proto::v1::source_action::Step;
@@ -100,7 +101,13 @@ impl Driver {
         loop {
             let (nodes, remote) = (build_nodes(&control.state(), Some(source)), control.remote(&source.settings)?);
             match control.ask_any(&nodes, &self.project, Some(remote), Step::Poll(true)).await {
-                Ok((node, result)) if is_full_commit(&result.commit) => return Ok((node, result.commit)),
+                Ok((node, result)) if is_full_commit(&result.commit) => {
+                    if source.settings.branch == DEFAULT_REF {
+                        let (configured, branch) = (source.configured, result.branch);
+                        self.commit(SourceChange::FoundBranch { configured, branch }).await;
+                    }
+                    return Ok((node, result.commit));
+                }
                 Ok(_) => return Err(Status::internal("the node reported an invalid commit")),
                 Err(status) if status.code() == Code::Aborted && Instant::now() < end => sleep(ASK_AGAIN_AFTER).await,
                 Err(status) => return Err(status),

@@ -3,7 +3,7 @@
 use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::identity::OperatorRole;
-use proto::route::rule::{typed_host_name, is_one_host};
+use proto::route::rule::{is_one_host, typed_host_name};
 use proto::v1;
 use std::collections::BTreeSet;
 use tonic::Status;

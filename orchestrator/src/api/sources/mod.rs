@@ -1,8 +1,13 @@
 //! The gRPC service `Sources`.
 
+mod host_keys;
+mod inspect;
 mod put;
+mod remote;
 mod settings;
 mod view;
+
+use std::collections::BTreeSet;
 
 use proto::convert::parsed;
 use proto::digest::{hex, same};
@@ -16,7 +21,7 @@ use tonic::{Request, Response, Status};
 use super::changes::{changed, invalid};
 use super::refusal::{check_project_filter, missing};
 use super::{Answer, Api};
-use crate::access::{CallContext, admit, admit_change};
+use crate::access::{CallContext, Caller, admit, admit_change};
 use crate::engine::Command;
 use crate::engine::model::source::SourceChange;
 
@@ -27,13 +32,36 @@ impl Sources for Api {
         check_project_filter(&request.project)?;
         let (state, wall, projects) = (self.fresh_state().await?, self.clock.wall(), call.projects(&request.project));
         let sources = state.sources().filter(|(project, _)| projects.has(project.as_str()));
-        let sources = sources.map(|(project, source)| view::summary(&state, project, source, wall)).collect();
+        let mut sources = Vec::from_iter(sources.map(|(project, source)| view::summary(&state, project, source, wall)));
+        if !call.caller().is_admin() {
+            sources.iter_mut().flat_map(|source| &mut source.options).for_each(view::hide_user);
+        }
         Ok(Response::new(v1::GetSourcesResponse { sources, revision: state.revision().0, at_unix_ms: wall.0 }))
     }
 
     async fn put_source(&self, request: Request<v1::PutSourceRequest>) -> Answer<v1::PutSourceResponse> {
         let (call, request) = admit_change(request)?;
         Box::pin(self.store_source(&call, request)).await.map(Response::new)
+    }
+
+    async fn inspect_source(&self, request: Request<v1::InspectSourceRequest>) -> Answer<v1::InspectSourceResponse> {
+        Box::pin(self.inspect(admit(request)?)).await.map(Response::new)
+    }
+
+    /// Whoever can push can read these already, by having a container print them.
+    async fn get_build_secrets(
+        &self,
+        request: Request<v1::GetBuildSecretsRequest>,
+    ) -> Answer<v1::GetBuildSecretsResponse> {
+        let (call, request) = admit_change(request)?;
+        if !matches!(call.caller(), Caller::Source { .. }) {
+            let why = Status::permission_denied("only the attempt of a Git source may read sealed variables");
+            return Err(call.refused(&request.project, String::new(), why));
+        }
+        let project = parsed("project", &request.project).map_err(invalid)?;
+        let value = |name: String| self.sources.build_secret(&project, &name).map(|value| (name, value));
+        let values = BTreeSet::from_iter(request.names).into_iter().map(value).collect::<Result<_, _>>()?;
+        Ok(Response::new(v1::GetBuildSecretsResponse { values }))
     }
 
     async fn remove_source(&self, request: Request<v1::RemoveSourceRequest>) -> Answer<v1::ChangeResponse> {
@@ -102,12 +130,17 @@ impl Api {
     }
 }
 
-/// GitHub and Gitea sign the body, and GitLab sends the secret itself. The sender has no say in the algorithm.
+/// GitHub and Gitea sign the body, and GitLab sends the secret itself. Of a form, Gitea signs only the field `payload`.
+/// The sender has no say in the algorithm.
 fn is_signed(webhook: &v1::NotifySourceRequest, secret: &str) -> bool {
-    let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()), &webhook.body);
-    let signature = format!("sha256={}", hex(signature.as_ref()));
-    let matches =
-        same(webhook.signature.as_bytes(), signature.as_bytes()) | same(webhook.token.as_bytes(), secret.as_bytes());
+    let key = hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes());
+    let signs = |bytes: &[u8]| {
+        same(webhook.signature.as_bytes(), format!("sha256={}", hex(hmac::sign(&key, bytes).as_ref())).as_bytes())
+    };
+    let payload = form_urlencoded::parse(&webhook.body).next().filter(|(name, _)| name == "payload");
+    let matches = signs(&webhook.body)
+        | payload.is_some_and(|(_, payload)| signs(payload.as_bytes()))
+        | same(webhook.token.as_bytes(), secret.as_bytes());
     matches && !secret.is_empty()
 }
 
@@ -125,6 +158,7 @@ mod tests {
             is_signed(&v1::NotifySourceRequest { project: String::new(), body, signature, token }, secret)
         };
         assert!(accepts("Hello, World!", &format!("sha256={DIGEST}"), "", SECRET));
+        assert!(accepts("payload=Hello%2C+World%21", &format!("sha256={DIGEST}"), "", SECRET));
         assert!(accepts("{}", "", SECRET, SECRET));
         assert!(!accepts("Hello, World", &format!("sha256={DIGEST}"), "", SECRET));
         assert!(!accepts("Hello, World!", &format!("sha1={DIGEST}"), "another", SECRET));

@@ -1,50 +1,46 @@
 //! Adds or replaces a source: has a node try the repository or prepare SSH, and seals the credentials.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use proto::compat::versions::{SOURCES, UNATTENDED};
+use proto::compat::versions::UNATTENDED;
 use proto::convert::parsed;
 use proto::digest::hex;
 use proto::id::{BlobDigest, ProjectName};
 use proto::source::{GitUrl, Scheme};
+use proto::source_hosts::SourceHost;
 use proto::v1;
 use proto::v1::source_action::Step;
 use tonic::Status;
 
-use super::{settings, view};
+use super::remote::{CHECK_WITHIN, Remote, too_slow};
+use super::{host_keys, settings, view};
 use crate::access::CallContext;
 use crate::api::Api;
 use crate::api::changes::invalid;
-use crate::api::refusal::{missing, wrong_field};
-use crate::engine::git::sources::{bounded, build_nodes};
+use crate::api::refusal::wrong_field;
+use crate::engine::git::sources::bounded;
 use crate::engine::model::source::{ForgeSettings, SourceChange, SourceSettings};
 use crate::enrolment::draw;
 use crate::pki::salt::salted;
 
-/// Shorter than the deadline of a REST request.
-const CHECK_WITHIN: Duration = Duration::from_secs(20);
+const NO_ZONE: &str = "the cluster has no zone, so no commit is deployed until each --host has a name, as in \
+    web=shop.example.com, or you run `ctl gateway settings zone=DOMAIN`";
 
 impl Api {
     pub(super) async fn store_source(
         &self,
         call: &CallContext,
-        mut request: v1::PutSourceRequest,
+        request: v1::PutSourceRequest,
     ) -> Result<v1::PutSourceResponse, Status> {
         let project: ProjectName = parsed("project", &request.project).map_err(invalid)?;
-        let options = request.options.take().ok_or_else(|| missing("options"))?;
-        let url = settings::check(&project, &request, &options)?;
-        self.require_sources()?;
         let earlier = self.present().source(&project).map(|source| source.settings.clone());
         // Without `replace` the command is refused, unless the request is a repeated one.
         let earlier = earlier.as_deref().filter(|_| request.replace);
-        // No credential goes to another host than the one that it was given for.
-        let kept = earlier.filter(|was| was.url.parse().is_ok_and(|was: GitUrl| was.origin() == url.origin()));
-        let ca = kept.filter(|_| request.ca.is_empty()).map_or(&request.ca, |was| &was.ca).clone();
-        let forge = self.forge_settings(call, &request, &options, &url, earlier).await?;
-        let mut remote =
-            v1::GitRemote { url: options.url.clone(), branch: options.branch.clone(), ca, ..Default::default() };
-        let deploy_key = Box::pin(self.try_remote(&project, &request, &url, &mut remote, kept)).await?;
+        let mut remote = self.remote(&project, &request, earlier)?;
+        let forge = self.forge_settings(call, &request, &remote.options, &remote.url, earlier).await?;
+        let tried = tokio::time::timeout(CHECK_WITHIN, Box::pin(self.try_remote(&mut remote))).await;
+        let deploy_key = tried.map_err(|_| too_slow(&remote.git))??;
+        let Remote { options, git: remote, .. } = remote;
         let credential = self.seal_text(call, &remote.credential).await?;
         let webhook_secret = match earlier {
             Some(earlier) => earlier.webhook_secret.clone(),
@@ -60,6 +56,7 @@ impl Api {
             prune,
             submodules,
             ignored_paths,
+            hosts,
             ..
         } = options;
         let v1::GitRemote { ca, host_keys, .. } = remote;
@@ -79,6 +76,7 @@ impl Api {
             prune,
             submodules,
             ignored_paths,
+            hosts,
             is_strict: earlier.map_or(self.present().version() >= UNATTENDED, |earlier| earlier.is_strict),
         });
         let change = SourceChange::Put { settings, replace: request.replace };
@@ -89,24 +87,18 @@ impl Api {
                 "the source was added, but was then removed by another request; add it again if you need it",
             )
         })?;
+        let mut notes = Vec::from_iter(Box::pin(self.sources.forge_problem(&stored.settings)).await.map(|why| {
+            format!("the forge's API does not work, so commits get no statuses, and checks and pull requests cannot be read: {why}")
+        }));
+        let is_automatic = |text: &String| text.parse().is_ok_and(|one: SourceHost| one.host.is_none());
+        if state.gateway().settings.zone.is_none() && stored.settings.hosts.iter().any(is_automatic) {
+            notes.push(NO_ZONE.to_owned());
+        }
         Ok(v1::PutSourceResponse {
+            notes,
             source: Some(view::summary(&state, &project, stored, self.clock.wall())),
             webhook_secret: self.sources.secret(&stored.settings.webhook_secret)?,
         })
-    }
-
-    fn require_sources(&self) -> Result<(), Status> {
-        let state = self.present();
-        let why = if state.version() < SOURCES {
-            "some servers are too old for sources; upgrade them with `ctl cluster upgrade`"
-        } else if self.place.dev || self.place.reached[1].is_empty() {
-            "sources need servers that listen on the network; set a host up with `ctl cluster init`"
-        } else if state.is_paused() {
-            "the cluster is paused after a restore; run `ctl cluster adopt` to resume"
-        } else {
-            return Ok(());
-        };
-        Err(Status::failed_precondition(why))
     }
 
     async fn seal_text(&self, call: &CallContext, text: &str) -> Result<Option<BlobDigest>, Status> {
@@ -142,39 +134,23 @@ impl Api {
         }
     }
 
-    /// Completes `remote` with its credential and host keys, and returns the public deploy key if there is one.
-    async fn try_remote(
-        &self,
-        project: &ProjectName,
-        request: &v1::PutSourceRequest,
-        url: &GitUrl,
-        remote: &mut v1::GitRemote,
-        kept: Option<&SourceSettings>,
-    ) -> Result<String, Status> {
-        remote.credential = match kept.and_then(|kept| kept.credential.as_ref()) {
-            Some(digest) if request.token.is_empty() => self.sources.secret(digest)?,
-            _ => request.token.clone(),
-        };
-        remote.host_keys = match request.host_keys.as_str() {
-            "" => kept.map(|kept| kept.host_keys.clone()).unwrap_or_default(),
-            given => settings::host_keys(given)?,
-        };
+    /// Completes `remote`, and returns the public deploy key if there is one.
+    async fn try_remote(&self, remote: &mut Remote<'_>) -> Result<String, Status> {
+        if remote.url.scheme != Scheme::Ssh {
+            return self.poll_remote(remote).await.map(|_| String::new());
+        }
+        if remote.options.branch.is_empty() {
+            remote.options.branch = self.default_branch().to_owned();
+        }
         // A new deploy key cannot be tried: the forge does not have it yet.
-        let step = if url.scheme == Scheme::Ssh { Step::PrepareSsh(true) } else { Step::Poll(true) };
-        let nodes = build_nodes(&self.present(), None);
-        let asked = self.sources.ask_any(&nodes, project, Some(remote.clone()), step);
-        let asked = tokio::time::timeout(CHECK_WITHIN, asked).await;
-        let asked = asked.unwrap_or_else(|_| Err(Status::aborted("the nodes got no answer from it in time")));
-        let (_, result) = asked.map_err(|status| {
-            Status::failed_precondition(format!("cannot use branch {} of {url}: {}", remote.branch, status.message()))
-        })?;
+        let (_, result) = self.ask_builders(remote.project, &remote.git, Step::PrepareSsh(true)).await?;
         if !result.host_keys.is_empty() {
-            remote.host_keys = settings::host_keys(&result.host_keys)?;
+            remote.git.host_keys = host_keys::of_host(&result.host_keys, &remote.url)?;
         }
         if result.private_key.is_empty() {
-            return Ok(kept.map(|kept| kept.deploy_key.clone()).unwrap_or_default());
+            return Ok(remote.kept.map(|kept| kept.deploy_key.clone()).unwrap_or_default());
         }
-        remote.credential = result.private_key;
+        remote.git.credential = result.private_key;
         Ok(bounded(&result.public_key))
     }
 }

@@ -1,9 +1,12 @@
 //! Checks the parts of a `PutSource` request that need neither State nor a node.
 
-use base64::prelude::{BASE64_STANDARD, Engine};
+use std::collections::BTreeSet;
+
+use proto::git_refs::is_followable;
 use proto::id::ProjectName;
 use proto::limits::PASSWORD_MAX_BYTES;
-use proto::source::{GitUrl, SOURCE_NAME_MAX_BYTES, Scheme, directory_mode, is_branch, is_relative_path};
+use proto::source::{GitUrl, SOURCE_NAME_MAX_BYTES, Scheme, directory_mode, is_relative_path};
+use proto::source_hosts::SourceHost;
 use proto::spec::DirectoryMode;
 use proto::states::ForgeKind;
 use proto::v1;
@@ -12,11 +15,9 @@ use tonic::Status;
 use crate::api::refusal::wrong_field;
 use crate::sources::status_name;
 
-/// Of files, profiles, directory modes, checks, submodules, ignored paths and host keys.
-const LIST_MAX: usize = 20;
+/// Of files, profiles, directory modes, checks, submodules, ignored paths, host names and host keys.
+pub(super) const LIST_MAX: usize = 20;
 const CA_MAX_BYTES: usize = 32 << 10;
-/// An RSA key of 16 384 bits.
-const HOST_KEY_MAX_BYTES: usize = 3_000;
 const PLAIN_HTTP: &str = "uses plain HTTP, so anybody on the way can read the tokens and change the code";
 
 fn require(holds: bool, field: &str, message: &str, hint: &str) -> Result<(), Status> {
@@ -35,7 +36,8 @@ pub(super) fn check(
         PLAIN_HTTP,
         "use HTTPS or SSH, or add --allow-http",
     )?;
-    require(is_branch(&options.branch), "options.branch", "is not the name of a branch", "")?;
+    let is_followed = options.branch.is_empty() || is_followable(&options.branch);
+    require(is_followed, "options.branch", "is not the name of a branch", "to follow tags, use --tag PATTERN")?;
     let directory = &options.directory;
     let is_inside = |path: &str| is_relative_path(path) && path.split('/').all(|part| part != "..");
     require(
@@ -59,6 +61,13 @@ pub(super) fn check(
     list("options.directory_modes", &options.directory_modes, &is_mode, modes)?;
     list("options.checks", &options.checks, &is_check, "names of checks other than the source's own status")?;
     list("options.ignored_paths", &options.ignored_paths, &is_inside, "relative paths in the repository")?;
+    list("options.hosts", &options.hosts, &is_name, "SERVICE[:PORT][=HOST]")?;
+    let mut named = BTreeSet::new();
+    for text in &options.hosts {
+        let host: SourceHost = text.parse().map_err(|why: String| wrong_field("options.hosts", &why, ""))?;
+        let name = host.host.unwrap_or_else(|| format!("that of `{}` in the zone", host.service));
+        require(named.insert(name.clone()), "options.hosts", &format!("has a name twice: {name}"), "")?;
+    }
     // The deploy key and the pinned host keys are those of the source's own server.
     let is_submodule = |text: &str| {
         text.parse().is_ok_and(|other: GitUrl| other.scheme == Scheme::Https || other.origin() == url.origin())
@@ -112,20 +121,21 @@ pub(super) fn forge(
     Ok((kind, api))
 }
 
-/// One `TYPE KEY` on each line, from public keys or from the lines of `ssh-keyscan`.
-pub(super) fn host_keys(text: &str) -> Result<String, Status> {
-    let key = |line: &str| {
-        let words = Vec::from_iter(line.split_whitespace().take(3));
-        let is_key = |pair: &&[&str]| {
-            // A key begins with its type, after the length of that.
-            let is_of_type = |key: Vec<u8>| key.get(4..).is_some_and(|rest| rest.starts_with(pair[0].as_bytes()));
-            pair[1].len() <= HOST_KEY_MAX_BYTES && BASE64_STANDARD.decode(pair[1]).is_ok_and(is_of_type)
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_source_has_a_limited_number_of_valid_host_names() {
+        let accepts = |hosts: Vec<String>| {
+            let options = v1::SourceOptions { url: "https://host/ada/shop".to_owned(), hosts, ..Default::default() };
+            check(&"shop".parse().unwrap(), &v1::PutSourceRequest::default(), &options).is_ok()
         };
-        words.windows(2).find(is_key).map(|pair| pair.join(" ")).filter(|_| !line.starts_with('@'))
-    };
-    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
-    let keys = lines.map(key).collect::<Option<Vec<_>>>().filter(|keys| (1..=LIST_MAX).contains(&keys.len()));
-    keys.map(|keys| keys.join("\n")).ok_or_else(|| {
-        wrong_field("host_keys", &format!("must be 1 to {LIST_MAX} public keys, such as `ssh-ed25519 AAAA...`"), "")
-    })
+        let many = |count| Vec::from_iter((0..count).map(|number| format!("web=shop-{number}.test")));
+        let twice = vec!["web=shop.test".to_owned(), "api:80=Shop.test".to_owned()];
+        assert_eq!(
+            [many(LIST_MAX), many(LIST_MAX + 1), twice, vec!["web=".to_owned()]].map(accepts),
+            [true, false, false, false]
+        );
+    }
 }

@@ -4,7 +4,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_STANDARD_NO_PAD, Engine};
 use proto::compat::versions::UNATTENDED;
 use proto::id::ProjectName;
 use proto::revision::Wall;
-use proto::source::WEBHOOK_PATH;
+use proto::source::{WEBHOOK_PATH, without_user};
 use proto::v1;
 use sha2::{Digest, Sha256};
 
@@ -56,6 +56,7 @@ fn options(settings: &SourceSettings) -> v1::SourceOptions {
         prune,
         submodules,
         ignored_paths,
+        hosts,
         ..
     } = settings.clone();
     let (forge, api_url, checks) =
@@ -73,6 +74,14 @@ fn options(settings: &SourceSettings) -> v1::SourceOptions {
         prune,
         submodules,
         ignored_paths,
+        hosts,
+    }
+}
+
+/// People put a token in its place.
+pub(super) fn hide_user(options: &mut v1::SourceOptions) {
+    for text in options.submodules.iter_mut().chain([&mut options.url]) {
+        *text = without_user(text);
     }
 }
 

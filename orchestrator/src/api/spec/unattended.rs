@@ -45,7 +45,8 @@ pub(super) fn add_notices(
     let Some((warnings, source)) = context.source_warnings.as_mut().zip(state.source(project)) else { return Ok(()) };
     if let Some(attempt) = source.running().filter(|_| is_old_client) {
         let reads_env = state.settings_of(Some(project)).is_some_and(|settings| settings.reads_committed_env);
-        let kind = if source.settings.is_strict || reads_env { NoticeKind::AgentTooOld } else { NoticeKind::AgentOld };
+        let needs_new = source.settings.is_strict || reads_env || !source.settings.hosts.is_empty();
+        let kind = if needs_new { NoticeKind::AgentTooOld } else { NoticeKind::AgentOld };
         let text = format!(
             "the agent on {} is too old to fetch submodules and Git LFS files, or to report warnings; upgrade it with \
              `ctl cluster upgrade`",

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
-use hyper::{Method, Request, StatusCode};
+use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, IF_NONE_MATCH, LOCATION};
+use hyper::{Method, Request, Response, StatusCode};
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::id::ProjectName;
 use proto::source::{GitUrl, Scheme};
@@ -23,13 +24,14 @@ use zeroize::Zeroizing;
 
 use super::SourceControl;
 use crate::engine::model::source::SourceSettings;
-use crate::http_client::{self, Failure};
+use crate::http_client::{self, Failure, Way};
 pub(super) use checks::Awaited;
 pub(super) use memory::Memory;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(15);
 /// A pull request comes with its description, and with two repositories in full.
 const PAGE_MAX_BYTES: usize = 8 << 20;
+const REDIRECTS_MAX: usize = 3;
 const PER_PAGE: usize = 20;
 const PAGES_MAX: usize = 25;
 
@@ -38,6 +40,7 @@ pub(super) struct Forge {
     /// The URL below which the API has the repository.
     repository: String,
     tls: Option<TlsConnector>,
+    proxy: Option<Intercept>,
     token: Zeroizing<String>,
     memory: Arc<Memory>,
     /// Stands for the API and the token, which have one rate limit.
@@ -78,7 +81,9 @@ impl Forge {
     pub(super) fn of(control: &SourceControl, settings: &SourceSettings) -> Result<Forge, Failure> {
         let forge = settings.forge.as_ref().ok_or("the source has no token for its forge")?;
         let token = control.secret(&forge.token).map_err(|status| status.message().to_owned())?;
-        Forge::new(forge.kind, &forge.api_url, &settings.url.parse()?, &settings.ca, token, &control.forges)
+        let direct =
+            Forge::new(forge.kind, &forge.api_url, &settings.url.parse()?, &settings.ca, token, &control.forges)?;
+        Ok(Forge { proxy: Matcher::from_env().intercept(&forge.api_url.parse()?), ..direct })
     }
 
     fn new(
@@ -102,7 +107,20 @@ impl Forge {
         };
         let tls = api.starts_with("https:").then(|| http_client::connector(Some(ca).filter(|ca| !ca.is_empty())));
         let account = format!("{api} {}", proto::digest::sha256_hex(token.as_bytes()));
-        Ok(Forge { kind, repository, tls: tls.transpose()?, token: token.into(), memory: Arc::clone(memory), account })
+        Ok(Forge {
+            kind,
+            repository,
+            tls: tls.transpose()?,
+            proxy: None,
+            token: token.into(),
+            memory: Arc::clone(memory),
+            account,
+        })
+    }
+
+    /// Reads the repository's description, which any token for it may.
+    pub(super) async fn check_access(&self) -> Result<(), Failure> {
+        self.call(Method::GET, "", Bytes::new()).await.map(drop)
     }
 
     /// How long the forge has asked not to be called.
@@ -160,18 +178,7 @@ impl Forge {
         let url = format!("{}{path}", self.repository);
         let key = (method == Method::GET).then(|| format!("{} {url}", self.account));
         let known = key.as_ref().and_then(|key| self.memory.response(key));
-        let mut request = Request::builder()
-            .method(method)
-            .uri(url)
-            .header(AUTHORIZATION, format!("Bearer {}", *self.token))
-            .header(ACCEPT, "application/json")
-            .header(CONTENT_TYPE, "application/json");
-        if let Some((tag, _)) = &known {
-            request = request.header(IF_NONE_MATCH, tag);
-        }
-        let answer =
-            http_client::send_with_response_limit(PAGE_MAX_BYTES, self.tls.clone(), request.body(body)?, ANSWER_WITHIN)
-                .await;
+        let answer = Box::pin(self.send(&method, url, &body, known.as_ref().map(|(tag, _)| tag))).await;
         let answer = answer.map_err(|error| format!("cannot reach {}: {error}", self.repository))?;
         let unchanged = known.filter(|_| answer.status() == StatusCode::NOT_MODIFIED).map(|(_, body)| body);
         let json: Value = serde_json::from_slice(unchanged.as_ref().unwrap_or(answer.body())).unwrap_or_default();
@@ -187,9 +194,48 @@ impl Forge {
             StatusCode::NOT_FOUND => {
                 Hidden(refusal("; check the API's URL, and that the status token may use the repository")).into()
             }
+            status if status.is_redirection() => {
+                let to = location(&answer).split('?').next().unwrap_or_default().replace('`', "'");
+                refusal(&format!("; it leads to {to:.200}, so correct the source's URL or its --api-url")).into()
+            }
             _ => refusal("").into(),
         })
     }
+
+    /// Follows redirects on the same server, as after a repository has been renamed.
+    async fn send(
+        &self,
+        method: &Method,
+        mut url: String,
+        body: &Bytes,
+        tag: Option<&HeaderValue>,
+    ) -> Result<Response<Bytes>, Failure> {
+        let origin = Vec::from_iter(url.splitn(4, '/').take(3)).join("/");
+        let mut redirects = 0..REDIRECTS_MAX;
+        loop {
+            let mut request = Request::builder()
+                .method(method)
+                .uri(url)
+                .header(AUTHORIZATION, format!("Bearer {}", *self.token))
+                .header(ACCEPT, "application/json")
+                .header(CONTENT_TYPE, "application/json");
+            if let Some(tag) = tag {
+                request = request.header(IF_NONE_MATCH, tag);
+            }
+            let way = Way { tls: self.tls.clone(), proxy: self.proxy.clone(), max_bytes: PAGE_MAX_BYTES };
+            let answer = way.send(request.body(body.clone())?, ANSWER_WITHIN).await?;
+            let path = location(&answer).strip_prefix(&origin).unwrap_or(location(&answer));
+            let is_moved = matches!(answer.status().as_u16(), 301 | 307 | 308);
+            if !is_moved || !path.starts_with('/') || path.starts_with("//") || redirects.next().is_none() {
+                return Ok(answer);
+            }
+            url = format!("{origin}{path}");
+        }
+    }
+}
+
+fn location(answer: &Response<Bytes>) -> &str {
+    answer.headers().get(LOCATION).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 fn encoded(text: &str) -> String {

@@ -246,7 +246,7 @@ fn pull_request(number: u64, state: &str, head_repository: Value) -> Value {
 /// The numbers, each with the first digit of its commit.
 async fn open(forge: &Forge, with_preview: &[u64]) -> Result<String, String> {
     let known = with_preview.iter().map(|number| (*number, "0".repeat(40))).collect();
-    let open = forge.pull_requests(known).await.map_err(|error| error.to_string())?;
+    let (open, _) = forge.pull_requests(known, &Default::default()).await.map_err(|error| error.to_string())?;
     Ok(Vec::from_iter(open.iter().map(|(number, commit)| format!("{number}:{commit:.1}"))).join(" "))
 }
 
@@ -282,6 +282,33 @@ async fn forks_are_left_out_and_only_the_forges_word_closes_a_pull_request() {
 }
 
 #[tokio::test]
+async fn labels_and_drafts_are_read_and_a_pull_request_without_a_place_is_told() {
+    use crate::engine::model::preview::PullRequestMarks;
+    fn answer(line: &str) -> (u16, Value) {
+        let one = |number: u64, draft: bool, label: &str| {
+            let sha = number.to_string().repeat(40);
+            let gitlab = json!({"iid": number, "sha": sha, "source_project_id": 1, "target_project_id": 1,
+                "state": "opened", "draft": draft, "labels": [label]});
+            let mut github = pull_request(number, "open", json!({"id": 1}));
+            (github["draft"], github["labels"]) = (json!(draft), json!([{"id": 7, "name": label}]));
+            if line.contains("merge_requests") { gitlab } else { github }
+        };
+        match line.ends_with("page=1") {
+            true => (200, json!([one(1, true, "Preview"), one(2, false, "dependencies")])),
+            false => (200, json!({})),
+        }
+    }
+    for (kind, state) in [(ForgeKind::GitHub, "pending"), (ForgeKind::GitLab, "skipped")] {
+        let ((forge, calls), label) = (mock(kind, "secret", answer).await, Some("preview".to_owned()));
+        let before = PullRequestMarks { label: label.clone(), unlabelled: [1, 9].into(), drafts: [2, 3].into() };
+        let (_, marks) = forge.pull_requests([(3, "3".repeat(40))].into(), &before).await.unwrap();
+        assert_eq!(marks, PullRequestMarks { label, unlabelled: [2].into(), drafts: [1, 3].into() });
+        forge.post_no_place("c0ffee", "wherry/shop-previews", "words").await.unwrap();
+        assert_eq!(calls.lock().unwrap().pop().unwrap().1["state"], state);
+    }
+}
+
+#[tokio::test]
 async fn a_listing_that_breaks_off_is_no_listing() {
     let (forge, _) = mock(ForgeKind::GitHub, "secret", |line| match line.ends_with("page=1") {
         true => (200, vec![pull_request(1, "open", json!({"id": 1})); PER_PAGE].into()),
@@ -289,4 +316,25 @@ async fn a_listing_that_breaks_off_is_no_listing() {
     })
     .await;
     assert!(open(&forge, &[2]).await.unwrap_err().contains("500"));
+}
+
+#[tokio::test]
+async fn a_redirect_is_followed_only_on_the_same_server() {
+    let (forge, calls) = mock(ForgeKind::GitHub, "secret", |line| match line {
+        "POST /api/repos/ada/shop/statuses/a" => {
+            (307, json!({"headers": "location: /api/repositories/7/statuses/a\r\n"}))
+        }
+        "POST /api/repos/ada/shop/statuses/b" => (307, json!({"headers": "location: http://other.invalid/b\r\n"})),
+        "POST /api/repos/ada/shop/statuses/c" => {
+            (307, json!({"headers": "location: /api/repos/ada/shop/statuses/c\r\n"}))
+        }
+        _ => (201, json!({})),
+    })
+    .await;
+    let post = async |commit| forge.post(commit, &status(Verdict::Passed, None)).await.map_err(|it| it.to_string());
+    post("a").await.unwrap();
+    assert_eq!(calls.lock().unwrap()[1].1["state"], "success");
+    assert!(post("b").await.unwrap_err().contains("leads to http://other.invalid/b"));
+    post("c").await.unwrap_err();
+    assert_eq!(calls.lock().unwrap().len(), 3 + 1 + REDIRECTS_MAX);
 }
