@@ -14,6 +14,8 @@ use super::{ReadError, Sources, dotenv, encoding};
 /// Default manifest names, in order of preference.
 const DEFAULT_FILES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml"];
 
+pub const DOCKERFILE: &str = "Dockerfile";
+
 /// Lists the manifest files, as an alternative to `-f`.
 const FILES_VARIABLE: &str = "COMPOSE_FILE";
 /// Overrides the separator in `COMPOSE_FILE`.
@@ -91,7 +93,7 @@ fn nearest(dir: &Path) -> Vec<PathBuf> {
 }
 
 /// The names of the default manifest in `dir` and of its override file, as far as they exist.
-fn discover(dir: &Path) -> Vec<PathBuf> {
+pub fn discover(dir: &Path) -> Vec<PathBuf> {
     let first_of = |names: [&str; 4]| names.iter().find(|name| dir.join(name).is_file()).map(PathBuf::from);
     match first_of(DEFAULT_FILES) {
         Some(file) => std::iter::once(file).chain(first_of(OVERRIDE_FILES)).collect(),

@@ -3,7 +3,7 @@
 //!
 //! Never touches keys or reads the environment itself. Used for manifests and env files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use proto_model::limits::MANIFEST_MAX_BYTES;
@@ -246,6 +246,8 @@ fn name_length(text: &str) -> usize {
 pub struct Findings {
     /// For each unset variable, the position of its first use and the warning.
     pub unset: BTreeMap<String, (Mark, String)>,
+    /// The values in which each of those stands.
+    pub unset_in: BTreeMap<String, BTreeSet<Mark>>,
     /// The values that an unset variable has left empty, each with its name.
     pub emptied: BTreeMap<Mark, String>,
     /// Substitutions that failed, each with the place of its value.
@@ -301,6 +303,7 @@ impl Substitution<'_> {
                 }
                 for unset in expanded.unset {
                     let told = || (place(unset.offset), unset.message());
+                    findings.unset_in.entry(unset.name.clone()).or_default().insert(at);
                     findings.unset.entry(unset.name.clone()).or_insert_with(told);
                 }
                 *scalar = Scalar { text: expanded.text, plain: scalar.plain, substituted: true };

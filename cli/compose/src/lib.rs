@@ -44,17 +44,18 @@ use proto_model::spec::{BlobKind, FileMount, ProjectSpec};
 use zeroize::Zeroizing;
 
 pub use assemble::profiles::PROFILES_OF_SERVICE;
+pub use assemble::unapplied::WITHOUT_DEPENDENCIES;
 pub use canonical::{Config, Document, config};
 pub use check::{CheckReport, KeyReport, KeyVerdict, Support, check};
 pub use cron::{CronError, read_cron, six_fields_warning};
-pub use files::{Disk, ENV_FILES_VARIABLE, chosen};
+pub use files::{DOCKERFILE, Disk, ENV_FILES_VARIABLE, chosen, discover};
 pub use middleware_files::{MiddlewareFiles, middleware_files};
 pub use notice_kind::NoticeKind;
 pub use problem::{Notice, Position, Problem};
 pub use project::absolute;
 pub use schema::schema;
 pub use spans::Spans;
-pub use variables::{CommittedEnv, EnvFileUse, Stored, VariableSource, VariableUse};
+pub use variables::{CommittedEnv, EnvFileUse, SourceCheckout, Stored, VariableSource, VariableUse};
 pub use words::{bytes, cpu_millis, duration_ms, split_command};
 
 use context::Context;
@@ -65,6 +66,11 @@ pub trait Sources {
 
     /// The project's stored variables, if it has any.
     fn stored(&self) -> Option<&Stored> {
+        None
+    }
+
+    /// The same, also without any variable, if the files are a commit that a Git source has checked out.
+    fn of_source(&self) -> Option<&Stored> {
         None
     }
 
@@ -99,6 +105,8 @@ pub enum Input {
         name: String,
         bytes: Vec<u8>,
     },
+    /// The one service that the `Dockerfile` in the working directory implies.
+    Dockerfile,
 }
 
 /// The inputs of `load`. `Debug` hides the environment's values.

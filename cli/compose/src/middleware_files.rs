@@ -98,6 +98,7 @@ impl Found {
             Input::File(path) => {
                 (path.display().to_string(), sources.read(&options.working_dir.join(path), MANIFEST_MAX_BYTES))
             }
+            Input::Dockerfile => return Ok(()),
             Input::Text { name, bytes } => (name.clone(), Ok(bytes.clone())),
         };
         self.files.push(name.clone());

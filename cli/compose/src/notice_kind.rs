@@ -52,6 +52,13 @@ pub enum NoticeKind {
     ErrorsNotWatched,
     AnonymousVolume,
     HomePathOnNode,
+    /// An option of the project's Git source has added a route, or has left a file out.
+    FromSource,
+    SourceHostOverridden,
+    /// Nothing would answer under a host name of the Git source.
+    SourceHostUnusable,
+    /// The service of a Dockerfile has neither a route nor a port.
+    NotReachable,
 }
 
 impl NoticeKind {

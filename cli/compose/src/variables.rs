@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use proto_model::command;
 use proto_model::hint::CommandLine;
 use proto_model::id::ProjectName;
+use proto_model::source_hosts::SourceHost;
 use proto_model::variable::{StoredValue, StoredVariable, reference};
 use zeroize::Zeroizing;
 
@@ -24,6 +25,16 @@ pub struct Stored {
     /// Identifies their last change.
     pub revision: u64,
     pub committed_env: CommittedEnv,
+    /// Those of the project's Git source. The caller adds them to the spec.
+    pub hosts: Vec<SourceHost>,
+    pub checkout: Option<SourceCheckout>,
+}
+
+/// The files are a commit that a Git source has checked out, so nobody can add one.
+#[derive(Debug, Clone, Default)]
+pub struct SourceCheckout {
+    /// The absolute paths of its `--ignore`.
+    pub ignored: Vec<PathBuf>,
 }
 
 /// Whether a `.env` counts below the stored variables.
@@ -90,8 +101,12 @@ pub struct VariableUse {
     pub sources: BTreeMap<String, VariableSource>,
     /// The stored variables that it does not use.
     pub unused: BTreeSet<String>,
-    /// The variables without a value or a default, for which an empty string was used.
+    /// All that it has looked up.
+    pub used: BTreeSet<String>,
+    /// The variables without a value or a default, for which an empty string was used, or which are required.
     pub unset: BTreeSet<String>,
+    /// The env files that do not exist, and for which no variables stand in, each with whether it is required.
+    pub missing_env_files: BTreeMap<PathBuf, bool>,
     /// The files that would fill `${NAME}` if the project stored no variables.
     pub dotenv_files: BTreeSet<PathBuf>,
     /// The variables that it uses and that are unset, each with the one of those files that sets it.

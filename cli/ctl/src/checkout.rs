@@ -23,13 +23,34 @@ const CI_VARIABLES: [(&str, &str); 8] = [
 /// `None` if there is neither a commit nor a message.
 pub fn source(dir: &Path, env: &Environment, message: &str) -> Option<ReleaseSource> {
     let found = root(dir, env).and_then(|root| from_git(root, env).or_else(|| from_files(root)));
-    let mut source = found.filter(|found| is_commit(&found.commit)).unwrap_or_default();
-    if source.branch.is_empty() && !source.commit.is_empty() {
+    let source =
+        found.filter(|found| is_commit(&found.commit)).map(|found| with_branch(found, env)).unwrap_or_default();
+    Some(ReleaseSource { message: message.to_owned(), ..source }.bounded()).filter(|source| !source.is_empty())
+}
+
+fn with_branch(mut source: ReleaseSource, env: &Environment) -> ReleaseSource {
+    if source.branch.is_empty() {
         let ours = CI_VARIABLES.iter().filter(|(commit, _)| env.get(*commit) == Some(&source.commit));
         source.branch =
             ours.filter_map(|(_, branch)| env.get(*branch)).find(|name| !name.is_empty()).cloned().unwrap_or_default();
     }
-    Some(ReleaseSource { message: message.to_owned(), ..source }.bounded()).filter(|source| !source.is_empty())
+    source
+}
+
+/// What a Compose file can interpolate of its commit.
+pub fn variables_of(source: &ReleaseSource) -> Environment {
+    [("WHERRY_COMMIT", &source.commit), ("WHERRY_BRANCH", &source.branch)]
+        .map(|(name, it)| (name.to_owned(), it.clone()))
+        .into()
+}
+
+/// The same for a clone. Nearly every command needs this, so Git runs only if its files do not tell.
+pub fn variables(dir: &Path, env: &Environment) -> Environment {
+    let found = root(dir, env).and_then(|root| from_files(root).or_else(|| from_git(root, env)));
+    found
+        .filter(|found| is_commit(&found.commit))
+        .map(|found| variables_of(&with_branch(found, env)))
+        .unwrap_or_default()
 }
 
 fn root<'a>(dir: &'a Path, env: &Environment) -> Option<&'a Path> {

@@ -30,13 +30,16 @@ pub mod notice;
 pub mod output;
 pub mod paths;
 mod platform;
+mod preview_hosts;
 mod preview_loader;
+mod preview_port;
 mod private_file;
 #[cfg(target_os = "linux")]
 pub mod process;
 mod remote;
 pub mod session;
 pub mod ship;
+mod source_options;
 #[cfg(target_os = "linux")]
 mod source_step;
 mod stored;

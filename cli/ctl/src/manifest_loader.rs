@@ -2,7 +2,7 @@
 //!
 //! Changes nothing in the cluster. Also finds the working directory's project, the default for name lookups.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use compose::{CommittedEnv, Disk, Input, LoadOptions, Loaded, Problem, ReadError, Sources, Stored};
 use proto::id::ProjectName;
 use proto::limits::MANIFEST_MAX_BYTES;
+use proto::v1;
 
 use crate::args::{InProject, ManifestArgs};
 use crate::checkout;
@@ -18,9 +19,11 @@ use crate::exit::Failure;
 use crate::name::{Scope, plural};
 use crate::notice::NoticeKind;
 use crate::session::Session;
+use crate::source_options;
 
 /// How long a command that also works without a cluster waits for the stored variables.
 const STORED_WITHIN: Duration = Duration::from_secs(5);
+const NAMES_SHOWN: usize = 20;
 
 /// The files on this machine, with the project's stored variables.
 #[derive(Debug, Default)]
@@ -33,6 +36,10 @@ impl Sources for Checkout {
 
     fn stored(&self) -> Option<&Stored> {
         self.0.as_ref().filter(|stored| !stored.variables.is_empty())
+    }
+
+    fn of_source(&self) -> Option<&Stored> {
+        self.0.as_ref().filter(|stored| stored.checkout.is_some())
     }
 
     fn committed(&self, path: &Path) -> Option<Vec<u8>> {
@@ -70,12 +77,24 @@ impl Checkout {
 
     /// The failure lists all errors.
     pub fn load(&self, options: &LoadOptions) -> Result<Loaded, Failure> {
-        compose::load(options, self).map(|loaded| self.with_revision(loaded)).map_err(|problems| refuse(&problems))
+        let loaded = compose::load(options, self).map_err(|problems| self.refuse(options, &problems))?;
+        Ok(self.completed(options, loaded))
     }
 
-    fn with_revision(&self, mut loaded: Loaded) -> Loaded {
-        loaded.variables.revision = self.0.as_ref().map_or(0, |stored| stored.revision);
+    fn completed(&self, options: &LoadOptions, mut loaded: Loaded) -> Loaded {
+        if let Some(stored) = &self.0 {
+            loaded.variables.revision = stored.revision;
+            source_options::apply(&mut loaded, options, stored);
+        }
         loaded
+    }
+
+    /// An empty string in place of a variable causes errors that do not name it.
+    fn refuse(&self, options: &LoadOptions, problems: &[Problem]) -> Failure {
+        let mut unset = compose::variable_use(options, self).unwrap_or_default().unset;
+        unset.retain(|name| !problems.iter().any(|problem| problem.message.contains(&format!("`{name}`"))));
+        let hint = (!unset.is_empty()).then(|| format!("these variables are not set: {}", first_names(&unset)));
+        hint.into_iter().fold(refuse(problems), Failure::hint)
     }
 }
 
@@ -98,16 +117,17 @@ impl Manifest {
     }
 
     pub fn local(&self) -> Result<&Loaded, Failure> {
-        self.local.as_deref().map_err(|problems| refuse(problems))
+        self.local.as_deref().map_err(|problems| Checkout(None).refuse(&self.options, problems))
     }
 
     /// Loads it with the variables that this cluster stores.
     pub async fn load(self, session: &Session, client: &Client) -> Result<Loaded, Failure> {
         let checkout = Box::pin(Checkout::on(session, client, &self.options)).await;
         let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
-        match checkout.stored() {
-            Some(_) => checkout.load(&self.options),
-            None => self.local.map(|loaded| checkout.with_revision(*loaded)).map_err(|problems| refuse(&problems)),
+        match (checkout.stored(), self.local) {
+            (Some(_), _) => checkout.load(&self.options),
+            (None, Ok(loaded)) => Ok(checkout.completed(&self.options, *loaded)),
+            (None, Err(problems)) => Err(checkout.refuse(&self.options, &problems)),
         }
     }
 
@@ -135,10 +155,31 @@ pub async fn connect(session: &Session, args: &ManifestArgs) -> Result<(Loaded, 
 
 /// An older cluster has none.
 pub async fn stored_variables(session: &Session, client: &Client, project: ProjectName) -> Result<Stored, Failure> {
-    let settings = client.deployment(project.as_str()).await?.and_then(|answer| answer.settings).unwrap_or_default();
-    let variables = settings.variables.into_iter().map(|(name, variable)| (name, variable.into())).collect();
-    let committed_env = if settings.reads_committed_env { CommittedEnv::AskGit } else { CommittedEnv::Ignored };
-    Ok(Stored { project, variables, ctl: session.ctl(), revision: settings.variables_revision, committed_env })
+    let deployment = client.deployment(project.as_str()).await?.unwrap_or_default();
+    Ok(stored_of(session, project, deployment))
+}
+
+pub fn stored_of(session: &Session, project: ProjectName, deployment: v1::GetDeploymentResponse) -> Stored {
+    let settings = deployment.settings.unwrap_or_default();
+    Stored {
+        project,
+        variables: settings.variables.into_iter().map(|(name, variable)| (name, variable.into())).collect(),
+        ctl: session.ctl(),
+        revision: settings.variables_revision,
+        committed_env: match (settings.reads_committed_env, &session.checkout) {
+            (false, _) => CommittedEnv::Ignored,
+            (true, None) => CommittedEnv::AskGit,
+            (true, Some(_)) => CommittedEnv::Always,
+        },
+        hosts: deployment.source_hosts.iter().filter_map(|text| text.parse().ok()).collect(),
+        checkout: session.checkout.clone(),
+    }
+}
+
+/// For one line of a message.
+pub fn first_names(names: &BTreeSet<String>) -> String {
+    let shown = Vec::from_iter(names.iter().take(NAMES_SHOWN).map(String::as_str)).join(", ");
+    names.len().checked_sub(NAMES_SHOWN + 1).map_or(shown.clone(), |more| format!("{shown} and {} more", more + 1))
 }
 
 fn depends_on_variables(options: &LoadOptions) -> bool {
@@ -149,7 +190,8 @@ fn depends_on_variables(options: &LoadOptions) -> bool {
 pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Failure> {
     let env = environment(session, args);
     let files = if args.file.is_empty() { compose::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
-    if files.is_empty() {
+    let implied = (files.is_empty() && has_dockerfile(session)).then_some(Input::Dockerfile);
+    if files.is_empty() && implied.is_none() {
         return Err(Failure::usage("there is no Compose file in this directory or its parent directories")
             .hint("specify a file with `-f FILE`, or change to the directory that contains compose.yaml"));
     }
@@ -158,7 +200,7 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
         false => Ok(Input::File(path)),
     };
     Ok(LoadOptions {
-        inputs: files.into_iter().map(input).collect::<Result<_, Failure>>()?,
+        inputs: implied.map(Ok).into_iter().chain(files.into_iter().map(input)).collect::<Result<_, Failure>>()?,
         profiles: args.profile.clone(),
         project_name: args.project.clone(),
         env,
@@ -166,9 +208,14 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
     })
 }
 
-/// ctl's environment, with `--env-file` passed on as `COMPOSE_ENV_FILES`.
+pub fn has_dockerfile(session: &Session) -> bool {
+    session.dir.join(compose::DOCKERFILE).is_file()
+}
+
+/// ctl's environment, with the variables of the commit, and with `--env-file` passed on as `COMPOSE_ENV_FILES`.
 fn environment(session: &Session, args: &ManifestArgs) -> BTreeMap<String, String> {
-    let mut env = session.env.clone();
+    let mut env = checkout::variables(&session.dir, &session.env);
+    env.extend(session.env.clone());
     if !args.env_file.is_empty() {
         let files: Vec<_> = args.env_file.iter().map(|file| file.to_string_lossy()).collect();
         env.insert(compose::ENV_FILES_VARIABLE.to_owned(), files.join(","));
@@ -212,6 +259,8 @@ pub fn project_of(session: &Session, args: &ManifestArgs) -> Result<String, Fail
 /// The project of the Compose file in the working directory, if there is one and it can be read.
 fn project_here(session: &Session) -> Option<String> {
     let options = options(session, &ManifestArgs::default()).ok()?;
+    // Any directory may have a Dockerfile.
+    options.inputs.first().filter(|input| !matches!(input, Input::Dockerfile))?;
     compose::name(&options, &Disk).map(|name| name.to_string())
 }
 

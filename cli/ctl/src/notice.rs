@@ -13,6 +13,9 @@ pub enum NoticeKind {
     TakeOver,
     StoredVariablesUnread,
     ChangedForPreview,
+    PreviewWithoutLink,
+    /// A preview still has a host name of production, or a second file for previews is not read.
+    PreviewLikeProduction,
     /// A submodule or a Git LFS file was not fetched, and nothing uses it.
     NotFetched,
     /// It lies below a build context or an upload.
@@ -60,26 +63,27 @@ impl NoticeKind {
         use builder::NoticeKind::*;
         use compose::NoticeKind::*;
         match self {
-            Compose(UnsetVariable) | NotFetchedButNeeded | LocalDevice | Obstacle => Unattended::Stop,
+            Compose(UnsetVariable | SourceHostUnusable) | NotFetchedButNeeded | LocalDevice | Obstacle => Unattended::Stop,
             Compose(RouteRejectsRequests) | NotFetchedButUsed if is_strict => Unattended::Stop,
             Compose(
                 RouteRejectsRequests | IgnoredSetting | MisplacedSetting | LikelyMistake | StartFirstIgnored
                 | LabelsWithoutRoute | LabelsWithoutJob | VariableWithoutValue | ValueReadAsComment | UnquotedValue
                 | StoredVariableOverridden | OnlyInIgnoredEnvFile | IgnoredEnvFileMounted | UnknownProfile
-                | DependencyIgnored | SurprisingContent | JobNeverStarts | ErrorsNotWatched,
+                | DependencyIgnored | SurprisingContent | SourceHostOverridden | NotReachable | JobNeverStarts | ErrorsNotWatched,
             )
             | Build(OptionIgnored) | NotFetchedButUsed | OldCluster | FlagIgnored | StoredVariablesUnread
             | HostPathMissing | VolumeUnmounted | UploadMayHoldSecrets | LinkNotUploaded | ChangesNotUploaded
-            | LoginUnreadable | RegistrySilent | LocalImageUnused | ImageNotRebuilt | JobImageMissing => Unattended::Warn,
+            | LoginUnreadable | RegistrySilent | LocalImageUnused | ImageNotRebuilt | JobImageMissing
+            | PreviewLikeProduction => Unattended::Warn,
             // What runs is what the file says, and there is nothing that a commit should correct.
             Compose(
                 NoEffect | Reinterpreted | NotPortable | LogsDiscarded | SocketWithoutLogins | JobFromLabels
                 | Typography | DuplicateEntry | EnvFileIgnored | NothingToReset | InactiveProfile
                 | DefaultRestartPolicy | BuildPrerequisite | GatewayPrerequisite | ComposeProjectLabel
-                | LabelsNotRead | AnonymousVolume | HomePathOnNode,
+                | LabelsNotRead | FromSource | AnonymousVolume | HomePathOnNode,
             )
             | Build(Retried | CopiesGit) | NotFetched | TakeOver | ChangedForPreview | VolumeReused | BuildsOnNode
-            | BuildUnlimited | BasesNotPulled | ImagePlanned => Unattended::Continue,
+            | BuildUnlimited | BasesNotPulled | PreviewWithoutLink | ImagePlanned => Unattended::Continue,
             // These come when the release has been made, and describe the cluster and not the commit.
             Server | AwaitsExit | Canary | NetworkProblem | RouteProblem | RequestsFail | TaskKilled
             | DataInAnonymousVolume | NoFailover => Unattended::Continue,

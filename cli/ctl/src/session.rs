@@ -28,6 +28,8 @@ pub struct Session {
     pub dir: PathBuf,
     /// The process environment, for the manifest's variables.
     pub env: BTreeMap<String, String>,
+    /// Present in the ctl that deploys a Git source.
+    pub checkout: Option<compose::SourceCheckout>,
 }
 
 impl Session {
@@ -36,7 +38,7 @@ impl Session {
             .map_err(|e| Failure::refused(format!("the working directory cannot be read: {e}")))?;
         let mut env = environment::missing_variables(&dir);
         env.extend(std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))));
-        Ok(Session { terminal: Terminal::of_process(), target, places: Places::of_process(), dir, env })
+        Ok(Session { terminal: Terminal::of_process(), target, places: Places::of_process(), dir, env, checkout: None })
     }
 
     /// A connection to the cluster.

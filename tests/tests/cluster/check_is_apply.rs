@@ -79,6 +79,7 @@ fn manifest() -> impl Strategy<Value = String> {
 async fn ctl(dir: &Path, line: &str) -> (bool, String, String) {
     let (out, err) = (Buffer::default(), Buffer::default());
     let mut session = Session {
+        checkout: None,
         terminal: Terminal::on(out.clone(), err.clone()),
         target: Target { socket: Some(dir.join("api.sock")), cluster: None, context: None },
         places: Places { state: dir.join("state"), system_socket: dir.join("none.sock"), config: dir.join("config") },

@@ -30,8 +30,14 @@ async fn ctl(dir: &Path, line: &str, (out, err): (Buffer, Buffer)) -> u8 {
     let args = Args::try_parse_from(std::iter::once("ctl").chain(line.split_whitespace())).expect("is a command line");
     let places = Places { state: dir.join("state"), system_socket: dir.join("api.sock"), config: dir.join("config") };
     let terminal = Terminal::on(out, err);
-    let mut session =
-        Session { terminal, target: Target::default(), places, dir: dir.to_owned(), env: Default::default() };
+    let mut session = Session {
+        checkout: None,
+        terminal,
+        target: Target::default(),
+        places,
+        dir: dir.to_owned(),
+        env: Default::default(),
+    };
     cli_ctl::run_and_report(&mut session, &args.command).await.code()
 }
 

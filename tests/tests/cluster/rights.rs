@@ -97,7 +97,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
         }
         // In these, the project is the first field, and in the next the second.
         "GetReleases" | "GetSettings" | "GetDeployment" | "RevealLogin" | "KeepArtifact" | "ImportBuild"
-        | "PullImage" | "SealVariable" => {
+        | "PullImage" | "SealVariable" | "GetBuildSecrets" => {
             v1::GetSettingsRequest { project: project.into(), pools: false }.encode_to_vec()
         }
         "SetPermissions" | "PutLogin" | "RemoveLogin" | "PutSecret" | "RemoveSecret" | "ChangeVariables" => {

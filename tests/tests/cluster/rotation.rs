@@ -75,7 +75,7 @@ fn session(dir: &Path) -> (Session, Buffer, Buffer) {
     let at = |name: &str| dir.join(name);
     let places = Places { state: at("state"), system_socket: at("none.sock"), config: at("config") };
     let target = Target { context: Some(OPERATOR.to_owned()), ..Target::default() };
-    (Session { terminal, target, places, dir: dir.to_owned(), env: Default::default() }, out, err)
+    (Session { checkout: None, terminal, target, places, dir: dir.to_owned(), env: Default::default() }, out, err)
 }
 
 fn words(line: &str) -> Args {

@@ -116,6 +116,7 @@ impl Screen {
         let ceiling = root().display().to_string();
         let env = [("WHERRY_SOCKET", "set"), ("SHOP_PORT", &self.port), ("GIT_CEILING_DIRECTORIES", &ceiling)];
         Session {
+            checkout: None,
             terminal,
             target: Target { socket: Some(self.dir.path().join("api.sock")), cluster: None, context: None },
             places: Places {

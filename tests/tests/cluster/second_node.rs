@@ -24,7 +24,8 @@ async fn ctl(dir: &Path, line: &str) -> (u8, String, String) {
     let (terminal, out, err) = Terminal::buffered();
     let places = Places { state: dir.join("state"), system_socket: dir.join("api.sock"), config: dir.join("config") };
     let target = Target { context: args.target.context.clone(), ..Target::default() };
-    let mut session = Session { terminal, target, places, dir: dir.to_owned(), env: Default::default() };
+    let mut session =
+        Session { checkout: None, terminal, target, places, dir: dir.to_owned(), env: Default::default() };
     let exit = match cli_ctl::run(&mut session, &args.command).await {
         Ok(exit) => exit,
         Err(failure) => {

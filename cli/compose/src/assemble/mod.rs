@@ -3,11 +3,14 @@
 //! In order: read the files, find the project name, interpolate, resolve `include` and `extends`, merge, apply
 //! profiles. Interprets no other service keys. Called by `load` and `check`.
 
+mod dockerfile;
 mod extends;
 mod include;
 pub(super) mod merge;
 pub mod profiles;
 mod stored;
+pub mod unapplied;
+mod unset;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -73,7 +76,10 @@ pub fn assemble(options: &LoadOptions, cx: &mut Context<'_>) -> Option<Assembled
     merge::settle(assembly.cx, &mut root);
     // Again, for what `extends` has taken from other files.
     assembly.cx.check_sealed(&root);
+    let before = assembly.unset.values_in(&root);
     let profiles = profiles::apply(assembly.cx, &options.profiles, &mut root);
+    assembly.unset.report(assembly.cx, &before, &root);
+    unapplied::excuse_inputs(assembly.cx, &options.profiles, &root);
     Some(Assembled { root, name, is_named, profiles })
 }
 
@@ -93,8 +99,7 @@ struct Assembly<'c, 's> {
     substituted_bytes: usize,
     /// Source text of the files that contain a `$`, by file index, to locate interpolation errors.
     texts: BTreeMap<u16, Source>,
-    /// Unset variables already warned about.
-    unset: BTreeSet<String>,
+    unset: unset::UnsetVariables,
     /// The total size copied by `extends` so far.
     copied: Weight,
     /// `extends` cycles already reported, by the position of their first member.
@@ -111,7 +116,7 @@ impl<'c, 's> Assembly<'c, 's> {
             read_bytes: 0,
             substituted_bytes: 0,
             texts: BTreeMap::new(),
-            unset: BTreeSet::new(),
+            unset: Default::default(),
             copied: Weight::default(),
             circled: BTreeSet::new(),
             extended: BTreeMap::new(),
@@ -121,7 +126,7 @@ impl<'c, 's> Assembly<'c, 's> {
     /// Reads the top-level manifest files. Paths in all of them are relative to the first file's directory.
     fn main_files(&mut self, options: &LoadOptions) -> Option<(Vec<PathBuf>, Vec<Node>)> {
         let (dir, dotenv) = match options.inputs.first()? {
-            Input::Text { .. } => (options.working_dir.clone(), PathBuf::from(".env")),
+            Input::Text { .. } | Input::Dockerfile => (options.working_dir.clone(), PathBuf::from(".env")),
             Input::File(file) => {
                 let absolute = project::absolute(&options.working_dir, file);
                 let dir = absolute.parent().unwrap_or(&options.working_dir).to_owned();
@@ -135,6 +140,11 @@ impl<'c, 's> Assembly<'c, 's> {
                 Input::Text { name, bytes } => {
                     let file = self.cx.add(Origin { name: name.as_str().into(), dir: dir.clone(), env: env.clone() });
                     self.parsed(bytes, file)
+                }
+                Input::Dockerfile => {
+                    let file =
+                        self.cx.add(Origin { name: dockerfile::NAME.into(), dir: dir.clone(), env: env.clone() });
+                    self.parsed(dockerfile::compose_file(self.cx.sources, &dir).as_bytes(), file)
                 }
                 Input::File(path) => {
                     let origin = Origin { name: path.to_string_lossy().into(), dir: dir.clone(), env: env.clone() };
@@ -300,12 +310,7 @@ impl<'c, 's> Assembly<'c, 's> {
             self.cx.fault(fault);
             self.cx.silence(value);
         }
-        for (name, (at, message)) in findings.unset {
-            self.cx.variables.unset.insert(name.clone());
-            if self.unset.insert(name) {
-                self.cx.notice(NoticeKind::UnsetVariable, at, message);
-            }
-        }
+        self.unset.add(findings.unset, findings.unset_in);
     }
 
     /// Adds the variables of an optional `.env` file to `outer`, which takes precedence.

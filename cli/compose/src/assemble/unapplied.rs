@@ -16,7 +16,8 @@ pub const WITHOUT_DEPENDENCIES: &str = "service:--no-deps";
 const DEPENDING: [&str; 4] = ["depends_on", "links", "network_mode", "volumes_from"];
 
 pub fn excuse_inputs(cx: &mut Context<'_>, asked: &[String], root: &Node) {
-    let all = Vec::from_iter(["services", "jobs"].into_iter().filter_map(|key| root.child(key)).flat_map(Node::entries));
+    let all =
+        Vec::from_iter(["services", "jobs"].into_iter().filter_map(|key| root.child(key)).flat_map(Node::entries));
     let applied = applied(&all, asked);
     if applied.is_empty() {
         return;
@@ -51,7 +52,8 @@ fn applied<'a>(all: &[&'a Entry], asked: &[String]) -> Vec<&'a Entry> {
             service.key == name || words_in(&service.value, "container_name").iter().any(|(own, _)| *own == name)
         };
         for service in all.iter().copied().filter(is_meant) {
-            let written = DEPENDING.into_iter().filter(|_| has_dependencies).flat_map(|key| words_in(&service.value, key));
+            let written =
+                DEPENDING.into_iter().filter(|_| has_dependencies).flat_map(|key| words_in(&service.value, key));
             open.extend(written.flat_map(|(text, _)| text.split(':')));
             found.push(service);
         }
@@ -82,8 +84,9 @@ fn words(node: &Node) -> Vec<(&str, Mark)> {
         Value::Null => Vec::new(),
         Value::Scalar(scalar) => vec![(scalar.text.as_str(), node.at)],
         Value::List(items) => items.iter().flat_map(words).collect(),
-        Value::Map(entries) => {
-            entries.iter().flat_map(|entry| words(&entry.value).into_iter().chain([(entry.key.as_str(), entry.at)])).collect()
-        }
+        Value::Map(entries) => entries
+            .iter()
+            .flat_map(|entry| words(&entry.value).into_iter().chain([(entry.key.as_str(), entry.at)]))
+            .collect(),
     }
 }

@@ -226,8 +226,9 @@ impl<'a> Context<'a> {
     }
 
     /// A project with stored variables does not get a missing one from `.env`.
-    pub fn hint_for(&self, fault: &Fault) -> String {
-        match self.sources.stored().zip(fault.missing_variable.as_deref()) {
+    pub fn hint_for(&mut self, fault: &Fault) -> String {
+        self.variables.unset.extend(fault.missing_variable.clone());
+        match self.store().zip(fault.missing_variable.as_deref()) {
             Some((stored, name)) => stored.hint_to_set(name),
             None => fault.hint.clone().unwrap_or_default(),
         }

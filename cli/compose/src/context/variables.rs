@@ -4,12 +4,14 @@ use std::path::Path;
 
 use proto_model::command;
 use proto_model::preview::parent_of_group;
-use proto_model::variable::{SELECTORS, StoredValue, reference, references};
+use proto_model::variable::{SELECTORS, StoredValue, fill, reference, references};
+use zeroize::Zeroizing;
 
 use super::Context;
+use crate::ReadError;
 use crate::notice_kind::NoticeKind;
 use crate::tree::{Mark, Node, Value};
-use crate::variables::{VariableSource, VariableUse};
+use crate::variables::{Stored, VariableSource, VariableUse};
 use crate::words::split_command;
 
 /// What a place in a Compose file does with a text that may be sealed.
@@ -45,6 +47,32 @@ fn place(path: &[&str]) -> Option<Place> {
 impl Context<'_> {
     pub fn note_use(&self, name: &str) {
         self.used.borrow_mut().insert(name.to_owned());
+    }
+
+    /// Where a missing variable must be stored. `None` if the shell or a `.env` can have it.
+    pub fn store(&self) -> Option<&Stored> {
+        self.sources.stored().or(self.sources.of_source())
+    }
+
+    /// Whether a Git source is to deploy without this file, which its commit lacks.
+    pub fn does_without(&self, path: &Path) -> bool {
+        let checkout = self.sources.of_source().and_then(|stored| stored.checkout.as_ref());
+        checkout.is_some_and(|checkout| checkout.ignored.iter().any(|ignored| ignored == path))
+            && self.sources.read(path, 0) == Err(ReadError::NotFound)
+    }
+
+    /// Fills a build's secret with the local values of sealed variables. A Git source gets the others from the cluster.
+    pub fn fill_build_secret(&mut self, at: Mark, content: &mut Zeroizing<Vec<u8>>) {
+        let Ok(mut text) = String::from_utf8(content.to_vec()).map(Zeroizing::new) else { return };
+        let local = self.variables.overrides.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
+        if fill([&mut *text], &local).is_ok() {
+            *content = Zeroizing::new(text.as_bytes().to_vec());
+        }
+        let unread = references(&text).filter(|name| self.variables.sealed.contains_key(*name));
+        for name in Vec::from_iter(unread.filter(|_| self.sources.of_source().is_none())) {
+            let otherwise = "only a Git source can read it for a build, so also set it in your shell; or ";
+            self.misplaced(at, name, "the input of a build", "cannot hold a secret", otherwise);
+        }
     }
 
     /// Checks every value of a document.
@@ -123,6 +151,7 @@ impl Context<'_> {
         let (mut found, mut used) = (std::mem::take(&mut self.variables), self.used.take());
         used.retain(|name| !SELECTORS.contains(&name.as_str()));
         found.matters = !used.is_empty() || !found.env_files.is_empty();
+        found.used.clone_from(&used);
         let Some(stored) = self.sources.stored() else { return VariableUse { sources: Default::default(), ..found } };
         found.unused = stored.variables.keys().filter(|name| !used.contains(*name)).cloned().collect();
         found.overrides.retain(|name, _| used.contains(name));

@@ -276,7 +276,8 @@ pub fn content(
             let value = cx.variable(at, variable).map(|v| Zeroizing::new(v.into_bytes()));
             if value.is_none() {
                 let message = format!("the {word} `{name}`: the variable `{}` is not set", shorten(variable));
-                let hint = cx.sources.stored().map(|stored| stored.hint_to_set(variable));
+                let hint = cx.store().map(|stored| stored.hint_to_set(variable));
+                cx.variables.unset.insert(variable.clone());
                 cx.problem(at, message, hint.as_deref().unwrap_or(crate::interpolate::SET_LOCALLY));
             }
             value

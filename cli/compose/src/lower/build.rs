@@ -35,6 +35,7 @@ pub fn build(cx: &mut Context<'_>, field: &Field<'_>, tag: &str, declared: &Decl
     build.target = keys.take("target").and_then(|f| cx.filled_text(&f).map(str::to_owned));
     build.labels = keys.take("labels").map(|f| cx.labels(&f)).unwrap_or_default();
     build.no_cache = keys.take("no_cache").and_then(|f| cx.boolean(&f)).unwrap_or_default();
+    build.no_cache_filter = keys.take("no_cache_filter").map(|f| stages(cx, &f)).unwrap_or_default();
     build.pull = keys.take("pull").and_then(|f| cx.boolean(&f)).unwrap_or_default();
     build.platform = keys.take("platforms").and_then(|f| platform(cx, &f));
     build.contexts = keys.take("additional_contexts").map(|f| contexts(cx, &f)).unwrap_or_default();
@@ -82,6 +83,15 @@ fn dockerfile(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> Dockerfile {
         );
     }
     cx.filled_text(&inline).map(|text| Dockerfile::Inline(text.to_owned())).unwrap_or_default()
+}
+
+/// One name or a list. An empty name is left out, because BuildKit would take it for all stages.
+fn stages(cx: &mut Context<'_>, field: &Field<'_>) -> Vec<String> {
+    let names = match field.node.value {
+        Value::Scalar(_) => Vec::from_iter(cx.text(field).map(str::to_owned)),
+        _ => cx.text_list(field).unwrap_or_default().into_iter().map(|(name, _)| name).collect(),
+    };
+    names.into_iter().filter(|name| !name.is_empty()).collect()
 }
 
 fn args(cx: &mut Context<'_>, keys: &mut Fields<'_>) -> BTreeMap<String, String> {
@@ -210,9 +220,9 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
             continue;
         }
         let origin = declared.origins.get(&(BlobKind::Secret, name.to_owned()));
-        let content = origin.and_then(|(origin, at)| blobs::content(cx, BlobKind::Secret, name, origin, *at));
-        if let Some(content) = &content {
-            cx.refuse_sealed(source.at, std::str::from_utf8(content).unwrap_or_default(), "the input of a build");
+        let mut content = origin.and_then(|(origin, at)| blobs::content(cx, BlobKind::Secret, name, origin, *at));
+        if let Some(content) = &mut content {
+            cx.fill_build_secret(source.at, content);
         }
         secrets.extend(content.map(|content| (id.unwrap_or_else(|| name.to_owned()), BuildSecret(content))));
     }

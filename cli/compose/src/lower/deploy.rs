@@ -114,14 +114,16 @@ fn resources(cx: &mut Context<'_>, field: &Field<'_>, deploy: &mut Deploy) {
         && let Some(mut keys) = cx.map(&field)
     {
         deploy.limits.cpu_millis = keys.take("cpus").filter(|f| !is_zero(f)).and_then(|f| cpus(cx, &f));
-        deploy.limits.memory_bytes = keys.take("memory").filter(|f| !is_zero(f)).and_then(|f| memory(cx, &f, MEMORY_MIN_BYTES));
+        deploy.limits.memory_bytes =
+            keys.take("memory").filter(|f| !is_zero(f)).and_then(|f| memory(cx, &f, MEMORY_MIN_BYTES));
         deploy.limits.pids = keys.take("pids").and_then(|f| pids(cx, &f));
         keys.finish(cx, keys::LIMITS);
     }
     if let Some(field) = keys.take("reservations")
         && let Some(mut keys) = cx.map(&field)
     {
-        deploy.reservations.cpu_millis = keys.take("cpus").filter(|f| !is_zero(f)).and_then(|f| cpus(cx, &f)).unwrap_or_default();
+        deploy.reservations.cpu_millis =
+            keys.take("cpus").filter(|f| !is_zero(f)).and_then(|f| cpus(cx, &f)).unwrap_or_default();
         deploy.reservations.memory_bytes = keys.take("memory").and_then(|f| memory(cx, &f, 0)).unwrap_or_default();
         deploy.devices = keys.take("devices").map(|f| devices::reserved(cx, &f)).unwrap_or_default();
         keys.finish(cx, keys::RESERVATIONS);

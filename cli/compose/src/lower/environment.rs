@@ -182,9 +182,17 @@ fn stored_or_read(
 ) -> BTreeMap<String, String> {
     let key = env_file_key(cx.dir(Mark::default()), &file.path, &file.written);
     cx.variables.env_files.insert(file.path.clone(), EnvFileUse { key: key.clone(), is_raw: file.raw });
-    let Some(stored) = cx.sources.stored() else { return read(cx, "env_file", file, own, earlier) };
-    let (names, hint) = (stored.replacing_env_file(&key), stored.hint_to_import(&key));
     let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
+    if is_missing && cx.store().is_none_or(|stored| stored.replacing_env_file(&key).is_empty()) {
+        if cx.does_without(&file.path) {
+            return BTreeMap::new();
+        }
+        *cx.variables.missing_env_files.entry(file.path.clone()).or_default() |= file.required;
+    }
+    let Some(stored) = cx.sources.stored().or(cx.sources.of_source().filter(|_| is_missing)) else {
+        return read(cx, "env_file", file, own, earlier);
+    };
+    let (names, hint) = (stored.replacing_env_file(&key), stored.hint_to_import(&key));
     let is_dotenv = cx.variables.dotenv_files.contains(&file.path) || file.path == cx.dir(file.at).join(".env");
     if let Some(bytes) = is_dotenv.then(|| cx.committed_env_file(&key, &file.path)).flatten() {
         let mut found = parse(cx, file, &bytes, own, earlier);

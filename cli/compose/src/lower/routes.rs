@@ -1,13 +1,14 @@
 //! `x-wherry.http`: one route or a list of them. Called by `service`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use proto_model::route::rule::{host_name, path};
+use proto_model::route::rule::{path, typed_host_name};
 use proto_model::route::{
     BasicAuth, Cors, ForwardAuth, HeaderChanges, Middleware, RateLimit, Redirect, Route, RouteScheme, RouteSecret,
     middleware_name,
 };
-use proto_model::spec::{BlobKind, Protocol, ServiceSpec};
+use proto_model::source_hosts::known_ports;
+use proto_model::spec::{BlobKind, ServiceSpec};
 use proto_model::zone::AUTOMATIC_HOST;
 
 use super::super::tree::Value;
@@ -23,12 +24,6 @@ const PREFLIGHT: &str =
 pub fn routes(cx: &mut Context<'_>, field: &Field<'_>, spec: &ServiceSpec, declared: &Declared<'_>) -> Vec<Route> {
     let numbered = one_or_more(cx, field).into_iter().zip(1..);
     numbered.filter_map(|(item, number)| route(cx, &item, number, spec, declared)).collect()
-}
-
-/// The TCP ports that the manifest says the container has, the lowest first.
-pub fn known_ports(spec: &ServiceSpec) -> BTreeSet<u16> {
-    let all = spec.ports.iter().map(|p| (p.target, p.protocol)).chain(spec.expose.iter().map(|e| (e.port, e.protocol)));
-    all.filter(|(_, protocol)| *protocol == Protocol::Tcp).map(|(port, _)| port).collect()
 }
 
 /// ``NAME(`a`, `b`)``
@@ -93,7 +88,7 @@ fn condition(cx: &mut Context<'_>, keys: &mut Fields<'_>, prefix: &str) -> (Stri
     let is_automatic = !keys.has("host");
     let hosts = keys.take("host").map(|f| one_or_more(cx, &f)).unwrap_or_default();
     let mut hosts =
-        Vec::from_iter(hosts.iter().filter_map(|f| cx.word(f, "a host name", |scalar| host_name(&scalar.text))));
+        Vec::from_iter(hosts.iter().filter_map(|f| cx.word(f, "a host name", |scalar| typed_host_name(&scalar.text))));
     hosts.extend(is_automatic.then(|| AUTOMATIC_HOST.to_owned()));
     let mut parts = vec![matcher("Host", &hosts)];
     parts.extend((!prefix.is_empty()).then(|| format!("(Path(`{prefix}`) || PathPrefix(`{prefix}/`))")));

@@ -17,7 +17,8 @@ fn a_limit_of_zero_is_no_limit() {
 
 #[test]
 fn an_international_host_name_is_converted() {
-    let route = |host: &str| web(&format!("x-wherry: {{http: {{host: '{host}', port: 80}}}}")).routes[0].claims().to_vec();
+    let route =
+        |host: &str| web(&format!("x-wherry: {{http: {{host: '{host}', port: 80}}}}")).routes[0].claims().to_vec();
     assert_eq!(route("Müller.example"), ["xn--mller-kva.example"]);
     assert_eq!(route("*.müller.example"), route("*.xn--mller-kva.example"));
     let why = proto_model::route::rule::host_name("müller.example").expect_err("a rule is stored as it is written");
@@ -37,7 +38,9 @@ fn stages_can_be_built_without_the_cache() {
 
 #[test]
 fn a_pre_start_step_may_say_that_it_runs_once() {
-    let load = |value| world().load(format!("services: {{web: {{image: a, pre_start: [{{command: x, per_replica: {value}}}]}}}}"));
+    let load = |value| {
+        world().load(format!("services: {{web: {{image: a, pre_start: [{{command: x, per_replica: {value}}}]}}}}"))
+    };
     assert!(load(false).is_ok());
     assert!(shown(&load(true).expect_err("is refused")).contains("runs once for the whole service"));
 }
@@ -60,7 +63,8 @@ configs: {rules: {file: rules.txt}}
     let missing = |asked: &[&str]| {
         let profiles = asked.iter().map(|word| (*word).to_owned()).collect();
         let said = shown(&World { profiles, ..world() }.load(manifest).err().unwrap_or_default());
-        let found = Vec::from_iter(["mail.env", "key.pem", "WORD", "rules.txt"].into_iter().filter(|name| said.contains(name)));
+        let found =
+            Vec::from_iter(["mail.env", "key.pem", "WORD", "rules.txt"].into_iter().filter(|name| said.contains(name)));
         assert_eq!(found.is_empty(), said.is_empty(), "{said}");
         found.join(" ")
     };

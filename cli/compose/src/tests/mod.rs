@@ -1,6 +1,7 @@
 //! Tests of the whole room: text in, project or problems out. No disk, no clock, no environment of the process.
 
 mod as_saved;
+mod as_under_compose;
 mod assembled;
 mod between;
 mod bounds;

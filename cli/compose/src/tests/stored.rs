@@ -30,6 +30,8 @@ fn world() -> World {
         ctl: proto_model::command!("ctl"),
         revision: 0,
         committed_env: crate::CommittedEnv::Ignored,
+        hosts: Vec::new(),
+        checkout: None,
     };
     World { stored: Some(stored), ..World::default() }
 }

@@ -70,10 +70,10 @@ fn limit(text: &str, parse: fn(&str) -> Result<u64, String>) -> Result<QuotaLimi
     (text != "none").then(|| parse(text)).transpose().map(QuotaLimit)
 }
 
-/// No container would fit into less, so the unit was probably forgotten.
+/// No container would fit into less, so the unit was probably forgotten. 0 needs none.
 fn memory(text: &str) -> Result<u64, String> {
     match compose::bytes(text)? {
-        bytes if bytes < MEMORY_MIN_BYTES => Err(format!(
+        bytes @ 1..MEMORY_MIN_BYTES => Err(format!(
             "that is {bytes} bytes, but a container's memory limit is at least {} MiB; write a size with a unit, such \
              as `8g`, or `none` for no quota",
             MEMORY_MIN_BYTES >> 20
@@ -108,8 +108,8 @@ mod tests {
 
     #[test]
     fn a_memory_quota_has_room_for_a_container() {
-        assert_eq!((memory("6m"), memory("1Gi")), (Ok(6 << 20), Ok(1 << 30)));
-        for text in ["0", "16", "5m"] {
+        assert_eq!(["0", "6m", "1Gi"].map(memory), [Ok(0), Ok(6 << 20), Ok(1 << 30)]);
+        for text in ["1", "16", "5m"] {
             assert!(memory(text).is_err_and(|why| why.contains("at least 6 MiB")), "{text}");
         }
     }

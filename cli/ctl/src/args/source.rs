@@ -67,7 +67,7 @@ pub struct SourceAddArgs {
     /// The project to deploy; it need not exist, and `name` in the Compose file is ignored
     #[arg(add = NameKind::Projects)]
     pub project: String,
-    /// The repository: https://HOST/PATH, or USER@HOST:PATH for SSH with a generated deploy key
+    /// The repository: https://HOST/PATH, https://NAME@HOST/PATH if the token needs a user name, or USER@HOST:PATH for SSH with a generated deploy key
     #[arg(value_name = "URL")]
     pub url: String,
     #[command(flatten)]
@@ -89,15 +89,21 @@ pub struct SourceSetArgs {
     pub options: SourceOptionArgs,
     /// Return this option to its default; can be repeated
     #[arg(long, value_name = "OPTION")]
-    #[arg(value_parser = ["path", "file", "profile", "directory", "submodule", "ignore", "wait-for"])]
+    #[arg(value_parser = ["path", "file", "profile", "directory", "submodule", "ignore", "wait-for", "host"])]
     pub unset: Vec<String>,
 }
 
 #[derive(Debug, ClapArgs)]
 pub struct SourceOptionArgs {
-    /// The branch to deploy [default: main]
+    /// The branch to deploy [default: main if it exists, and otherwise the repository's default]
     #[arg(long, value_name = "NAME")]
     pub branch: Option<String>,
+    /// Deploy the tag with the highest version instead, such as 'v*'; `*` matches no hyphen, and so no prerelease
+    #[arg(long, value_name = "PATTERN", conflicts_with = "branch")]
+    pub tag: Option<String>,
+    /// Serve this port under HTTPS instead of publishing it; without HOST, in the cluster's zone; can be repeated
+    #[arg(long, value_name = "SERVICE[:PORT][=HOST]")]
+    pub host: Vec<String>,
     /// The directory of the repository that has the Compose file [default: its root]
     #[arg(long, value_name = "DIR")]
     pub path: Option<String>,
@@ -119,13 +125,13 @@ pub struct SourceOptionArgs {
     /// Fetch this repository where a commit has it as a submodule; can be repeated
     #[arg(long, value_name = "URL")]
     pub submodule: Vec<String>,
-    /// Deploy without the submodules and Git LFS files at or below this path of the repository; can be repeated
+    /// Deploy without the submodules and Git LFS files below this path of the repository, or without this missing file; can be repeated
     #[arg(long, value_name = "PATH")]
     pub ignore: Vec<String>,
     /// For HTTPS, a file with a token that may read the repository; `-` for standard input
     #[arg(long, value_name = "FILE")]
     pub token_file: Option<PathBuf>,
-    /// For SSH, a file with the host's public keys [default: the keys that the host presents now]
+    /// For SSH, a file with the host's public keys, such as known_hosts [default: the keys that the host presents now]
     #[arg(long, value_name = "FILE")]
     pub host_key_file: Option<PathBuf>,
     /// Trust the CA certificates in this PEM file instead of the hosts' system certificates
@@ -152,6 +158,7 @@ const SOURCE_HELP: &str = "\
 EXAMPLES
   ctl source add shop https://github.com/ada/shop --token-file token.txt
   ctl source add shop git@github.com:ada/shop.git --branch production
+  ctl source add shop https://github.com/ada/shop --tag 'v*' --host web=shop.example.com
   ctl source logs shop --follow
   ctl source list";
 

@@ -37,6 +37,9 @@ use crate::output::style::{DIM, paint};
 use crate::output::table::{cut, one_line};
 use crate::session::Session;
 
+/// A shorter line of a secret would be hidden wherever it happens to occur.
+const SECRET_MIN_BYTES: usize = 4;
+
 /// This machine's engine.
 #[derive(Debug, Clone)]
 pub struct LocalEngine {
@@ -420,13 +423,10 @@ async fn run(
     }
     built.map_err(|error| {
         terminal.notices(NoticeKind::LoginUnreadable, logins.problem.get());
-        let words = without_proxy_logins(&error.to_string(), &spec).replace(spec.tag(), name);
+        let words = without_secrets(&error.to_string(), &spec).replace(spec.tag(), name);
         let mut lines = words.lines().map(str::to_owned);
         let first = lines.next().unwrap_or_default();
-        let hint = match proto::login::is_refusal(&first) {
-            true => "if the base image is private, log in to its registry with `docker login` on this machine",
-            false => "nothing was deployed; the running release is untouched",
-        };
+        let hint = hint_for(shipment, &first, place);
         // A source tries again after a lost connection, and never after a failed build.
         let is_cut = is_unattended && matches!(error, BuildError::Broken(_) | BuildError::Engine(_));
         let exit = if is_cut { Exit::Unreachable } else { Exit::Refused };
@@ -434,11 +434,42 @@ async fn run(
     })
 }
 
-/// BuildKit expands arguments in the names of steps, and programs print the proxy that they cannot reach.
-fn without_proxy_logins(text: &str, spec: &BuildSpec) -> String {
+fn hint_for(shipment: Shipment<'_>, cause: &str, place: &str) -> String {
+    let (cluster, is_source) = (shipment.cluster, shipment.policy.is_unattended);
+    let login = command!("ctl registry login REGISTRY --username NAME --password-stdin -p {}", cluster.settings_owner);
+    let node = cluster.nodes.iter().find(|node| place.strip_prefix(" on ") == Some(&node.name));
+    match (proto::login::is_refusal(cause), node) {
+        (true, _) if is_source => format!(
+            "if the base image is private, run `{login}`. A build gets no login that is stored for all projects, because \
+             whoever can push could read it"
+        ),
+        (true, _) => {
+            "if the base image is private, log in to its registry with `docker login` on this machine".to_owned()
+        }
+        (false, Some(node))
+            if is_source && cause.contains("dockerfile parse error") && cause.to_lowercase().contains("unknown ") =>
+        {
+            format!(
+                "a source ignores `# syntax=`, and uses the Dockerfile frontend of Docker {} on {}; do without that feature, or \
+             upgrade Docker",
+                node.engine_version, node.name
+            )
+        }
+        (false, _) => "nothing was deployed; the running release is untouched".to_owned(),
+    }
+}
+
+/// BuildKit expands arguments in the names of steps, and programs print the proxy that they cannot reach, or the token
+/// that was refused.
+fn without_secrets(text: &str, spec: &BuildSpec) -> String {
     let proxies = spec.args.iter().filter(|(name, _)| name.to_lowercase().ends_with("_proxy"));
     let logins = proxies.filter_map(|(_, url)| url.rsplit_once('@')?.0.rsplit("://").next());
-    logins.fold(text.to_owned(), |text, login| text.replace(&format!("{login}@"), "***@"))
+    let text = logins.fold(text.to_owned(), |text, login| text.replace(&format!("{login}@"), "***@"));
+    let secrets = spec.secrets.values().filter_map(|secret| std::str::from_utf8(&secret.0).ok()).flat_map(str::lines);
+    secrets
+        .map(str::trim)
+        .filter(|line| line.len() >= SECRET_MIN_BYTES)
+        .fold(text, |text, line| text.replace(line, "***"))
 }
 
 /// Shows build progress: one line updated in place on a terminal, otherwise one line per step, or `in_full`.
@@ -453,7 +484,7 @@ fn show(terminal: &mut Terminal, line: &BuildLine, spec: &BuildSpec, in_full: bo
             return terminal.notice(NoticeKind::Build(*kind), text);
         }
     };
-    let text = without_proxy_logins(&text, spec);
+    let text = without_secrets(&text, spec);
     if terminal.live {
         let width = terminal.progress_width().saturating_sub(1);
         terminal.say_inline(&format!("\r\x1b[2K{}", paint(DIM, &cut(&text, width))));

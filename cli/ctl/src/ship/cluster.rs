@@ -58,7 +58,15 @@ pub struct DeploymentNode {
 impl Deployment {
     pub async fn of(client: &Client, project: &ProjectName) -> Result<Deployment, Failure> {
         let is_dev = client.socket().is_some() && client.version().await?.dev;
-        let answer = client.deployment(project.as_str()).await?;
+        Deployment::from_answer(project, is_dev, client.deployment(project.as_str()).await?)
+    }
+
+    /// An old cluster gives none.
+    pub fn from_answer(
+        project: &ProjectName,
+        is_dev: bool,
+        answer: Option<v1::GetDeploymentResponse>,
+    ) -> Result<Deployment, Failure> {
         let (is_recent, answer) = (answer.is_some(), answer.unwrap_or_default());
         let nodes = Vec::from_iter(answer.nodes.into_iter().map(DeploymentNode::from));
         let settings = answer.settings.unwrap_or_default();

@@ -1,8 +1,10 @@
 //! Finds the permissions that a project lacks. An admin is asked once; a deployer is told what to ask for.
 
-use proto::command;
+use std::collections::BTreeSet;
+
 use proto::needs::{self, Grants, Permission};
 use proto::spec::ProjectSpec;
+use proto::{command, v1};
 
 use super::cluster::Deployment;
 use super::{Purpose, Shipment};
@@ -70,6 +72,17 @@ impl Needed {
             false => format!("ask an admin to run `{}`", command!("ctl permission grant {} -p {}", listed, project)),
         }))
     }
+}
+
+/// What the project must be granted for this spec.
+pub fn lacking(cluster: &Deployment, spec: &ProjectSpec) -> Vec<v1::NeededPermission> {
+    let missing = missing(cluster, spec, &cluster.granted);
+    let needed = |word: Permission| {
+        let requests = missing.iter().filter(|(permission, _)| *permission == word).map(|(_, what)| what.clone());
+        let requests = BTreeSet::from_iter(requests).into_iter().collect();
+        v1::NeededPermission { name: word.to_string(), allows: allows(word).to_owned(), requests }
+    };
+    Grants::from_iter(missing.iter().map(|(permission, _)| *permission)).into_iter().map(needed).collect()
 }
 
 /// All that a grant allows, which is usually more than the Compose file requests.

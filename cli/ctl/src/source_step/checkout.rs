@@ -52,8 +52,11 @@ pub(super) fn fetch(
     subject: &mut String,
 ) -> Result<Vec<Missing>, Failure> {
     terminal.say(&format!("fetching commit {:.7} of {} on {}", step.commit, access.url, step.node));
-    let (git, project) = (access.own(), if step.parent.is_empty() { project.as_str() } else { &step.parent });
+    let (mut git, project) = (access.own(), if step.parent.is_empty() { project.as_str() } else { &step.parent });
     *subject = git.fetch(&step.commit)?;
+    if git.url != *access.url {
+        terminal.notes([format!("the server has redirected to {}", git.url)]);
+    }
     let (root, usage) = (git.work_tree.clone(), Usage::default());
     let mut fetcher = Fetcher { terminal, step, project, root, usage, fetched_submodules: 0, missing: Vec::new() };
     fetcher.check_out(&git, &step.commit)?;
@@ -115,7 +118,7 @@ impl Fetcher<'_> {
         }
         self.terminal.say(&format!("fetching {name} from {url}"));
         let repository = access.scratch.repository().join(format!("submodule-{}", self.fetched_submodules));
-        let git = Git { access, url, repository, work_tree };
+        let mut git = Git { access, url, repository, work_tree };
         git.fetch(commit).map_err(|failure| {
             let message = format!("{name} cannot be fetched: {}", failure.message);
             Failure { message, ..failure }
@@ -157,6 +160,10 @@ impl Fetcher<'_> {
 
     /// A failure is only noted, because it matters only if the file is used.
     fn fetch_lfs(&mut self, git: &Git<'_>) -> Result<(), Failure> {
+        // An inspection must be quick, and has no attempt.
+        if self.step.attempt_id == 0 {
+            return Ok(());
+        }
         let files = git.lfs_files()?.into_iter().filter(|path| !self.is_ignored(path));
         let pointers = Vec::from_iter(files.filter_map(Pointer::read));
         if pointers.is_empty() {

@@ -1,10 +1,7 @@
 //! Applies the checkout as `ctl apply` does, with the attempt's token and with nobody to ask. Runs in the jail.
 
-use std::collections::BTreeMap;
-use std::path::Path;
 use std::time::Duration;
 
-use compose::CommittedEnv;
 use proto::hint::CommandLine;
 use proto::id::ProjectName;
 use proto::join_token::{JoinToken, TokenKind};
@@ -14,16 +11,15 @@ use proto::release_source::ReleaseSource;
 use proto::source::{apply_command, directory_mode};
 use proto::{command, v1};
 
-use super::confine;
 use super::jail::of_node;
 use super::surprises::{self, Checkout};
-use crate::args::{ManifestArgs, ShipArgs, Target, Waiting};
+use super::{build_secrets, confine, needs};
+use crate::args::{ManifestArgs, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
 use crate::exit::{Exit, Failure, FailureKind};
 use crate::manifest_loader;
 use crate::output::Terminal;
-use crate::paths::Places;
 use crate::preview_loader;
 use crate::session::Session;
 use crate::wait;
@@ -39,15 +35,12 @@ pub(super) fn run(
     branch: &str,
     subject: &str,
 ) -> Result<(), Failure> {
-    let dir = compose::absolute(&checkout.dir, Path::new(&step.directory));
-    if step.release.is_none() && !dir.is_dir() {
-        return Err(checkout.explain(step, Failure::refused(format!("the commit has no directory {}", step.directory))));
-    }
-    // The Compose file can interpolate all that is here.
-    let env = BTreeMap::from([("PWD".to_owned(), dir.display().to_string())]);
-    let mut session = Session { terminal, target: Target::default(), places: Places::of_process(), dir, env };
     let (commit, branch, subject) = (step.commit.clone(), branch.to_owned(), subject.to_owned());
     let source = ReleaseSource { commit, branch, subject, dirty: Some(false), message: String::new() }.bounded();
+    let mut session = checkout.session(terminal, step, &source);
+    if step.release.is_none() && !session.dir.is_dir() {
+        return Err(checkout.explain(step, Failure::refused(format!("the commit has no directory {}", step.directory))));
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime = runtime.map_err(of_node("start ctl"))?;
     let ended = runtime.block_on(Box::pin(async {
@@ -59,7 +52,12 @@ pub(super) fn run(
                 }
                 Box::pin(await_rollout(&mut session, &client, project, release)).await
             }
-            None => Box::pin(apply(&mut session, &client, project, checkout, step, source)).await,
+            None => match Box::pin(apply(&mut session, &client, project, checkout, step, source)).await {
+                Err(failure) if matches!(failure.exit, Exit::Refused | Exit::Usage) && step.parent.is_empty() => {
+                    Err(Box::pin(needs::add_to(failure, &mut session, &client, project, checkout, step)).await)
+                }
+                ended => ended,
+            },
         }
     }));
     runtime.shutdown_background();
@@ -111,9 +109,12 @@ async fn apply(
     step: &v1::DeployStep,
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
-    if step.files.is_empty() && manifest_loader::chosen(session).is_empty() {
+    if step.files.is_empty() && manifest_loader::chosen(session).is_empty() && !manifest_loader::has_dockerfile(session)
+    {
         let failure = checkout.explain(step, Failure::refused("the commit has no Compose file"));
-        return Err(failure.hint("add compose.yaml, or give `ctl source set` the option --path or --file"));
+        return Err(
+            failure.hint("add compose.yaml or a Dockerfile, or give `ctl source set` the option --path or --file")
+        );
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
@@ -126,15 +127,13 @@ async fn apply(
             (loaded, group_of(&parent).map_err(Failure::refused)?, Some(terms.id.0))
         }
         Err(_) => {
-            let mut stored = manifest_loader::stored_variables(session, client, project.clone()).await?;
-            if stored.committed_env == CommittedEnv::AskGit {
-                stored.committed_env = CommittedEnv::Always;
-            }
+            let stored = manifest_loader::stored_variables(session, client, project.clone()).await?;
             (manifest_loader::Checkout(Some(stored)).load(&options).map_err(explain)?, project.clone(), None)
         }
     };
     confine::builds(&mut loaded, &owner)?;
     surprises::judge(&mut session.terminal, &loaded, &owner, checkout, step.is_strict)?;
+    Box::pin(build_secrets::fill(client, project, &mut loaded)).await?;
     let directories = step.directory_modes.iter().map(|text| directory_mode(text)).collect::<Result<_, _>>();
     let ship = ShipArgs {
         // Otherwise an image of that name from a registry would win over the commit.

@@ -1,18 +1,19 @@
 //! Reads a branch and fetches one commit with the real `git`.
 //!
 //! It gets none of the host's settings, so no hook, filter, submodule or credential helper runs. It may use only the
-//! protocol of an admin's URL, sends the token only to the source's own server, and follows no redirect.
+//! protocol of an admin's URL, sends the token only to the source's own server, and follows redirects only there.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{ChildStdout, Command};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use proto::git_refs::{DEFAULT_REF, TAGS, USUAL_BRANCH, by_version, is_candidate, is_followable, tag_pattern};
 use proto::source::{GitUrl, Scheme, is_branch, is_full_commit};
-use proto::v1;
+use proto::{command, v1};
 
 use super::jail::{Scratch, of_node};
 use super::tree::Usage;
@@ -36,19 +37,25 @@ followRedirects = false
 lowSpeedLimit = 1000
 lowSpeedTime = 60
 ";
+const HEADS: &str = "refs/heads/";
 const NO_EXPANSION: &str = "* -ident -working-tree-encoding\n";
 /// Forges take any name with a token, unless the token belongs to one name.
 const TOKEN_USER: &str = "x-access-token";
 /// What `git` or `ssh` may say, and what to do about it.
-const REMEDIES: [(&str, &str); 7] = [
-    ("could not read Username", "the repository needs a token that may read it; give one with --token-file"),
-    ("Authentication failed", "the token was refused; give another with --token-file"),
-    ("returned error: 30", "redirects are not followed; use the repository's own URL, which often ends in .git"),
+const REMEDIES: [(&str, &str); 6] = [
+    ("could not read Username", NEEDS_TOKEN),
+    ("Authentication failed", NEEDS_TOKEN),
     ("certificate", "if a private CA has issued the certificate, give that CA's certificate with --ca"),
     ("Permission denied (", "add the source's deploy key to the repository; `ctl source list -o wide` shows it"),
     ("IDENTIFICATION HAS CHANGED", NEW_HOST_KEY),
     ("Host key verification failed", NEW_HOST_KEY),
 ];
+const NEEDS_TOKEN: &str = "the repository needs a token that may read it; give one with --token-file";
+const TOKEN_REFUSED: &str = "the token was refused; give another with --token-file. If it belongs to a user name, as \
+    GitLab's deploy tokens do, write the URL as https://NAME@HOST/PATH";
+const REDIRECTS_MAX: usize = 3;
+/// Of one line of `git ls-remote`.
+const REF_MAX_BYTES: usize = 1_000;
 const NEW_HOST_KEY: &str =
     "if the host has a new key for a good reason, give it with `ctl source set PROJECT --host-key-file FILE`";
 
@@ -108,37 +115,129 @@ impl Git<'_> {
         git
     }
 
-    fn connect(&self, words: &[&str], wanted: &str) -> Result<String, Failure> {
-        let address = match self.url.scheme {
-            Scheme::Ssh => ssh::address(&self.access.ssh_options, &self.url),
-            _ => self.url.to_string(),
-        };
-        tool::text(self.command(words).args(["--", &address, wanted])).map_err(|failure| {
-            let remedy = REMEDIES.iter().find(|(words, _)| failure.message.contains(words));
-            remedy.into_iter().fold(failure, |failure, (_, remedy)| failure.hint(*remedy))
+    /// Follows redirects on the same server, and then has the new URL.
+    fn connect<T>(&mut self, words: &[&str], wanted: &[&str], read: impl Fn(ChildStdout) -> T) -> Result<T, Failure> {
+        let mut redirects = 0..REDIRECTS_MAX;
+        loop {
+            let address = match self.url.scheme {
+                Scheme::Ssh => ssh::address(&self.access.ssh_options, &self.url),
+                _ => self.url.to_string(),
+            };
+            match tool::stream(self.command(words).args(["--", &address]).args(wanted), |output| Ok(read(output))) {
+                Err(failure) if failure.message.contains("returned error: 30") && redirects.next().is_some() => {
+                    self.url = self.redirected(&address).map_err(|hint| failure.hint(hint))?;
+                }
+                result => return result.map_err(|failure| self.with_remedy(failure)),
+            }
+        }
+    }
+
+    fn with_remedy(&self, failure: Failure) -> Failure {
+        let has_token = self.access.authorization.is_some() && self.url.origin() == self.access.url.origin();
+        match REMEDIES.iter().find(|(words, _)| failure.message.contains(words)) {
+            // Git's own words are about a prompt that it could not show.
+            Some((_, NEEDS_TOKEN)) if has_token => Failure { message: TOKEN_REFUSED.to_owned(), ..failure },
+            Some((_, remedy)) => failure.hint(*remedy),
+            None => failure,
+        }
+    }
+
+    /// Only Git's trace says where a redirect leads. The error is a hint.
+    fn redirected(&self, address: &str) -> Result<GitUrl, String> {
+        let trace = self.access.scratch.home.join("trace");
+        let _ = std::fs::remove_file(&trace);
+        let mut ask = self.command(&["ls-remote", "--", address, "HEAD"]);
+        let _ = tool::text(ask.env("GIT_TRACE_CURL", &trace).env("GIT_TRACE_CURL_NO_DATA", "1"));
+        let trace = String::from_utf8_lossy(&std::fs::read(trace).unwrap_or_default()).into_owned();
+        let mut headers = trace.lines().filter_map(|line| line.split_once("<= Recv header: ")?.1.split_once(':'));
+        let to = headers.rfind(|(name, _)| name.eq_ignore_ascii_case("location")).map_or("", |(_, to)| to.trim());
+        let to = to.split('?').next().unwrap_or_default();
+        let to = if to.starts_with('/') { format!("{}{to}", self.url.origin()) } else { to.to_owned() };
+        match to.strip_suffix("/info/refs").and_then(|repository| repository.parse::<GitUrl>().ok()) {
+            Some(url) if url.origin() == self.url.origin() => Ok(GitUrl { user: self.url.user.clone(), ..url }),
+            Some(url) => {
+                Err(format!("the server redirects to {url}, which is another server; if you trust it, use that URL"))
+            }
+            None => Err(format!(
+                "the server redirects to {:.200}, which is no repository; check the URL and the token",
+                to.replace('`', "'")
+            )),
+        }
+    }
+
+    /// Gives each target and name of the references to `add`. The pattern also matches a name that only ends in it.
+    fn list<T: Default>(&mut self, patterns: &[&str], add: impl Fn(&mut T, &str, &str)) -> Result<T, Failure> {
+        self.connect(&["ls-remote", "--symref"], patterns, |output| {
+            let (mut output, mut found, mut line) = (BufReader::new(output), T::default(), Vec::new());
+            while (&mut output).take(REF_MAX_BYTES as u64).read_until(b'\n', &mut line).is_ok_and(|length| length > 0) {
+                let text = String::from_utf8_lossy(&line);
+                text.trim_end().split_once('\t').into_iter().for_each(|(target, name)| add(&mut found, target, name));
+                line.clear();
+            }
+            found
         })
     }
 
-    pub(super) fn newest_commit(&self, branch: &str) -> Result<String, Failure> {
-        if !is_branch(branch) {
+    /// The newest commit of what a source follows, and the name of its branch or tag.
+    pub(super) fn newest_commit(&mut self, branch: &str) -> Result<(String, String), Failure> {
+        if !is_followable(branch) {
             return Err(Failure::refused("the name of the branch is invalid"));
+        } else if let Some(pattern) = tag_pattern(branch) {
+            let absent = || Failure::refused(format!("the repository has no tag {pattern}"));
+            return self.newest_tag(pattern, None)?.ok_or_else(absent);
         }
-        let name = format!("refs/heads/{branch}");
-        let listed = self.connect(&["ls-remote", "--heads"], &name)?;
-        // The pattern also matches a branch that only ends in that name.
-        let found = listed.lines().filter_map(|line| line.split_once('\t')).find(|(_, listed)| *listed == name);
-        let absent = || Failure::refused(format!("the repository has no branch {branch}"));
-        found.map(|(commit, _)| commit.to_owned()).ok_or_else(absent)
+        let wanted = if branch == DEFAULT_REF { USUAL_BRANCH } else { branch };
+        let (head, tag) = (format!("{HEADS}{wanted}"), format!("{TAGS}{wanted}"));
+        let names = [head.as_str(), &tag, DEFAULT_REF];
+        let found = self.list(&names, |found: &mut [Option<String>; 4], target, name| {
+            match (names.iter().position(|own| *own == name), target.strip_prefix("ref: ")) {
+                (Some(2), Some(default)) => {
+                    found[3] = default.strip_prefix(HEADS).filter(|it| is_branch(it)).map(str::to_owned)
+                }
+                (Some(index), None) => found[index] = Some(target.to_owned()),
+                _ => {}
+            }
+        })?;
+        let absent = Failure::refused(format!("the repository has no branch {wanted}"));
+        match found {
+            [Some(commit), ..] => Ok((commit, wanted.to_owned())),
+            [_, _, Some(commit), Some(default)] if branch == DEFAULT_REF => Ok((commit, default)),
+            [_, Some(_), ..] => Err(absent.hint(format!("to deploy the tag, use {}", command!("--tag {}", wanted)))),
+            [_, _, Some(_), Some(default)] => {
+                Err(absent.hint(format!("for its default branch, use {}", command!("--branch {}", default))))
+            }
+            _ => Err(absent),
+        }
+    }
+
+    /// The commit and the name. With `of_commit`, only its tags count.
+    pub(super) fn newest_tag(
+        &mut self,
+        pattern: &str,
+        of_commit: Option<&str>,
+    ) -> Result<Option<(String, String)>, Failure> {
+        self.list(&[&format!("{TAGS}{pattern}*")], |newest: &mut Option<(String, String)>, commit, name| {
+            // The commit of an annotated tag follows the tag's own line, and so replaces it.
+            let tag = name.strip_prefix(TAGS).unwrap_or_default().trim_end_matches("^{}");
+            let is_wanted = is_branch(tag) && is_candidate(pattern, tag) && of_commit.is_none_or(|own| own == commit);
+            if is_wanted && newest.as_ref().is_none_or(|(_, known)| by_version(tag, known).is_ge()) {
+                *newest = Some((commit.to_owned(), tag.to_owned()));
+            }
+        })
     }
 
     /// Fetches the commit without its history, and returns its subject.
-    pub(super) fn fetch(&self, commit: &str) -> Result<String, Failure> {
+    pub(super) fn fetch(&mut self, commit: &str) -> Result<String, Failure> {
         if !is_full_commit(commit) {
             return Err(Failure::refused("the name of the commit is invalid"));
         }
         let format = (commit.len() == 64).then_some("--object-format=sha256");
         tool::text(self.command(&["init", "--quiet", "--bare", "--template="]).args(format))?;
-        let fetched = self.connect(&["fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules"], commit);
+        let fetched = self.connect(
+            &["fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules"],
+            &[commit],
+            |mut output| _ = std::io::copy(&mut output, &mut std::io::sink()),
+        );
         // The forge may be away for a moment, or the branch may have moved on.
         fetched.map_err(|failure| Failure { exit: Exit::Unreachable, ..failure })?;
         let subject = ["log", "-1", "--no-show-signature", "--format=%<(300,trunc)%s", commit];

@@ -3,12 +3,14 @@
 //! It starts as root. `git`, `ssh` and `curl` run as an unprivileged user, without a shell. Before a file of the commit is read,
 //! `jail` makes the checkout the process's whole file system. `deploy` then runs the code of `ctl apply`.
 
+mod build_secrets;
 mod checkout;
 mod confine;
 mod deploy;
 mod git;
 mod jail;
 mod lfs;
+mod needs;
 mod ssh;
 mod surprises;
 mod tool;
@@ -19,7 +21,9 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use prost::Message;
+use proto::git_refs::tag_pattern;
 use proto::id::ProjectName;
+use proto::release_source::ReleaseSource;
 use proto::source::GitUrl;
 use proto::v1;
 use proto::v1::source_action::Step;
@@ -57,17 +61,37 @@ fn take(disk: &Path, memory: &Path, result: &mut v1::SourceResult) -> Result<(),
     match action.step {
         Some(Step::PrepareSsh(_)) => *result = ssh::prepare(&scratch, &url, &remote)?,
         Some(Step::Poll(_)) => {
-            result.commit = Access::new(&scratch, &url, &remote)?.own().newest_commit(&remote.branch)?
+            (result.commit, result.branch) =
+                Access::new(&scratch, &url, &remote)?.own().newest_commit(&remote.branch)?
         }
         Some(Step::Deploy(step)) => {
             let mut terminal = Terminal::on_stderr();
-            let mut missing = Vec::new();
+            let (mut missing, mut branch) = (Vec::new(), remote.branch.clone());
             if step.release.is_none() {
                 let access = Access::new(&scratch, &url, &remote)?;
                 missing = checkout::fetch(&mut terminal, &access, &project, &step, &mut result.subject)?;
+                if let Some(pattern) = tag_pattern(&remote.branch) {
+                    let tag = access.own().newest_tag(pattern, Some(&step.commit)).ok().flatten();
+                    branch = tag.map(|(_, name)| name).unwrap_or_default();
+                }
             }
             let checkout = Checkout { dir: scratch.enter_jail()?, missing };
-            deploy::run(terminal, &project, &checkout, &step, &remote.branch, &result.subject)?;
+            deploy::run(terminal, &project, &checkout, &step, &branch, &result.subject)?;
+        }
+        Some(Step::Inspect(inspect)) => {
+            let (step, mut terminal) = (inspect.of.unwrap_or_default(), Terminal::on_stderr());
+            let missing = checkout::fetch(
+                &mut terminal,
+                &Access::new(&scratch, &url, &remote)?,
+                &project,
+                &step,
+                &mut result.subject,
+            )?;
+            let checkout = Checkout { dir: scratch.enter_jail()?, missing };
+            let source = ReleaseSource { commit: step.commit.clone(), branch: remote.branch, ..Default::default() };
+            let mut session = checkout.session(terminal, &step, &source);
+            let deployment = inspect.deployment.unwrap_or_default();
+            result.needs = Some(Box::new(needs::list(&mut session, &project, &checkout, &step, deployment)?));
         }
         Some(Step::ReadLog(_)) | None => return Err(unreadable(&"it has no step for ctl")),
     }

@@ -61,7 +61,7 @@ pub(super) fn options(scratch: &Scratch, url: &GitUrl, remote: &v1::GitRemote) -
 }
 
 /// An address for Git's `ext` transport, which splits it at spaces and starts `ssh` itself. `GIT_SSH_COMMAND` would go
-/// through a shell. No part of a `GitUrl` has a space, a quote or a `%`.
+/// through a shell. No part of a `GitUrl` for SSH has a space, a quote or a `%`.
 pub(super) fn address(options: &[String], url: &GitUrl) -> String {
     let path = if url.path.starts_with("/~") { &url.path[1..] } else { &url.path };
     ["ext::ssh", &options.join(" "), "--", &url.host, "%S", &format!("'{path}'")].join(" ")

@@ -7,14 +7,19 @@ use std::path::{Path, PathBuf};
 use compose::Loaded;
 use proto::command;
 use proto::id::ProjectName;
+use proto::release_source::ReleaseSource;
 use proto::source::Unattended;
 use proto::v1;
 
 use super::checkout::Missing;
 use super::lfs;
+use crate::args::Target;
 use crate::exit::{Exit, Failure};
+use crate::manifest_loader::first_names;
 use crate::notice::NoticeKind;
 use crate::output::Terminal;
+use crate::paths::Places;
+use crate::session::Session;
 
 /// The files of a commit, in the jail.
 #[derive(Debug)]
@@ -24,6 +29,27 @@ pub(super) struct Checkout {
 }
 
 impl Checkout {
+    /// The Compose file can interpolate all that is in its environment.
+    pub(super) fn session(&self, terminal: Terminal, step: &v1::DeployStep, source: &ReleaseSource) -> Session {
+        let ignored = step.ignored_paths.iter().map(|path| compose::absolute(&self.dir, Path::new(path))).collect();
+        let (env, checkout) = (crate::checkout::variables_of(source), Some(compose::SourceCheckout { ignored }));
+        let mut session = Session {
+            terminal,
+            target: Target::default(),
+            places: Places::of_process(),
+            dir: PathBuf::new(),
+            env,
+            checkout,
+        };
+        self.enter(&mut session, &step.directory);
+        session
+    }
+
+    pub(super) fn enter(&self, session: &mut Session, directory: &str) {
+        session.dir = compose::absolute(&self.dir, Path::new(directory));
+        session.env.insert("PWD".to_owned(), session.dir.display().to_string());
+    }
+
     /// For a failure to read the Compose file, which may name a file in a submodule.
     pub(super) fn explain(&self, step: &v1::DeployStep, mut failure: Failure) -> Failure {
         let note = |one: &Missing| format!("the submodule {} was not fetched: {}", one.path.display(), one.cause);
@@ -57,18 +83,16 @@ pub(super) fn judge(
 }
 
 fn unset_variable(loaded: &Loaded, owner: &ProjectName) -> Option<Failure> {
-    let name = loaded.variables.unset.first()?;
-    let more = match loaded.variables.unset.len() - 1 {
-        0 => String::new(),
-        others => format!(", nor are {others} more"),
-    };
+    let mut others = loaded.variables.unset.clone();
+    let name = others.pop_first()?;
+    let more = if others.is_empty() { String::new() } else { format!(" (nor are {})", first_names(&others)) };
     let import = command!("ctl env import FILE -p {}", owner);
     let hint = format!("store the project's variables with `{import}`, or write ${{{name}:-}} if it may be empty");
     Some(Failure::refused(format!("the variable {name} is not set{more}, and would be an empty string")).hint(hint))
 }
 
 /// One notice of each kind for the submodules, and one for Git LFS.
-fn not_fetched(loaded: &Loaded, checkout: &Checkout) -> Vec<(NoticeKind, Failure)> {
+pub(super) fn not_fetched(loaded: &Loaded, checkout: &Checkout) -> Vec<(NoticeKind, Failure)> {
     if checkout.missing.is_empty() {
         return Vec::new();
     }

@@ -130,7 +130,10 @@ async fn an_engine_with_grpc_on_its_socket_builds_without_the_endpoints() {
     };
     let (mut lines, _alone) = (Vec::new(), images());
     Box::pin(builder::build_image(&engine, &spec, None, &mut |line| lines.push(line))).await.unwrap();
-    assert!(lines.iter().any(|line| matches!(line, BuildLine::Output(text) if text.contains("copied sesame"))), "{lines:?}");
+    assert!(
+        lines.iter().any(|line| matches!(line, BuildLine::Output(text) if text.contains("copied sesame"))),
+        "{lines:?}"
+    );
     assert!(engine.image(&tag).await.unwrap().is_some());
     docker(&["rmi", &tag]);
 

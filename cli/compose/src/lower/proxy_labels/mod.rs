@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto_model::route::rule::Rule;
 use proto_model::route::{Entrypoints, FEWER_PATTERNS, IMPORT_MIDDLEWARES, Route, is_label_proxy, memory_of};
+use proto_model::source_hosts::known_ports;
 
 use super::super::tree::{Mark, Node};
 use super::model::Service;
-use super::routes::known_ports;
 use super::scaling::add_monitor;
 use crate::context::{Context, Field};
 use crate::notice_kind::NoticeKind;

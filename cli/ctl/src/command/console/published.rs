@@ -131,7 +131,8 @@ fn text_of(session: &Session, path: Option<&Path>, what: &str) -> Result<String,
         )?,
     };
     let text = crate::token_text::decoded(&bytes).ok().map(|text| text.trim().to_owned());
-    text.filter(|text| !text.is_empty()).ok_or_else(|| Failure::refused(format!("{what} is empty, or is not UTF-8 text")))
+    text.filter(|text| !text.is_empty())
+        .ok_or_else(|| Failure::refused(format!("{what} is empty, or is not UTF-8 text")))
 }
 
 fn describe(now: &v1::Publication) -> String {

@@ -162,7 +162,10 @@ fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_ra
 
 /// With all its profiles, since any of them may be applied later.
 fn compose_file(session: &mut Session, manifest: &ManifestArgs) -> Result<Option<LoadOptions>, Failure> {
-    if manifest.file.is_empty() && manifest_loader::chosen(session).is_empty() && !manifest_loader::has_dockerfile(session) {
+    if manifest.file.is_empty()
+        && manifest_loader::chosen(session).is_empty()
+        && !manifest_loader::has_dockerfile(session)
+    {
         session
             .terminal
             .notes(["there is no Compose file here to tell which variables must be plain; specify one with `-f FILE`"]);

@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, ToSocketAddrs};
 use std::time::Duration;
 
-use proto::route::rule::{Rule, RuleInput, typed_host_name, is_one_host};
+use proto::route::rule::{Rule, RuleInput, is_one_host, typed_host_name};
 use proto::route::{FALLBACK_CERTIFICATE, wildcard_of};
 use proto::spec::ProjectSpec;
 use proto::states::{CertificateIssuer, RouteState};

@@ -1,12 +1,13 @@
 //! `ctl source add`: stores a source, and says what to set up at the forge.
 
+use proto::git_refs::describe;
 use proto::hint::CommandLine;
 use proto::peer::OPERATORS_PORT;
-use proto::source::WEBHOOK_PATH;
+use proto::source::{WEBHOOK_PATH, without_user};
 use proto::states::SourceState;
 use proto::{command, v1};
 
-use super::options::{self, DEFAULT_BRANCH};
+use super::{options, questions};
 use crate::args::SourceAddArgs;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
@@ -15,7 +16,7 @@ use crate::output::style::{DIM, paint};
 use crate::session::Session;
 
 pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<Exit, Failure> {
-    let defaults = v1::SourceOptions { url: args.url.clone(), branch: DEFAULT_BRANCH.to_owned(), ..Default::default() };
+    let defaults = v1::SourceOptions { url: args.url.clone(), ..Default::default() };
     let mut request =
         v1::PutSourceRequest { replace: args.replace, ..options::request(&args.project, defaults, &args.options)? };
     let client = session.client().await?;
@@ -29,16 +30,34 @@ pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<E
             request.options.iter_mut().for_each(|options| options.prune |= prune);
         }
     }
-    let answer = options::send(&client, request).await?;
+    let (asks, is_ssh) =
+        (session.terminal.can_ask && (present.is_none() || args.replace), !args.url.trim().starts_with("http"));
+    let may_choose = args.options.file.is_empty() && args.options.path.is_none();
+    if asks && !is_ssh {
+        Box::pin(questions::ask(session, &client, &mut request, may_choose)).await?;
+    }
+    let mut answer = options::send(&mut session.terminal, &client, request.clone()).await?;
+    if let Some(source) = answer.source.as_ref().filter(|_| asks && is_ssh) {
+        show_keys(&mut session.terminal, source)?;
+        session.ask("\nPress Enter when the repository has the key.");
+        let before = request.options.clone();
+        Box::pin(questions::ask(session, &client, &mut request, may_choose)).await?;
+        if request.options != before {
+            answer = options::send(&mut session.terminal, &client, v1::PutSourceRequest { replace: true, ..request })
+                .await?;
+        }
+    }
     let (source, project, ctl) = (answer.source.unwrap_or_default(), &args.project, session.ctl());
-    let branch = args.options.branch.as_deref().unwrap_or(DEFAULT_BRANCH);
+    let v1::SourceOptions { branch, url, .. } = source.options.clone().unwrap_or_default();
     let terminal = &mut session.terminal;
-    terminal.line(&format!("{project} is deployed from branch {branch} of {}", args.url))?;
+    terminal.line(&format!("{project} is deployed from {} of {}", describe(&branch), without_user(&url)))?;
     present.iter().for_each(|before| note_lost_statuses(terminal, before, &source));
     if SourceState::parse(&source.state) == Some(SourceState::Paused) {
         terminal.notes([format!("{}; {}", source.cause, source.next)]);
     }
-    show_keys(terminal, &source)?;
+    if !asks {
+        show_keys(terminal, &source)?;
+    }
     let url = match source.webhook_url.as_str() {
         "" => format!(
             "https://HOST{WEBHOOK_PATH}{project}, after `{ctl} console publish HOST`; a forge that trusts the \

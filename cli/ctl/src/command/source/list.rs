@@ -1,5 +1,6 @@
 //! `ctl source list`: each source with its newest commit, and why it is behind if it is.
 
+use proto::source::without_user;
 use proto::states::SourceState;
 use proto::v1;
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ fn item(source: &v1::SourceSummary) -> Value {
         "cause": source.cause, "next": source.next, "head": source.head, "deploy_key": source.deploy_key,
         "host_keys": source.host_keys, "webhook_url": source.webhook_url, "status_problem": source.status_problem,
         "prune": options.prune, "submodules": options.submodules, "ignored_paths": options.ignored_paths,
-        "warnings": source.warnings, "running_commit": source.running_commit,
+        "hosts": options.hosts, "warnings": source.warnings, "running_commit": source.running_commit,
         "attempts": Vec::from_iter(source.attempts.iter().map(attempt)),
     })
 }
@@ -69,7 +70,14 @@ fn table(sources: &[v1::SourceSummary], now_ms: u64) -> Table {
         let age = source.attempts.first().map(|last| age_since(now_ms, last.began_at_unix_ms)).unwrap_or_default();
         let commit = format!("{:.7}", source.head);
         let project = source.project.as_str().into();
-        table.row(vec![project, branch.into(), commit.into(), Cell::state(&source.state), age.into(), url.into()]);
+        table.row(vec![
+            project,
+            branch.into(),
+            commit.into(),
+            Cell::state(&source.state),
+            age.into(),
+            without_user(&url).into(),
+        ]);
     }
     table
 }
@@ -89,6 +97,7 @@ fn details(source: &v1::SourceSummary, now_ms: u64) -> String {
         ]);
     }
     let facts = [("deploy key", &source.deploy_key), ("webhook", &source.webhook_url)].into_iter();
+    let facts = facts.chain(source.options.iter().flat_map(|options| &options.hosts).map(|host| ("host name", host)));
     let facts = facts.chain(source.host_keys.iter().map(|key| ("host key", key))).filter(|(_, text)| !text.is_empty());
     let facts = String::from_iter(facts.map(|(name, text)| format!("{name:10}  {}\n", one_line(text))));
     format!("\n{}\n{facts}{}", source.project, if table.is_empty() { String::new() } else { table.render(None) })

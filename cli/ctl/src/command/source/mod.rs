@@ -4,6 +4,7 @@ mod add;
 mod follow;
 mod list;
 mod options;
+mod questions;
 mod set;
 
 use proto::command;

@@ -34,7 +34,7 @@ pub(super) async fn run(session: &mut Session, args: &SourceSetArgs) -> Result<E
         session.terminal.say(&format!("no change to the source of {project}"));
         return Ok(Exit::Done);
     }
-    let source = options::send(&client, request).await?.source.unwrap_or_default();
+    let source = options::send(&mut session.terminal, &client, request).await?.source.unwrap_or_default();
     session.terminal.say(&format!("changed the source of {project}"));
     if source.deploy_key != before.deploy_key {
         add::show_keys(&mut session.terminal, &source)?;

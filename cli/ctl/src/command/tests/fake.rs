@@ -110,7 +110,7 @@ pub fn session(dir: PathBuf, socket: Option<PathBuf>) -> (Session, Buffer, Buffe
     let places =
         Places { state: dir.join("state"), system_socket: dir.join("system.sock"), config: dir.join("config") };
     let env = [("WHERRY_SOCKET".to_owned(), "set, so that hints stay short".to_owned())].into();
-    (Session { terminal, target: Target { socket, ..Target::default() }, places, dir, env }, out, err)
+    (Session { terminal, target: Target { socket, ..Target::default() }, places, dir, env, checkout: None }, out, err)
 }
 
 impl Fake {

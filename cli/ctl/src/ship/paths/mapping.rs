@@ -15,7 +15,15 @@ use super::found::{self, Kind, RelativePath};
 use crate::exit::{Failure, FailureKind};
 use crate::notice::NoticeKind;
 use crate::session::Session;
+use crate::ship::cluster::Deployment;
 use crate::ship::{Purpose, Shipment};
+
+/// Each with its purpose.
+pub const MODES: [(&str, &str); 3] = [
+    ("send", "for configuration: upload it with every release; changes made by containers are lost"),
+    ("fill", "for initial data: copy it into a new volume, once"),
+    ("empty", "for local-only data: start with an empty volume"),
+];
 
 #[derive(Debug, Clone)]
 pub struct Mapping {
@@ -147,6 +155,26 @@ fn answers(
     checked.collect()
 }
 
+/// The paths for which an apply from a machine that is no node would need a mode, beyond those `given`.
+pub fn undecided(
+    cluster: &Deployment,
+    loaded: &Loaded,
+    given: &[(Option<String>, DirectoryMode)],
+) -> Vec<RelativePath> {
+    let remembered = cluster.release.iter().flat_map(|release| &release.directories);
+    let is_open = |path: &RelativePath| {
+        let is_this = |key: &str| found::absolute(&loaded.dir, key) == path.absolute;
+        let holds_it = |key: &str| path.absolute.starts_with(found::absolute(&loaded.dir, key));
+        decide(path.kind, &Situation { is_written: path.is_written, ..Situation::default() }) == Decision::Ask
+            && given.iter().all(|(named, _)| named.as_deref().is_some_and(|named| !is_this(named)))
+            && !remembered
+                .clone()
+                .any(|(key, known)| is_this(key) || known.mode != DirectoryMode::Send && holds_it(key))
+            && deployed::volume(cluster, &path.key).is_none()
+    };
+    found::all(loaded).into_iter().filter(is_open).collect()
+}
+
 /// The modes that work for a path with content, from a machine that is no node.
 pub fn modes(path: &RelativePath) -> &'static [&'static str] {
     match path.kind {
@@ -158,17 +186,12 @@ pub fn modes(path: &RelativePath) -> &'static [&'static str] {
 
 /// A line for each mode that works for one of the paths.
 fn choices(paths: &[&RelativePath]) -> Vec<String> {
-    let all = [
-        ("send", "for configuration: upload it with every release; changes made by containers are lost"),
-        ("fill", "for initial data: copy it into a new volume, once"),
-        ("empty", "for local-only data: start with an empty volume"),
-    ];
     let line = |(mode, purpose): (&str, &str)| {
         let unfit = Vec::from_iter(paths.iter().filter(|path| !modes(path).contains(&mode)).map(|path| &*path.key));
         let except = if unfit.is_empty() { String::new() } else { format!(" (not for {})", unfit.join(", ")) };
         (unfit.len() < paths.len()).then(|| format!("{mode:6} {purpose}{except}"))
     };
-    all.into_iter().filter_map(line).collect()
+    MODES.into_iter().filter_map(line).collect()
 }
 
 fn ask(session: &mut Session, path: &RelativePath) -> Option<DirectoryMode> {

@@ -290,6 +290,13 @@ impl Paths {
                 self.trees.insert(key.clone(), Tree::empty());
                 return Ok((PathAction::Missing, format!("{what}, so `ctl apply` will reject it")));
             }
+            if shipment.policy.is_unattended && kind != Kind::Special {
+                let hint =
+                    "commit it; if it is secret, mount a secret or a config that has stored variables in its place";
+                return Err(Failure::refused(format!("{key} is not in the commit"))
+                    .of_kind(FailureKind::PathMissing)
+                    .hint(hint));
+            }
             let hint = "create the file or directory on this machine; if it is on the nodes, use its absolute path \
                  instead";
             return Err(Failure::refused(format!("{key} {what}")).of_kind(FailureKind::PathMissing).hint(hint));

@@ -1,0 +1,63 @@
+//! Applies to a loaded Compose file what the project's Git source adds: host names, and files to do without.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use compose::{Input, LoadOptions, Loaded, Notice, NoticeKind, Stored};
+use proto::command;
+use proto::preview::parent_of_group;
+use proto::source_hosts::{HostOutcome, add_routes};
+use proto::spec::MountSource;
+
+pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
+    let is_preview = parent_of_group(&stored.project).is_some();
+    let mut notes =
+        Vec::from_iter(drop_ignored_mounts(loaded, stored).into_iter().map(|text| (NoticeKind::FromSource, text)));
+    let set = command!("{} source set {} --host SERVICE:PORT=HOST", stored.ctl, stored.project);
+    for (outcome, text) in add_routes(&mut loaded.spec, &stored.hosts) {
+        let kind = match outcome {
+            // A pull request may rename the service, and then gets its link as if production had no host name.
+            _ if is_preview => continue,
+            HostOutcome::Added => {
+                notes.push((NoticeKind::FromSource, text));
+                continue;
+            }
+            HostOutcome::Overridden => NoticeKind::SourceHostOverridden,
+            HostOutcome::Unusable => NoticeKind::SourceHostUnusable,
+        };
+        notes.push((kind, format!("{text}; an admin can give all names anew with `{set}`, or none with --unset host")));
+    }
+    let is_closed = loaded.spec.services.values().all(|service| service.routes.is_empty() && service.ports.is_empty());
+    if is_closed && !is_preview && matches!(options.inputs.first(), Some(Input::Dockerfile)) {
+        let host = command!("{} source set {} --host app=HOST", stored.ctl, stored.project);
+        let or = stored.checkout.as_ref().map(|_| format!(", or run `{host}`")).unwrap_or_default();
+        let text =
+            format!("the Dockerfile exposes no web port, so no visitor reaches `app`; add `EXPOSE PORT` to it{or}");
+        notes.push((NoticeKind::NotReachable, text));
+    }
+    let file = loaded.spans.locate("services").map(|at| at.file).unwrap_or_default();
+    loaded.notices.extend(notes.into_iter().map(|(kind, text)| Notice {
+        file: file.clone(),
+        line: 0,
+        col: 0,
+        text,
+        kind,
+    }));
+}
+
+fn drop_ignored_mounts(loaded: &mut Loaded, stored: &Stored) -> Vec<String> {
+    let ignored = stored.checkout.iter().flat_map(|checkout| &checkout.ignored);
+    let is_dropped = |path: &String| {
+        ignored.clone().any(|one| one == Path::new(path)) && proto::spec::is_file(path) && !Path::new(path).exists()
+    };
+    let dropped = Vec::from_iter(loaded.relative_paths.extract_if(.., is_dropped));
+    for service in loaded.spec.services.values_mut().filter(|_| !dropped.is_empty()) {
+        let mounts = &mut Arc::make_mut(&mut service.container).mounts;
+        mounts.retain(|mount| !matches!(&mount.source, MountSource::Bind { path, .. } if dropped.contains(path)));
+    }
+    let key = |path: &String| crate::ship::paths::found::key(&loaded.dir, Path::new(path));
+    dropped
+        .iter()
+        .map(|path| format!("{} is not mounted, because the commit lacks it and the source ignores it", key(path)))
+        .collect()
+}

@@ -1,0 +1,133 @@
+//! Words what a commit needs as the commands that provide it, for the failure of an attempt.
+
+use std::collections::BTreeSet;
+
+use proto::hint::CommandLine;
+use proto::id::ProjectName;
+use proto::{command, v1};
+
+use crate::exit::{Failure, FailureKind};
+use crate::manifest_loader::first_names;
+use crate::ship::paths::mapping::MODES;
+
+/// Leaves the failure as it is if the commit needs nothing, or only what is optional.
+pub(super) fn add_to(
+    mut failure: Failure,
+    needs: &v1::SourceNeeds,
+    project: &ProjectName,
+    step: &v1::DeployStep,
+) -> Failure {
+    let Some(chosen) = needs.choices.first() else { return failure };
+    let (mut lines, mut commands) = (Vec::new(), Vec::new());
+    // All variables of a bare Dockerfile are optional.
+    if !chosen.path.ends_with(compose::DOCKERFILE) {
+        add_variables(needs, project, &mut lines, &mut commands);
+    }
+    lines.extend(
+        needs.permissions.iter().map(|one| format!("the permission {}, which allows {}", one.name, one.allows)),
+    );
+    let permissions = Vec::from_iter(needs.permissions.iter().map(|one| one.name.as_str())).join(",");
+    commands.extend((!permissions.is_empty()).then(|| command!("ctl permission grant {} -p {}", permissions, project)));
+    let options = source_options(needs, chosen, step, &mut lines);
+    if lines.is_empty() {
+        return failure;
+    }
+    commands.push(match options.is_empty() {
+        true => command!("ctl source sync {}", project),
+        false => command!("ctl source set {} {}", project, options),
+    });
+    if let Some(offer) = needs.hosts.iter().find(|offer| offer.is_suggested) {
+        let port = if offer.port == 0 { String::new() } else { format!(":{}", offer.port) };
+        let set = command!("ctl source set {} --host {}=HOST", project, format!("{}{port}", offer.service));
+        lines.push(format!("optionally a host name for HTTPS: `{set}`"));
+    }
+    failure.detail.push("the commit needs:".to_owned());
+    failure.detail.extend(lines.iter().chain(&needs.problems).map(|line| format!("- {line}")));
+    // A source has no flags of `ctl apply`.
+    if failure.kind == FailureKind::DirectoryMode && !needs.directories.is_empty() {
+        (failure.kind, failure.hints) = (FailureKind::Other, Vec::new());
+    }
+    let commands = Vec::from_iter(commands.iter().map(|command| format!("`{command}`"))).join(", then ");
+    failure.hints.insert(0, format!("to provide all that the commit needs, an admin can run {commands}"));
+    failure
+}
+
+fn add_variables(
+    needs: &v1::SourceNeeds,
+    project: &ProjectName,
+    lines: &mut Vec<String>,
+    commands: &mut Vec<CommandLine>,
+) {
+    let files = needs.files.iter().filter(|file| !file.env_file.is_empty());
+    // `None` stands for the variables that only the Compose file itself uses.
+    for file in [None].into_iter().chain(files.map(Some)) {
+        let is_own = |one: &&v1::MissingVariable| {
+            file.map_or(one.env_files.is_empty(), |file| one.env_files.contains(&file.env_file))
+        };
+        let own = Vec::from_iter(needs.variables.iter().filter(is_own));
+        let names = first_names(&BTreeSet::from_iter(own.iter().map(|one| one.name.clone())));
+        let target = CommandLine::from_iter(
+            file.map(|file| command!("--for {}", file.env_file)).into_iter().chain([command!("-p {}", project)]),
+        );
+        lines.push(match file {
+            None if own.is_empty() => continue,
+            None => format!("a FILE with the variables {names}"),
+            Some(file) if own.is_empty() => format!(
+                "a FILE with the variables of {}; if it has none, give the source {}",
+                file.env_file,
+                command!("--ignore {}", file.path)
+            ),
+            Some(file) => format!(
+                "a FILE in place of {}, such as a copy of {} with your values: {names}",
+                file.env_file, file.example
+            ),
+        });
+        commands.push(command!("ctl env import FILE {}", target));
+        let plain = own.iter().filter(|one| !one.plain_because.is_empty());
+        let pair = |one: &&v1::MissingVariable| {
+            command!("{}", format!("{}={}", one.name, one.example.as_deref().unwrap_or("VALUE")))
+        };
+        let pairs = CommandLine::from_iter(plain.map(pair));
+        commands.extend((!pairs.is_empty()).then(|| command!("ctl env set --plain {} {}", pairs, target)));
+    }
+}
+
+/// An option that can be repeated replaces its whole list, so the present values are given again.
+fn source_options(
+    needs: &v1::SourceNeeds,
+    chosen: &v1::ComposeChoice,
+    step: &v1::DeployStep,
+    lines: &mut Vec<String>,
+) -> CommandLine {
+    let mut options = Vec::new();
+    if (&chosen.directory, &chosen.files) != (&step.directory, &step.files) {
+        let all = Vec::from_iter(needs.choices.iter().map(|choice| choice.path.as_str())).join(", ");
+        lines.push(format!("a file to deploy, of these: {all}"));
+        options.push(if chosen.directory.is_empty() {
+            command!("--unset path")
+        } else {
+            command!("--path {}", chosen.directory)
+        });
+        options.extend(chosen.files.iter().map(|file| command!("--file {}", file)));
+    }
+    let mut modes = Vec::new();
+    for directory in &needs.directories {
+        let (mode, purpose) = MODES
+            .into_iter()
+            .find(|(mode, _)| directory.modes.first().is_some_and(|first| first == mode))
+            .unwrap_or(MODES[0]);
+        lines.push(format!(
+            "a mode for the writable {}: {}. `{mode}` is {purpose}",
+            directory.path,
+            directory.modes.join(", ")
+        ));
+        modes.push(format!("{}={mode}", directory.path));
+    }
+    let present = step.directory_modes.iter().filter(|_| !modes.is_empty());
+    options.extend(present.chain(&modes).map(|mode| command!("--directory {}", mode)));
+    let mounted = Vec::from_iter(needs.files.iter().filter(|file| file.env_file.is_empty()).map(|file| &file.path));
+    lines.extend(mounted.iter().map(|path| format!("the mounted file {path}, unless --ignore deploys without it")));
+    let present = step.ignored_paths.iter().filter(|_| !mounted.is_empty());
+    options.extend(present.chain(mounted.iter().copied()).map(|path| command!("--ignore {}", path)));
+    CommandLine::from_iter(options)
+}

@@ -1,0 +1,153 @@
+//! Lists all that a commit needs before it can be deployed, so that an admin answers once. Runs in the jail.
+//!
+//! `choices` finds the Compose files, and `variables` what is missing to load one. `passwords` proposes values, and
+//! `commands` words the list for a failed attempt.
+
+mod choices;
+mod commands;
+mod passwords;
+mod variables;
+
+use std::path::Path;
+
+use compose::Loaded;
+use proto::id::ProjectName;
+use proto::source::{Unattended, directory_mode};
+use proto::source_hosts::known_ports;
+use proto::{v1, web_ports};
+
+use super::confine;
+use super::surprises::{self, Checkout};
+use crate::args::ManifestArgs;
+use crate::client::Client;
+use crate::exit::Failure;
+use crate::manifest_loader;
+use crate::notice::NoticeKind;
+use crate::session::Session;
+use crate::ship::cluster::Deployment;
+use crate::ship::obstacles::without_relative_paths;
+use crate::ship::paths::found::{self, Kind, RelativePath};
+use crate::ship::paths::mapping;
+use crate::ship::permissions;
+
+/// Of each list but the variables, so that the whole fits a node's response.
+const LISTED_MAX: usize = 20;
+const PROBLEM_MAX_BYTES: usize = 1_000;
+/// A directory with such a name probably holds what containers write, and not the code that they run.
+const DATA_NAMES: [&str; 11] =
+    ["backup", "backups", "data", "database", "db", "files", "log", "logs", "media", "storage", "uploads"];
+
+/// Without a Compose file where the source looks, it lists the needs of the likeliest other one.
+pub(super) fn list(
+    session: &mut Session,
+    project: &ProjectName,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+    deployment: v1::GetDeploymentResponse,
+) -> Result<v1::SourceNeeds, Failure> {
+    let mut needs = v1::SourceNeeds { choices: choices::find(session, &checkout.dir, step), ..Default::default() };
+    let Some(chosen) = needs.choices.iter().find(|choice| choice.is_chosen) else {
+        needs.problems.push("the commit has no Compose file and no Dockerfile".to_owned());
+        return Ok(needs);
+    };
+    checkout.enter(session, &chosen.directory);
+    let (file, profile) = (chosen.files.iter().map(Into::into).collect(), step.profiles.clone());
+    let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
+    let options = manifest_loader::options(session, &manifest)?;
+    let mut cluster = Deployment::from_answer(project, false, Some(deployment.clone()))?;
+    // What the source may do counts, and not what its caller may.
+    cluster.is_admin = false;
+    let stored = manifest_loader::stored_of(session, project.clone(), deployment);
+    // A database that has data has its password already.
+    let is_new = cluster.release.is_none() && cluster.volumes.is_empty();
+    let survey = variables::survey(&options, stored, &checkout.dir, is_new);
+    (needs.variables, needs.files) = (survey.variables, survey.files);
+    let mut problems = match survey.loaded {
+        Ok(mut loaded) => {
+            add_for_spec(&mut needs, &cluster, checkout, step, &loaded);
+            problems_of(&mut loaded, project, checkout, step.is_strict)
+        }
+        Err(_) if survey.has_guessed => Vec::new(),
+        Err(failure) => failure.problems.iter().map(|problem| problem.to_string().replace("\n  hint:", ";")).collect(),
+    };
+    problems.truncate(LISTED_MAX);
+    needs.problems = problems.iter().map(|text| proto::chain::shorten(text, PROBLEM_MAX_BYTES)).collect();
+    Ok(needs)
+}
+
+fn add_for_spec(
+    needs: &mut v1::SourceNeeds,
+    cluster: &Deployment,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+    loaded: &Loaded,
+) {
+    let given = Vec::from_iter(step.directory_modes.iter().filter_map(|text| directory_mode(text).ok()));
+    needs.directories = mapping::undecided(cluster, loaded, &given).iter().take(LISTED_MAX).map(writable).collect();
+    let missing = found::all(loaded).into_iter().filter(|path| path.kind == Kind::MissingFile);
+    let missing = missing.filter_map(|path| in_repository(&checkout.dir, &path.absolute));
+    needs.files.extend(missing.take(LISTED_MAX).map(|path| v1::MissingFile { path, ..Default::default() }));
+    needs.permissions = permissions::lacking(cluster, &without_relative_paths(loaded, &[]));
+    needs.permissions.iter_mut().for_each(|permission| permission.requests.truncate(LISTED_MAX));
+    needs.hosts = host_offers(loaded, cluster.release.is_none());
+}
+
+fn in_repository(root: &Path, path: &Path) -> Option<String> {
+    Some(path.strip_prefix(root).ok()?.to_str()?.to_owned())
+}
+
+fn writable(path: &RelativePath) -> v1::WritableDirectory {
+    let mut modes = Vec::from_iter(mapping::modes(path).iter().map(|mode| (*mode).to_owned()));
+    let is_data = path.key.split(['/', '-', '_', '.']).any(|word| DATA_NAMES.contains(&word) || word.ends_with("data"));
+    if is_data || path.kind == Kind::DataFile {
+        modes.sort_by_key(|mode| mode != "fill");
+    }
+    v1::WritableDirectory { path: path.key.clone(), modes }
+}
+
+/// A project that runs has visitors at its published ports, so nothing is suggested that would close one.
+fn host_offers(loaded: &Loaded, is_new: bool) -> Vec<v1::HostOffer> {
+    let (spec, public) = (&loaded.spec, web_ports::candidates(&loaded.spec));
+    let mut offers = Vec::new();
+    for (name, service) in spec.services.iter().filter(|(_, it)| it.job.is_none() && it.routes.is_empty()) {
+        let known = known_ports(service);
+        let of_image = (known.is_empty() && spec.services.len() == 1).then_some(0);
+        offers.extend(
+            web_ports::web_among(service, known.into_iter()).into_iter().chain(of_image).map(|port| (name, port)),
+        );
+    }
+    let may_suggest = is_new && spec.services.values().all(|service| service.routes.is_empty());
+    let offer = |(name, port): &(&proto::id::ServiceName, u16)| {
+        let first = public.iter().find(|(service, _)| service == *name).map(|(_, port)| port);
+        let is_suggested = may_suggest && (first == Some(port) || offers.len() == 1);
+        v1::HostOffer { service: name.to_string(), port: (*port).into(), is_suggested, automatic_host: String::new() }
+    };
+    offers.iter().take(LISTED_MAX).map(offer).collect()
+}
+
+fn problems_of(loaded: &mut Loaded, project: &ProjectName, checkout: &Checkout, is_strict: bool) -> Vec<String> {
+    let stops = |kind: NoticeKind| kind.unattended(is_strict) == Unattended::Stop;
+    let notices = loaded.notices.iter().filter(|notice| stops(NoticeKind::Compose(notice.kind)));
+    let mut all = Vec::from_iter(notices.map(ToString::to_string));
+    all.extend(
+        surprises::not_fetched(loaded, checkout).into_iter().filter(|(kind, _)| stops(*kind)).map(|(_, it)| it.message),
+    );
+    all.extend(confine::builds(loaded, project).err().map(|failure| super::in_one_line(&failure)));
+    all
+}
+
+/// For an attempt that has failed, which would otherwise name only the first of its needs.
+pub(super) async fn add_to(
+    failure: Failure,
+    session: &mut Session,
+    client: &Client,
+    project: &ProjectName,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+) -> Failure {
+    let Ok(Some(deployment)) = client.deployment(project.as_str()).await else { return failure };
+    match list(session, project, checkout, step, deployment) {
+        Ok(needs) => commands::add_to(failure, &needs, project, step),
+        Err(_) => failure,
+    }
+}

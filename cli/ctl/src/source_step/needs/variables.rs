@@ -1,0 +1,230 @@
+//! Finds the variables and env files that a Compose file lacks, and loads it as it would be with them.
+//!
+//! One may reveal others, as when `COMPOSE_PROFILES` activates a service with an env file. So this goes in rounds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use compose::{Disk, Input, LoadOptions, Loaded, Sources, Stored, VariableUse};
+use proto::id::BlobDigest;
+use proto::limits::MANIFEST_MAX_BYTES;
+use proto::revision::Wall;
+use proto::v1;
+use proto::variable::{SELECTORS, StoredValue, StoredVariable, VARIABLES_MAX, is_name, references};
+
+use super::{LISTED_MAX, in_repository, passwords};
+use crate::exit::Failure;
+use crate::manifest_loader::Checkout;
+
+const ROUNDS_MAX: usize = 6;
+/// Of the examples of all variables, so that they fit a node's response.
+const EXAMPLES_MAX_BYTES: usize = 48 << 10;
+const EXAMPLE_WORDS: [&str; 6] = ["example", "sample", "template", "dist", "default", "defaults"];
+
+pub(super) type Values = BTreeMap<String, String>;
+
+pub(super) struct Survey {
+    pub variables: Vec<v1::MissingVariable>,
+    pub files: Vec<v1::MissingFile>,
+    pub loaded: Result<Loaded, Failure>,
+    /// Some variable has no example, so its placeholder may be what `loaded` complains of.
+    pub has_guessed: bool,
+}
+
+/// A file such as `.env.example`.
+#[derive(Default)]
+struct Example {
+    path: PathBuf,
+    text: String,
+    values: Values,
+}
+
+struct Surveyor<'a> {
+    options: &'a LoadOptions,
+    stored: Stored,
+    variables: BTreeMap<String, v1::MissingVariable>,
+    /// Those that the Compose file needs a value of.
+    required: BTreeSet<String>,
+    /// By the env file that each stands for.
+    examples: BTreeMap<PathBuf, Example>,
+    /// Each with its key.
+    missing_files: BTreeMap<PathBuf, String>,
+}
+
+pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_generate: bool) -> Survey {
+    let (variables, required, examples, missing_files) = Default::default();
+    let mut surveyor = Surveyor { options, stored, variables, required, examples, missing_files };
+    let mut interpolated = None;
+    for _ in 0..ROUNDS_MAX {
+        let Ok(found) = compose::variable_use(options, &surveyor.as_if_answered()) else { break };
+        let before = (surveyor.variables.clone(), surveyor.required.len(), surveyor.missing_files.len());
+        surveyor.add(&found);
+        interpolated.get_or_insert(found.used);
+        if before == (surveyor.variables.clone(), surveyor.required.len(), surveyor.missing_files.len()) {
+            break;
+        }
+    }
+    let loaded = surveyor.as_if_answered().load(options);
+    if may_generate {
+        surveyor.generate(&interpolated.unwrap_or_default(), loaded.as_ref().ok());
+    }
+    let file = |(path, key): (&PathBuf, &String)| {
+        let example = surveyor.examples.get(path).and_then(|example| in_repository(root, &example.path));
+        Some(v1::MissingFile {
+            path: in_repository(root, path)?,
+            env_file: key.clone(),
+            example: example.unwrap_or_default(),
+        })
+    };
+    let files = surveyor.missing_files.iter().filter_map(file).take(LISTED_MAX).collect();
+    let has_guessed = surveyor.variables.values().any(|variable| surveyor.is_guessed(variable));
+    let mut room = EXAMPLES_MAX_BYTES;
+    let fits = |one: &v1::MissingVariable| {
+        let left =
+            room.checked_sub(one.name.len() + one.example().len() + one.generated().len() + one.plain_because.len());
+        left.inspect(|left| room = *left).is_some()
+    };
+    Survey {
+        variables: surveyor.variables.into_values().filter(fits).take(VARIABLES_MAX).collect(),
+        files,
+        loaded,
+        has_guessed,
+    }
+}
+
+impl Surveyor<'_> {
+    fn add(&mut self, found: &VariableUse) {
+        let is_dockerfile = matches!(self.options.inputs.first(), Some(Input::Dockerfile));
+        for (path, is_required) in &found.missing_env_files {
+            let names = Vec::from_iter(self.example(path).values.keys().cloned());
+            let Some(file) = found.env_files.get(path).filter(|_| *is_required || is_dockerfile && !names.is_empty())
+            else {
+                continue;
+            };
+            self.missing_files.insert(path.clone(), file.key.clone());
+            for name in names {
+                let joined = self.variable(&name, path).filter(|variable| !variable.env_files.contains(&file.key));
+                joined.into_iter().for_each(|variable| variable.env_files.push(file.key.clone()));
+            }
+        }
+        let dotenv = self.dotenv();
+        let is_example_needed = !found.unset.is_empty()
+            || !self.missing_files.is_empty()
+            || self.as_if_answered().load(self.options).is_err();
+        // Whoever runs the project is meant to copy the example, so its values count above the file's defaults.
+        if is_example_needed && !dotenv.exists() {
+            let used =
+                Vec::from_iter(self.example(&dotenv).values.keys().filter(|name| found.used.contains(*name)).cloned());
+            used.iter().for_each(|name| _ = self.variable(name, &dotenv));
+        }
+        for name in &found.unset {
+            self.required.insert(name.clone());
+            self.variable(name, &dotenv);
+        }
+        for (name, place) in &found.misplaced {
+            self.variables.get_mut(name).into_iter().for_each(|variable| variable.plain_because.clone_from(place));
+        }
+    }
+
+    /// Beside the first Compose file.
+    fn dotenv(&self) -> PathBuf {
+        let beside = if let Some(Input::File(file)) = self.options.inputs.first() { file } else { Path::new("") };
+        compose::absolute(&self.options.working_dir, &beside.with_file_name(".env"))
+    }
+
+    /// Lists it, unless it is stored or cannot be.
+    fn variable(&mut self, name: &str, env_file: &Path) -> Option<&mut v1::MissingVariable> {
+        if self.stored.variables.contains_key(name) || SELECTORS.contains(&name) || !is_name(name) {
+            return None;
+        }
+        let example = self.example(env_file).values.get(name).cloned();
+        let new = || v1::MissingVariable { name: name.to_owned(), example, ..Default::default() };
+        Some(self.variables.entry(name.to_owned()).or_insert_with(new))
+    }
+
+    fn example(&mut self, env_file: &Path) -> &Example {
+        let read = |path: PathBuf| {
+            let text = String::from_utf8(Disk.read(&path, MANIFEST_MAX_BYTES).ok()?).ok()?;
+            Some(Example { values: parse(&text, &self.stored), path, text })
+        };
+        self.examples
+            .entry(env_file.to_owned())
+            .or_insert_with(|| examples_of(env_file).find_map(read).unwrap_or_default())
+    }
+
+    fn is_guessed(&self, variable: &v1::MissingVariable) -> bool {
+        variable.example().is_empty() && self.required.contains(&variable.name)
+    }
+
+    fn as_if_answered(&self) -> Checkout {
+        let mut stored = self.stored.clone();
+        for variable in self.variables.values() {
+            let text = if self.is_guessed(variable) { placeholder(&variable.name) } else { variable.example() };
+            let value = match variable.plain_because.is_empty() {
+                true => StoredValue::sealed(BlobDigest(String::new()), text),
+                false => StoredValue::Plain(text.to_owned()),
+            };
+            let env_files = variable.env_files.iter().cloned().collect();
+            stored.variables.insert(variable.name.clone(), StoredVariable { value, env_files, changed_at: Wall(0) });
+        }
+        stored.checkout.iter_mut().for_each(|checkout| checkout.ignored.extend(self.missing_files.keys().cloned()));
+        Checkout(Some(stored))
+    }
+
+    /// `interpolated` are the names that the Compose file itself uses.
+    fn generate(&mut self, interpolated: &BTreeSet<String>, loaded: Option<&Loaded>) {
+        let examples = self.variables.values().map(|one| (one.name.clone(), one.example().to_owned())).collect();
+        let environments =
+            loaded.iter().flat_map(|it| it.spec.services.values()).flat_map(|it| &it.container.environment);
+        let new = passwords::generate(&examples, interpolated, environments);
+        let mut values = examples.clone();
+        for example in self.examples.values() {
+            let same = |(name, _): &(String, String)| examples.get(name) == example.values.get(name);
+            values.extend(parse(&passwords::rewrite(&example.text, &new), &self.stored).into_iter().filter(same));
+        }
+        for (name, value) in passwords::replace_in(values, &examples, &new) {
+            self.variables
+                .get_mut(&name)
+                .into_iter()
+                .filter(|one| one.example() != value)
+                .for_each(|one| one.generated = Some(value.clone()));
+        }
+    }
+}
+
+/// A value that needs a sealed variable is left empty.
+fn parse(text: &str, stored: &Stored) -> Values {
+    let parsed = |is_raw| compose::env_file("example", text.as_bytes(), is_raw, stored, &Values::new()).ok();
+    let (mut values, _) = parsed(false).or_else(|| parsed(true)).unwrap_or_default();
+    values.values_mut().filter(|value| references(value).next().is_some()).for_each(String::clear);
+    values
+}
+
+/// For `.env`: `.env.example`, `env.example`, `example.env` and the like.
+fn examples_of(env_file: &Path) -> impl Iterator<Item = PathBuf> {
+    let name = env_file.file_name().unwrap_or_default().to_string_lossy();
+    let (bare, stem) = (name.trim_start_matches('.'), name.trim_end_matches(".env"));
+    let spellings = |word| {
+        [
+            format!("{name}.{word}"),
+            format!("{name}-{word}"),
+            format!("{name}_{word}"),
+            format!("{bare}.{word}"),
+            format!("{word}.{bare}"),
+            format!("{stem}.{word}.env"),
+        ]
+    };
+    let mut names = Vec::from_iter(EXAMPLE_WORDS.into_iter().flat_map(spellings));
+    // Such as `.env.production`, of which the example is usually not committed apart.
+    names.extend(name.starts_with(".env.").then(|| ".env.example".to_owned()));
+    names.into_iter().map(|name| env_file.with_file_name(name))
+}
+
+/// A value with which the file probably loads.
+fn placeholder(name: &str) -> &'static str {
+    match name.to_ascii_uppercase() {
+        name if name.ends_with("DIR") || name.ends_with("PATH") || name.ends_with("LOCATION") => "./placeholder",
+        name if name.contains("PORT") => "8080",
+        _ => "1",
+    }
+}
