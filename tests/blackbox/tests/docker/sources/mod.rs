@@ -1,11 +1,13 @@
 //! Promise: a push to a Git repository is built and rolled out, and can do no more than its project's deployer.
 
+mod addresses;
 mod checkout;
 mod console;
 mod data;
 mod forge;
 mod images;
 mod limits;
+mod needs;
 mod options;
 mod renames;
 mod three_hosts;
