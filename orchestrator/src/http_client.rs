@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header::{HOST, PROXY_AUTHORIZATION, USER_AGENT};
 use hyper::{Request, Response};
-use hyper_util::client::proxy::matcher::Intercept;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
@@ -94,6 +94,16 @@ pub async fn send(
     Way { tls, proxy: None, max_bytes: ANSWER_MAX_BYTES }.send(request, within).await
 }
 
+/// By the variables that `git` reads. With a proxy of another protocol, such as SOCKS, the request goes directly.
+pub fn proxy_for(url: &hyper::Uri) -> Option<Intercept> {
+    let of = |names: &[&str]| names.iter().find_map(|name| std::env::var(name).ok()).unwrap_or_default();
+    let proxies = Matcher::builder()
+        .http(of(&["http_proxy", "all_proxy"]))
+        .https(of(&["https_proxy", "HTTPS_PROXY", "all_proxy"]))
+        .no(of(&["no_proxy", "NO_PROXY"]));
+    proxies.build().intercept(url).filter(|proxy| proxy.uri().scheme_str() == Some("http"))
+}
+
 /// How a request is sent.
 pub struct Way {
     pub tls: Option<TlsConnector>,
@@ -136,7 +146,7 @@ impl Way {
 
 async fn connect_to_proxy(proxy: &Intercept) -> Result<TcpStream, Failure> {
     let uri = proxy.uri();
-    let host = uri.host().filter(|_| uri.scheme_str() == Some("http")).ok_or("its URL must begin with http://")?;
+    let host = uri.host().ok_or("its URL has no host name")?;
     Ok(TcpStream::connect((host.trim_matches(['[', ']']), uri.port_u16().unwrap_or(80))).await?)
 }
 
@@ -167,7 +177,6 @@ async fn exchange(
 
 #[cfg(test)]
 mod tests {
-    use hyper_util::client::proxy::matcher::Matcher;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpListener;
 

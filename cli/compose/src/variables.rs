@@ -105,7 +105,7 @@ pub struct VariableUse {
     pub used: BTreeSet<String>,
     /// The variables without a value or a default, for which an empty string was used, or which are required.
     pub unset: BTreeSet<String>,
-    /// The env files that do not exist, and for which no variables stand in, each with whether it is required.
+    /// The env files that do not exist or count, and for which no variables stand in, each with whether it is required.
     pub missing_env_files: BTreeMap<PathBuf, bool>,
     /// The files that would fill `${NAME}` if the project stored no variables.
     pub dotenv_files: BTreeSet<PathBuf>,

@@ -8,6 +8,7 @@ mod archive;
 pub mod args;
 #[cfg(test)]
 mod args_tests;
+mod bare_dockerfile;
 mod checkout;
 pub mod client;
 pub mod command;

@@ -19,7 +19,7 @@ use crate::exit::Failure;
 use crate::name::{Scope, plural};
 use crate::notice::NoticeKind;
 use crate::session::Session;
-use crate::source_options;
+use crate::{bare_dockerfile, source_options};
 
 /// How long a command that also works without a cluster waits for the stored variables.
 const STORED_WITHIN: Duration = Duration::from_secs(5);
@@ -104,15 +104,18 @@ pub struct Manifest {
     options: LoadOptions,
     /// What it is if the project stores none.
     local: Result<Box<Loaded>, Vec<Problem>>,
+    /// It is a Dockerfile that nobody has named.
+    is_implied: bool,
 }
 
 impl Manifest {
     /// Reads it from `-f` (`-` for stdin) or the working directory. Fails for errors that no variable can fix.
     pub fn read(session: &Session, args: &ManifestArgs) -> Result<Manifest, Failure> {
         let options = options(session, args)?;
+        let is_implied = args.file.is_empty() && matches!(options.inputs.first(), Some(Input::Dockerfile));
         match compose::load(&options, &Disk).map(Box::new) {
             Err(problems) if !depends_on_variables(&options) => Err(refuse(&problems)),
-            local => Ok(Manifest { options, local }),
+            local => Ok(Manifest { options, local, is_implied }),
         }
     }
 
@@ -124,6 +127,15 @@ impl Manifest {
     pub async fn load(self, session: &Session, client: &Client) -> Result<Loaded, Failure> {
         let checkout = Box::pin(Checkout::on(session, client, &self.options)).await;
         let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
+        if let Some(stored) = checkout.0.as_ref().filter(|_| self.is_implied)
+            && client
+                .deployment(stored.project.as_str())
+                .await?
+                .as_ref()
+                .is_some_and(bare_dockerfile::has_other_services)
+        {
+            return Err(bare_dockerfile::refuse_for(stored.project.as_str()));
+        }
         match (checkout.stored(), self.local) {
             (Some(_), _) => checkout.load(&self.options),
             (None, Ok(loaded)) => Ok(checkout.completed(&self.options, *loaded)),
@@ -190,8 +202,9 @@ fn depends_on_variables(options: &LoadOptions) -> bool {
 pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Failure> {
     let env = environment(session, args);
     let files = if args.file.is_empty() { compose::chosen(&session.dir, &env, &Disk) } else { args.file.clone() };
-    let implied = (files.is_empty() && has_dockerfile(session)).then_some(Input::Dockerfile);
-    if files.is_empty() && implied.is_none() {
+    let is_dockerfile =
+        bare_dockerfile::is_named(&files) || files.is_empty() && bare_dockerfile::is_alone_in(&session.dir);
+    if files.is_empty() && !is_dockerfile {
         return Err(Failure::usage("there is no Compose file in this directory or its parent directories")
             .hint("specify a file with `-f FILE`, or change to the directory that contains compose.yaml"));
     }
@@ -199,17 +212,17 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
         true => Ok(Input::Text { name: "-".to_owned(), bytes: stdin()? }),
         false => Ok(Input::File(path)),
     };
+    let inputs = match is_dockerfile {
+        true => vec![Input::Dockerfile],
+        false => files.into_iter().map(input).collect::<Result<_, Failure>>()?,
+    };
     Ok(LoadOptions {
-        inputs: implied.map(Ok).into_iter().chain(files.into_iter().map(input)).collect::<Result<_, Failure>>()?,
+        inputs,
         profiles: args.profile.clone(),
         project_name: args.project.clone(),
         env,
         working_dir: session.dir.clone(),
     })
-}
-
-pub fn has_dockerfile(session: &Session) -> bool {
-    session.dir.join(compose::DOCKERFILE).is_file()
 }
 
 /// ctl's environment, with the variables of the commit, and with `--env-file` passed on as `COMPOSE_ENV_FILES`.

@@ -46,10 +46,7 @@ pub async fn load(
     let terms = client.deployment(project.as_str()).await?.and_then(|answer| answer.preview?.try_into().ok());
     let terms: PreviewTerms = terms.ok_or_else(|| Failure::refused(format!("preview {project} was just removed")))?;
     let mut stored = manifest_loader::stored_variables(session, client, project.clone()).await?;
-    let group = group_of(parent).map_err(Failure::refused)?;
-    // Hints name it as the place to store variables.
-    (stored.project, stored.committed_env) = (group.clone(), CommittedEnv::Ignored);
-    set(&mut stored, [(NAME_VARIABLE.to_owned(), name_of(parent, project).to_owned())]);
+    let group = use_group(&mut stored, parent, name_of(parent, project))?;
     options.project_name = Some(project.to_string());
     let overrides = add_override_file(&mut options);
     let hint = overrides.first().map_or(Violation::HINT.to_owned(), |file| {
@@ -94,6 +91,25 @@ fn without_link(candidates: &[(ServiceName, u16)], terms: &PreviewTerms, parent:
         None => format!("no service has a route, and each of {ports} may be the web app"),
     };
     format!("the preview has no link, because {cause}; {}", how_to_choose_link(parent))
+}
+
+/// Prepares a load that only finds out which variables the previews of `parent` need.
+pub fn as_any_preview(options: &mut LoadOptions, stored: &mut Stored, parent: &ProjectName) -> Result<(), Failure> {
+    use_group(stored, parent, "pr-1")?;
+    add_override_file(options);
+    Ok(())
+}
+
+/// Whether each preview gets its own value of this variable.
+pub fn is_provided(name: &str) -> bool {
+    name.starts_with(NAME_VARIABLE)
+}
+
+/// Returns the group. Hints name it as the place to store variables.
+fn use_group(stored: &mut Stored, parent: &ProjectName, name: &str) -> Result<ProjectName, Failure> {
+    (stored.project, stored.committed_env) = (group_of(parent).map_err(Failure::refused)?, CommittedEnv::Ignored);
+    set(stored, [(NAME_VARIABLE.to_owned(), name.to_owned())]);
+    Ok(stored.project.clone())
 }
 
 fn set(stored: &mut Stored, values: impl IntoIterator<Item = (String, String)>) {

@@ -5,31 +5,18 @@
 
 use std::sync::Arc;
 
-use compose::{Disk, Loaded, Sources};
+use compose::{Disk, FinalStage, Loaded, Sources};
 use proto::build::{BuildContext, BuildSpec, Dockerfile};
-use proto::image_name::repository;
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::preview::PreviewLink;
 use proto::spec::{Protocol, ServiceSpec};
 use proto::web_ports::{is_web, web_among};
 
-/// Base images that expose a port for HTTP.
-const WEB_SERVERS: [&str; 7] = ["caddy", "httpd", "jetty", "nginx", "nginx-unprivileged", "tomcat", "wordpress"];
-
-/// A stage of a Dockerfile, with what it inherits from an earlier one.
-#[derive(Debug, Clone, Default)]
-struct Stage {
-    name: String,
-    base: String,
-    /// The TCP ports of `EXPOSE`, as written.
-    ports: Vec<String>,
-}
-
 pub fn of_only_service(loaded: &Loaded) -> Option<PreviewLink> {
     let services = Vec::from_iter(loaded.spec.services.iter().filter(|(_, service)| service.job.is_none()));
     let &[(name, service)] = services.as_slice() else { return None };
     let build = loaded.builds.get(name).filter(|_| service.ports.is_empty())?;
-    let stage = final_stage(&dockerfile(build).unwrap_or_default(), build.target.as_deref()).unwrap_or_default();
+    let stage = FinalStage::of(&dockerfile(build).unwrap_or_default(), build.target.as_deref());
     Some(PreviewLink { service: name.clone(), port: port(service, &stage)? })
 }
 
@@ -43,37 +30,16 @@ fn dockerfile(build: &BuildSpec) -> Option<String> {
     }
 }
 
-fn final_stage(dockerfile: &str, target: Option<&str>) -> Option<Stage> {
-    let text = dockerfile.to_ascii_lowercase().replace("\r\n", "\n").replace("\\\n", " ");
-    let mut stages = Vec::<Stage>::new();
-    for line in text.lines() {
-        match Vec::from_iter(line.split_whitespace().filter(|word| !word.starts_with("--"))).as_slice() {
-            ["from", base, rest @ ..] if matches!(rest, [] | ["as", _]) => {
-                let earlier = stages.iter().find(|stage| stage.name == *base).cloned();
-                let stage = earlier.unwrap_or_else(|| Stage { base: (*base).to_owned(), ..Stage::default() });
-                stages.push(Stage { name: rest.last().copied().unwrap_or_default().to_owned(), ..stage });
-            }
-            ["expose", ports @ ..] => {
-                let tcp = ports.iter().filter(|port| !port.ends_with("/udp"));
-                stages.last_mut()?.ports.extend(tcp.map(|port| port.trim_end_matches("/tcp").to_owned()));
-            }
-            _ => {}
-        }
-    }
-    stages.into_iter().rfind(|stage| target.is_none_or(|target| stage.name.eq_ignore_ascii_case(target)))
-}
-
 /// `Some(None)` if it listens, but only the image knows where.
-fn port(service: &ServiceSpec, stage: &Stage) -> Option<Option<u16>> {
+fn port(service: &ServiceSpec, stage: &FinalStage) -> Option<Option<u16>> {
     let mut as_base = service.clone();
     Arc::make_mut(&mut as_base.container).image.clone_from(&stage.base);
     let tcp = service.expose.iter().filter(|exposed| exposed.protocol == Protocol::Tcp);
     let mut named = Vec::from_iter(tcp.map(|exposed| exposed.port));
     if named.is_empty() {
-        named.extend(stage.ports.iter().filter_map(|port| port.parse::<u16>().ok()));
+        named.extend(&stage.ports);
     }
-    let is_server = repository(&stage.base).split('/').any(|part| WEB_SERVERS.contains(&part));
-    let listens = is_server || stage.base.contains("-apache") || stage.ports.iter().any(|port| port.contains('$'));
+    let listens = stage.port_of_base().is_some() || stage.has_unknown_port;
     match Vec::from_iter(web_among(&as_base, named.iter().copied())).as_slice() {
         [only] => Some(Some(*only)),
         _ => (named.is_empty() && listens && is_web(&as_base, 80)).then_some(None),
@@ -96,7 +62,7 @@ mod tests {
             ("FROM python\nEXPOSE 3000 8000", None, None),
             ("FROM adminer\nEXPOSE 8080", None, None),
         ] {
-            let stage = final_stage(dockerfile, target).unwrap();
+            let stage = FinalStage::of(dockerfile, target);
             assert_eq!(port(&ServiceSpec::default(), &stage), expected, "{dockerfile}");
         }
     }

@@ -29,10 +29,12 @@ pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
     }
     let is_closed = loaded.spec.services.values().all(|service| service.routes.is_empty() && service.ports.is_empty());
     if is_closed && !is_preview && matches!(options.inputs.first(), Some(Input::Dockerfile)) {
-        let host = command!("{} source set {} --host app=HOST", stored.ctl, stored.project);
+        let host = command!("{} source set {} --host app:PORT=HOST", stored.ctl, stored.project);
         let or = stored.checkout.as_ref().map(|_| format!(", or run `{host}`")).unwrap_or_default();
-        let text =
-            format!("the Dockerfile exposes no web port, so no visitor reaches `app`; add `EXPOSE PORT` to it{or}");
+        let text = format!(
+            "the Dockerfile exposes no port that is usual for web pages, so no visitor reaches `app`; \
+ add `EXPOSE` to it, or a compose.yaml with `ports`{or}"
+        );
         notes.push((NoticeKind::NotReachable, text));
     }
     let file = loaded.spans.locate("services").map(|at| at.file).unwrap_or_default();

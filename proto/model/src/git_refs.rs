@@ -52,9 +52,14 @@ pub fn by_version(one: &str, other: &str) -> Ordering {
     runs(one).cmp(runs(other)).then_with(|| one.cmp(other))
 }
 
-/// A tag without a version, such as `very-old` or `vnext`, would otherwise be the newest of `v*` for ever.
+/// A `*` adds no letter, but for a leading `v`. Otherwise `v2.0.0rc1` would be newer than `v2.0.0`, and `vnext` or
+/// `vendor2` the newest of `v*` for ever.
 pub fn is_candidate(pattern: &str, tag: &str) -> bool {
-    matches(pattern, tag) && (!pattern.contains('*') || tag.contains(|c: char| c.is_ascii_digit()))
+    let letters = |text: &str| String::from_iter(text.chars().take_while(|c| *c != '+').filter(|c| c.is_alphabetic()));
+    let version = tag.strip_prefix('v').filter(|_| pattern.starts_with('*')).unwrap_or(tag);
+    matches(pattern, tag)
+        && letters(pattern) == letters(version)
+        && (!pattern.contains('*') || tag.contains(|c: char| c.is_ascii_digit()))
 }
 
 #[cfg(test)]
@@ -70,6 +75,8 @@ mod tests {
             ["v*", "v1.9.*", "v*-rc*", "*-*-*", "vnext", "w*", "v1.1*0.0*0"].map(|it| newest(it).unwrap_or_default()),
             ["v1.10.0", "v1.9.0", "v2.0.0-rc10", "2027-01-10", "vnext", "", ""]
         );
+        assert!(["v2.0.0rc1", "v2.0.0.beta1", "vendor2"].iter().all(|tag| !is_candidate("v*", tag)));
+        assert!(is_candidate("*", "v1.2") && is_candidate("v*", "v1.2+build7"));
         assert!(is_followable("refs/tags/v*") && !is_followable("v*") && !is_followable("refs/tags/-*"));
     }
 }

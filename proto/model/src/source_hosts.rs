@@ -5,7 +5,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use crate::id::ServiceName;
-use crate::route::rule::host_name;
+use crate::route::rule::typed_host_name;
 use crate::spec::{ExposedPort, ProjectSpec, Protocol, ServiceSpec};
 use crate::web_ports;
 use crate::zone::AUTOMATIC_HOST;
@@ -32,7 +32,7 @@ impl FromStr for SourceHost {
         Ok(SourceHost {
             service: service.parse().map_err(|_| form())?,
             port: port.map(|port| port.parse().ok().filter(|port| *port > 0).ok_or_else(form)).transpose()?,
-            host: host.map(host_name).transpose()?,
+            host: host.map(typed_host_name).transpose()?,
         })
     }
 }

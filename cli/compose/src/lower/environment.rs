@@ -185,6 +185,8 @@ fn stored_or_read(
     let is_missing = cx.sources.read(&file.path, MANIFEST_MAX_BYTES) == Err(ReadError::NotFound);
     if is_missing && cx.store().is_none_or(|stored| stored.replacing_env_file(&key).is_empty()) {
         if cx.does_without(&file.path) {
+            let text = format!("`{key}` is not read, because the commit lacks it and the source ignores it");
+            cx.notice(NoticeKind::FromSource, file.at, text);
             return BTreeMap::new();
         }
         *cx.variables.missing_env_files.entry(file.path.clone()).or_default() |= file.required;
@@ -217,6 +219,7 @@ fn stored_or_read(
         let why =
             if is_missing { "there is no such file" } else { "a project with stored variables ignores this file" };
         cx.problem(file.at, format!("env_file `{}`: {why}", shorten(&file.written)), &hint);
+        cx.variables.missing_env_files.insert(file.path.clone(), true);
     }
     cx.ignore_env_file(&key, &file.path);
     names.into_iter().filter_map(|name| Some((name.clone(), cx.variable(file.at, name)?))).collect()

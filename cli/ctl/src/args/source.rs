@@ -98,7 +98,7 @@ pub struct SourceOptionArgs {
     /// The branch to deploy [default: main if it exists, and otherwise the repository's default]
     #[arg(long, value_name = "NAME")]
     pub branch: Option<String>,
-    /// Deploy the tag with the highest version instead, such as 'v*'; `*` matches no hyphen, and so no prerelease
+    /// Deploy the tag with the highest version instead, such as 'v*'; `*` matches no hyphen or letter, and so no prerelease
     #[arg(long, value_name = "PATTERN", conflicts_with = "branch")]
     pub tag: Option<String>,
     /// Serve this port under HTTPS instead of publishing it; without HOST, in the cluster's zone; can be repeated

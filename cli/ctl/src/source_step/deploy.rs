@@ -53,7 +53,7 @@ pub(super) fn run(
                 Box::pin(await_rollout(&mut session, &client, project, release)).await
             }
             None => match Box::pin(apply(&mut session, &client, project, checkout, step, source)).await {
-                Err(failure) if matches!(failure.exit, Exit::Refused | Exit::Usage) && step.parent.is_empty() => {
+                Err(failure) if matches!(failure.exit, Exit::Refused | Exit::Usage) => {
                     Err(Box::pin(needs::add_to(failure, &mut session, &client, project, checkout, step)).await)
                 }
                 ended => ended,
@@ -109,12 +109,16 @@ async fn apply(
     step: &v1::DeployStep,
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
-    if step.files.is_empty() && manifest_loader::chosen(session).is_empty() && !manifest_loader::has_dockerfile(session)
+    if step.files.is_empty()
+        && manifest_loader::chosen(session).is_empty()
+        && !needs::implies_dockerfile(
+            session,
+            &checkout.dir,
+            &client.deployment(project.as_str()).await?.unwrap_or_default(),
+        )
     {
         let failure = checkout.explain(step, Failure::refused("the commit has no Compose file"));
-        return Err(
-            failure.hint("add compose.yaml or a Dockerfile, or give `ctl source set` the option --path or --file")
-        );
+        return Err(failure.hint("add compose.yaml, or give `ctl source set` the option --path or --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };

@@ -72,8 +72,8 @@ impl Api {
                 continue;
             }
             let git = v1::GitRemote { url: url.clone(), branch, ..remote.git.clone() };
-            match self.ask_builders(remote.project, &git, Step::Poll(true)).await {
-                Ok((node, result)) if is_full_commit(&result.commit) => {
+            match self.poll_once(remote.project, git).await {
+                Ok((git, node, result)) if is_full_commit(&result.commit) => {
                     let is_found = git.branch == DEFAULT_REF && is_branch(&result.branch);
                     remote.options.branch = if is_found { result.branch } else { git.branch.clone() };
                     if remote.options.directory.is_empty() {
@@ -89,6 +89,22 @@ impl Api {
             }
         }
         Err(problem.unwrap_or_else(|| missing("options.url")))
+    }
+
+    /// An agent of version 0.4.0 knows no default branch. Returns the remote that has answered.
+    async fn poll_once(
+        &self,
+        project: &ProjectName,
+        git: v1::GitRemote,
+    ) -> Result<(v1::GitRemote, NodeId, v1::SourceResult), Status> {
+        let first = match self.ask_builders(project, &git, Step::Poll(true)).await {
+            Ok((node, result)) => return Ok((git, node, result)),
+            Err(status) if git.branch != DEFAULT_REF => return Err(status),
+            Err(status) => status,
+        };
+        let git = v1::GitRemote { branch: USUAL_BRANCH.to_owned(), ..git };
+        let (node, result) = self.ask_builders(project, &git, Step::Poll(true)).await.map_err(|_| first)?;
+        Ok((git, node, result))
     }
 
     pub(super) async fn ask_builders(

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderValue, IF_NONE_MATCH, LOCATION};
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::client::proxy::matcher::Intercept;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::id::ProjectName;
 use proto::source::{GitUrl, Scheme};
@@ -83,7 +83,7 @@ impl Forge {
         let token = control.secret(&forge.token).map_err(|status| status.message().to_owned())?;
         let direct =
             Forge::new(forge.kind, &forge.api_url, &settings.url.parse()?, &settings.ca, token, &control.forges)?;
-        Ok(Forge { proxy: Matcher::from_env().intercept(&forge.api_url.parse()?), ..direct })
+        Ok(Forge { proxy: http_client::proxy_for(&forge.api_url.parse()?), ..direct })
     }
 
     fn new(

@@ -44,6 +44,8 @@ pub(super) async fn prepare(
         let mut files = survey(options, before, &values, &values, "")?.env_files;
         target = match wanted {
             None => files.remove(&compose::absolute(&session.dir, &args.source)),
+            // The project's Compose file may be in another directory.
+            Some(_) if matches!(options.inputs.first(), Some(compose::Input::Dockerfile)) => target,
             Some(key) => Some(files.into_values().find(|file| file.key == key).ok_or_else(|| no_such_env_file(key))?),
         };
     }
@@ -59,8 +61,7 @@ pub(super) async fn prepare(
     request.env_file = target.map(|file| file.key).unwrap_or_default();
     let mut plain = variables_to_store_plain(options.as_ref(), before, &values, &request.env_file)?;
     let is_password = |name: &String| {
-        SECRET_ENDINGS.iter().any(|ending| name.to_ascii_uppercase().ends_with(ending))
-            && before.variables.get(name).is_none_or(|old| old.value.plain().is_none())
+        is_named_like_a_secret(name) && before.variables.get(name).is_none_or(|old| old.value.plain().is_none())
     };
     let mut lines = Vec::from_iter(plain.extract_if(.., |name, _| is_password(name)).map(|(name, place)| {
         format!("sealed because of its name: {name} (`ctl apply` will refuse it in {place}, and say what to do)")
@@ -71,6 +72,10 @@ pub(super) async fn prepare(
         .collect();
     lines.extend(plain.iter().map(|(name, why)| format!("kept plain: {name} ({why})")));
     Ok(lines)
+}
+
+pub fn is_named_like_a_secret(name: &str) -> bool {
+    SECRET_ENDINGS.iter().any(|ending| name.to_ascii_uppercase().ends_with(ending))
 }
 
 /// What the file gives its variables if none of them is stored, as in `PORT=${PORT:-8000}`. A stored variable that has
@@ -164,7 +169,7 @@ fn parse(session: &mut Session, before: &Stored, name: &str, bytes: &[u8], is_ra
 fn compose_file(session: &mut Session, manifest: &ManifestArgs) -> Result<Option<LoadOptions>, Failure> {
     if manifest.file.is_empty()
         && manifest_loader::chosen(session).is_empty()
-        && !manifest_loader::has_dockerfile(session)
+        && !crate::bare_dockerfile::is_alone_in(&session.dir)
     {
         session
             .terminal

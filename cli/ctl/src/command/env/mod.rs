@@ -17,6 +17,7 @@ use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
 use crate::stored::{self, for_whom};
+pub use import::is_named_like_a_secret;
 
 pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Failure> {
     let of = match command {

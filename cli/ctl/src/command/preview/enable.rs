@@ -8,6 +8,7 @@ use proto::{command, v1};
 
 use crate::args::PreviewEnableArgs;
 use crate::client::Client;
+use crate::command::source::ask_for_previews;
 use crate::exit::{Exit, Failure};
 use crate::output::style::{DIM, paint};
 use crate::output::table::one_line;
@@ -16,6 +17,10 @@ use crate::session::Session;
 pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Result<Exit, Failure> {
     let (client, project) = (session.client().await?, &args.project);
     let known = policy(&client, project).await?.settings.unwrap_or_default();
+    // First, because open pull requests get their previews at once.
+    if session.terminal.can_ask {
+        Box::pin(ask_for_previews(session, &client, project)).await?;
+    }
     let request = v1::EnablePreviewsRequest {
         request: None,
         project: project.clone(),

@@ -30,22 +30,20 @@ pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<E
             request.options.iter_mut().for_each(|options| options.prune |= prune);
         }
     }
-    let (asks, is_ssh) =
-        (session.terminal.can_ask && (present.is_none() || args.replace), !args.url.trim().starts_with("http"));
+    let asks = session.terminal.can_ask && (present.is_none() || args.replace);
     let may_choose = args.options.file.is_empty() && args.options.path.is_none();
-    if asks && !is_ssh {
-        Box::pin(questions::ask(session, &client, &mut request, may_choose)).await?;
-    }
-    let mut answer = options::send(&mut session.terminal, &client, request.clone()).await?;
-    if let Some(source) = answer.source.as_ref().filter(|_| asks && is_ssh) {
-        show_keys(&mut session.terminal, source)?;
-        session.ask("\nPress Enter when the repository has the key.");
-        let before = request.options.clone();
-        Box::pin(questions::ask(session, &client, &mut request, may_choose)).await?;
-        if request.options != before {
-            answer = options::send(&mut session.terminal, &client, v1::PutSourceRequest { replace: true, ..request })
-                .await?;
-        }
+    let has_key = present.as_ref().is_some_and(|present| !present.deploy_key.is_empty());
+    let waits_for_key = asks && !has_key && !args.url.trim().starts_with("http");
+    let answer = match (asks, waits_for_key) {
+        (false, _) => options::send(&mut session.terminal, &client, request).await?,
+        (true, false) => Box::pin(ask_and_send(session, &client, request, may_choose)).await?,
+        (true, true) => Box::pin(ask_after_key(session, &client, request, may_choose)).await?,
+    };
+    let has_previews = async {
+        client.previews(&args.project).await.is_ok_and(|all| all.policies.iter().any(|one| one.project == args.project))
+    };
+    if asks && has_previews.await {
+        Box::pin(questions::ask_for_previews(session, &client, &args.project)).await?;
     }
     let (source, project, ctl) = (answer.source.unwrap_or_default(), &args.project, session.ctl());
     let v1::SourceOptions { branch, url, .. } = source.options.clone().unwrap_or_default();
@@ -55,7 +53,7 @@ pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<E
     if SourceState::parse(&source.state) == Some(SourceState::Paused) {
         terminal.notes([format!("{}; {}", source.cause, source.next)]);
     }
-    if !asks {
+    if !waits_for_key {
         show_keys(terminal, &source)?;
     }
     let url = match source.webhook_url.as_str() {
@@ -73,6 +71,45 @@ pub(super) async fn run(session: &mut Session, args: &SourceAddArgs) -> Result<E
     };
     terminal.say(&format!("\n{} {next}", paint(DIM, "next:")));
     Ok(Exit::Done)
+}
+
+async fn ask_and_send(
+    session: &mut Session,
+    client: &Client,
+    mut request: v1::PutSourceRequest,
+    may_choose: bool,
+) -> Result<v1::PutSourceResponse, Failure> {
+    let has_stored = Box::pin(questions::ask(session, client, &mut request, may_choose)).await?;
+    options::send(&mut session.terminal, client, request).await.map_err(|failure| match has_stored {
+        true => failure.hint("the variables and permissions of your answers were stored before that, and are kept"),
+        false => failure,
+    })
+}
+
+/// Only a stored source has a deploy key. It is paused meanwhile, so that it deploys nothing without the answers.
+async fn ask_after_key(
+    session: &mut Session,
+    client: &Client,
+    request: v1::PutSourceRequest,
+    may_choose: bool,
+) -> Result<v1::PutSourceResponse, Failure> {
+    let project = request.project.clone();
+    let first = options::send(&mut session.terminal, client, request.clone()).await?.source.unwrap_or_default();
+    client.steer_source(&project, v1::SteerSourceAction::Pause).await?;
+    show_keys(&mut session.terminal, &first)?;
+    session.ask("\nPress Enter when the repository has the key.");
+    let resume = command!("{} source resume {}", session.ctl(), project);
+    let request = v1::PutSourceRequest { replace: true, ..request };
+    let mut answer = Box::pin(ask_and_send(session, client, request, may_choose)).await.map_err(|failure| {
+        failure.hint(format!(
+            "the source is stored and paused; repeat the command with --replace, and then run `{resume}`"
+        ))
+    })?;
+    if SourceState::parse(&first.state) != Some(SourceState::Paused) {
+        client.steer_source(&project, v1::SteerSourceAction::Resume).await?;
+        answer.source = client.sources(&project).await?.sources.into_iter().find(|one| one.project == project);
+    }
+    Ok(answer)
 }
 
 /// The first attempt begins at once, and would replace what came from `.env` with the Compose file's defaults.

@@ -14,6 +14,7 @@ use proto::v1::SteerSourceAction;
 use crate::args::SourceCommand;
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
+pub use questions::ask_for_previews;
 
 pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit, Failure> {
     let done = match command {

@@ -8,11 +8,13 @@ use std::path::Path;
 use compose::Stored;
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::needs::Grants;
+use proto::preview::group_of;
 use proto::source_hosts::SourceHost;
-use proto::v1;
 use proto::variable::references;
+use proto::{command, v1};
 
 use crate::client::Client;
+use crate::command::env::is_named_like_a_secret;
 use crate::exit::Failure;
 use crate::manifest_loader::{self, first_names};
 use crate::output::table::one_line;
@@ -22,19 +24,20 @@ use crate::{stored, token_text};
 
 type Values = BTreeMap<String, String>;
 
-/// Adds the answers to the request, and stores the variables and permissions. If the commit cannot be read, it only says so.
+/// Adds the answers to the request, and stores the variables and permissions. Returns whether it has stored any. If the
+/// commit cannot be read, it only says so.
 pub(super) async fn ask(
     session: &mut Session,
     client: &Client,
     request: &mut v1::PutSourceRequest,
     may_choose: bool,
-) -> Result<(), Failure> {
+) -> Result<bool, Failure> {
     session.terminal.say("reading the repository");
     let mut found = match inspect(client, request).await {
         Ok(found) => found,
         Err(failure) => {
             session.terminal.notes([format!("cannot list what the commit needs: {}", failure.message)]);
-            return Ok(());
+            return Ok(false);
         }
     };
     let choices = found.needs.as_ref().map(|needs| needs.choices.clone()).unwrap_or_default();
@@ -68,6 +71,7 @@ pub(super) async fn ask(
     if !confirms(session, "Store this, and deploy?", needs.problems.is_empty())? {
         return Err(Failure::refused("the answers were not stored"));
     }
+    let stores = !changes.is_empty() || !grants.is_empty();
     for change in changes {
         client.call(change).await?;
     }
@@ -75,12 +79,52 @@ pub(super) async fn ask(
         client.set_permissions(&request.project, &grants, &Grants::new()).await?;
     }
     request.options = Some(options);
+    Ok(stores)
+}
+
+/// Previews get none of their parent's variables, so this asks for theirs. It does nothing without a source.
+pub async fn ask_for_previews(session: &mut Session, client: &Client, project: &str) -> Result<(), Failure> {
+    let source = client.sources(project).await?.sources.into_iter().find(|one| one.project == project);
+    let Some(v1::SourceSummary { options: Some(options), .. }) = source else { return Ok(()) };
+    let (allow_http, options) = (options.url.starts_with("http://"), Some(options));
+    let request = v1::InspectSourceRequest {
+        project: project.to_owned(),
+        options,
+        allow_http,
+        for_previews: true,
+        ..Default::default()
+    };
+    session.terminal.say("reading the repository");
+    let found = match client.call(request).await.map_err(Failure::from) {
+        Ok(found) => found,
+        Err(failure) => {
+            session.terminal.notes([format!("cannot list what previews need: {}", failure.message)]);
+            return Ok(());
+        }
+    };
+    let needs = found.needs.unwrap_or_default();
+    if needs.variables.is_empty() && needs.files.is_empty() {
+        return Ok(());
+    }
+    session.terminal.say(
+        "Previews have variables of their own. Whoever can push a branch can read them, so give none of production's.",
+    );
+    show(session, &needs, &found.commit);
+    let parent = project.parse().map_err(|error| Failure::usage(format!("{error}")))?;
+    let before =
+        manifest_loader::stored_variables(session, client, group_of(&parent).map_err(Failure::refused)?).await?;
+    let changes = variables(session, &before, &needs)?;
+    if !changes.is_empty() && confirms(session, &format!("Store these for {}?", before.project), true)? {
+        for change in changes {
+            client.call(change).await?;
+        }
+    }
     Ok(())
 }
 
 async fn inspect(client: &Client, request: &v1::PutSourceRequest) -> Result<v1::InspectSourceResponse, Failure> {
     let v1::PutSourceRequest { project, options, token, ca, allow_http, .. } = request.clone();
-    Ok(client.call(v1::InspectSourceRequest { project, options, token, ca, allow_http }).await?)
+    Ok(client.call(v1::InspectSourceRequest { project, options, token, ca, allow_http, for_previews: false }).await?)
 }
 
 /// The answer as it was typed. The end of the input ends the command.
@@ -158,6 +202,17 @@ fn variables(
     let names = first_names(&open.iter().map(|one| one.name.clone()).collect());
     // A URL may have a password that has been pasted.
     let generates = !open.is_empty() && confirms(session, &format!("Generate passwords for {names}?"), own.is_empty())?;
+    if generates {
+        let read = command!("{} exec PROJECT/SERVICE -- printenv NAME", session.ctl());
+        session.terminal.notes([format!("if you need one to log in, `{read}` shows it")]);
+    }
+    let keeps_example = |one: &&v1::MissingVariable| {
+        let is_replaced = pasted.contains_key(&one.name) || generates && one.generated.is_some();
+        !is_replaced && !one.example().is_empty() && is_named_like_a_secret(&one.name)
+    };
+    let public = first_names(&needs.variables.iter().filter(keeps_example).map(|one| one.name.clone()).collect());
+    let note = || format!("these keep their example's value, which every reader of the repository knows: {public}");
+    session.terminal.notes((!public.is_empty()).then(note));
     let mut by_file = BTreeMap::<&str, Vec<v1::NewVariable>>::new();
     for one in &needs.variables {
         let proposed = one.generated.clone().filter(|_| generates).or_else(|| one.example.clone());

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use proto::hint::CommandLine;
 use proto::id::ProjectName;
+use proto::preview::group_of;
 use proto::{command, v1};
 
 use crate::exit::{Failure, FailureKind};
@@ -21,20 +22,22 @@ pub(super) fn add_to(
     let (mut lines, mut commands) = (Vec::new(), Vec::new());
     // All variables of a bare Dockerfile are optional.
     if !chosen.path.ends_with(compose::DOCKERFILE) {
-        add_variables(needs, project, &mut lines, &mut commands);
+        let group = step.parent.parse().ok().and_then(|parent| group_of(&parent).ok());
+        add_variables(needs, group.as_ref().unwrap_or(project), &mut lines, &mut commands);
     }
     lines.extend(
         needs.permissions.iter().map(|one| format!("the permission {}, which allows {}", one.name, one.allows)),
     );
     let permissions = Vec::from_iter(needs.permissions.iter().map(|one| one.name.as_str())).join(",");
     commands.extend((!permissions.is_empty()).then(|| command!("ctl permission grant {} -p {}", permissions, project)));
-    let options = source_options(needs, chosen, step, &mut lines);
+    // A pull request changes no option of its parent's source.
+    let options = step.parent.is_empty().then(|| source_options(needs, chosen, step, &mut lines));
     if lines.is_empty() {
         return failure;
     }
-    commands.push(match options.is_empty() {
-        true => command!("ctl source sync {}", project),
-        false => command!("ctl source set {} {}", project, options),
+    commands.push(match options.filter(|options| !options.is_empty()) {
+        None => command!("ctl source sync {}", project),
+        Some(options) => command!("ctl source set {} {}", project, options),
     });
     if let Some(offer) = needs.hosts.iter().find(|offer| offer.is_suggested) {
         let port = if offer.port == 0 { String::new() } else { format!(":{}", offer.port) };
@@ -82,13 +85,14 @@ fn add_variables(
                 file.env_file, file.example
             ),
         });
-        commands.push(command!("ctl env import FILE {}", target));
+        // These come first, so that FILE has the last word. An import keeps them plain.
         let plain = own.iter().filter(|one| !one.plain_because.is_empty());
         let pair = |one: &&v1::MissingVariable| {
             command!("{}", format!("{}={}", one.name, one.example.as_deref().unwrap_or("VALUE")))
         };
         let pairs = CommandLine::from_iter(plain.map(pair));
         commands.extend((!pairs.is_empty()).then(|| command!("ctl env set --plain {} {}", pairs, target)));
+        commands.push(command!("ctl env import FILE {}", target));
     }
 }
 

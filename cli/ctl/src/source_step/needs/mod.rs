@@ -14,14 +14,16 @@ use compose::Loaded;
 use proto::id::ProjectName;
 use proto::source::{Unattended, directory_mode};
 use proto::source_hosts::known_ports;
+use proto::spec::MountSource;
 use proto::{v1, web_ports};
+
+pub(super) use choices::implies_dockerfile;
 
 use super::confine;
 use super::surprises::{self, Checkout};
 use crate::args::ManifestArgs;
 use crate::client::Client;
 use crate::exit::Failure;
-use crate::manifest_loader;
 use crate::notice::NoticeKind;
 use crate::session::Session;
 use crate::ship::cluster::Deployment;
@@ -29,15 +31,20 @@ use crate::ship::obstacles::without_relative_paths;
 use crate::ship::paths::found::{self, Kind, RelativePath};
 use crate::ship::paths::mapping;
 use crate::ship::permissions;
+use crate::{manifest_loader, preview_loader, preview_port};
 
 /// Of each list but the variables, so that the whole fits a node's response.
 const LISTED_MAX: usize = 20;
 const PROBLEM_MAX_BYTES: usize = 1_000;
-/// A directory with such a name probably holds what containers write, and not the code that they run.
-const DATA_NAMES: [&str; 11] =
-    ["backup", "backups", "data", "database", "db", "files", "log", "logs", "media", "storage", "uploads"];
+/// A directory with such a word in its path or its mount's target probably holds what containers write, and not code.
+#[rustfmt::skip]
+const DATA_WORDS: [&str; 19] = [
+    "attachments", "backup", "backups", "certs", "content", "database", "db", "files", "instance", "letsencrypt", "log",
+    "logs", "media", "state", "storage", "upload", "uploads", "volume", "volumes",
+];
 
-/// Without a Compose file where the source looks, it lists the needs of the likeliest other one.
+/// Without a Compose file where the source looks, it lists the needs of the likeliest other one. Previews need only
+/// variables, since they have the options of their parent's source.
 pub(super) fn list(
     session: &mut Session,
     project: &ProjectName,
@@ -45,7 +52,8 @@ pub(super) fn list(
     step: &v1::DeployStep,
     deployment: v1::GetDeploymentResponse,
 ) -> Result<v1::SourceNeeds, Failure> {
-    let mut needs = v1::SourceNeeds { choices: choices::find(session, &checkout.dir, step), ..Default::default() };
+    let mut needs =
+        v1::SourceNeeds { choices: choices::find(session, &checkout.dir, step, &deployment), ..Default::default() };
     let Some(chosen) = needs.choices.iter().find(|choice| choice.is_chosen) else {
         needs.problems.push("the commit has no Compose file and no Dockerfile".to_owned());
         return Ok(needs);
@@ -53,23 +61,28 @@ pub(super) fn list(
     checkout.enter(session, &chosen.directory);
     let (file, profile) = (chosen.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
-    let options = manifest_loader::options(session, &manifest)?;
+    let mut options = manifest_loader::options(session, &manifest)?;
     let mut cluster = Deployment::from_answer(project, false, Some(deployment.clone()))?;
     // What the source may do counts, and not what its caller may.
     cluster.is_admin = false;
-    let stored = manifest_loader::stored_of(session, project.clone(), deployment);
+    let mut stored = manifest_loader::stored_of(session, project.clone(), deployment);
+    if let Ok(parent) = step.parent.parse() {
+        preview_loader::as_any_preview(&mut options, &mut stored, &parent)?;
+    }
     // A database that has data has its password already.
     let is_new = cluster.release.is_none() && cluster.volumes.is_empty();
     let survey = variables::survey(&options, stored, &checkout.dir, is_new);
     (needs.variables, needs.files) = (survey.variables, survey.files);
-    let mut problems = match survey.loaded {
+    let mut problems = survey.problems;
+    problems.extend(match survey.loaded {
+        _ if !step.parent.is_empty() => Vec::new(),
         Ok(mut loaded) => {
             add_for_spec(&mut needs, &cluster, checkout, step, &loaded);
             problems_of(&mut loaded, project, checkout, step.is_strict)
         }
         Err(_) if survey.has_guessed => Vec::new(),
         Err(failure) => failure.problems.iter().map(|problem| problem.to_string().replace("\n  hint:", ";")).collect(),
-    };
+    });
     problems.truncate(LISTED_MAX);
     needs.problems = problems.iter().map(|text| proto::chain::shorten(text, PROBLEM_MAX_BYTES)).collect();
     Ok(needs)
@@ -83,7 +96,8 @@ fn add_for_spec(
     loaded: &Loaded,
 ) {
     let given = Vec::from_iter(step.directory_modes.iter().filter_map(|text| directory_mode(text).ok()));
-    needs.directories = mapping::undecided(cluster, loaded, &given).iter().take(LISTED_MAX).map(writable).collect();
+    let undecided = mapping::undecided(cluster, loaded, &given);
+    needs.directories = undecided.iter().take(LISTED_MAX).map(|path| writable(path, loaded)).collect();
     let missing = found::all(loaded).into_iter().filter(|path| path.kind == Kind::MissingFile);
     let missing = missing.filter_map(|path| in_repository(&checkout.dir, &path.absolute));
     needs.files.extend(missing.take(LISTED_MAX).map(|path| v1::MissingFile { path, ..Default::default() }));
@@ -96,13 +110,23 @@ fn in_repository(root: &Path, path: &Path) -> Option<String> {
     Some(path.strip_prefix(root).ok()?.to_str()?.to_owned())
 }
 
-fn writable(path: &RelativePath) -> v1::WritableDirectory {
+fn writable(path: &RelativePath, loaded: &Loaded) -> v1::WritableDirectory {
     let mut modes = Vec::from_iter(mapping::modes(path).iter().map(|mode| (*mode).to_owned()));
-    let is_data = path.key.split(['/', '-', '_', '.']).any(|word| DATA_NAMES.contains(&word) || word.ends_with("data"));
-    if is_data || path.kind == Kind::DataFile {
+    let mut mounts = loaded.spec.services.values().flat_map(|service| &service.container.mounts);
+    let is_own = |source: &MountSource| matches!(source, MountSource::Bind { path: from, .. } if path.absolute == Path::new(from));
+    let is_data = mounts.any(|mount| is_own(&mount.source) && holds_data(&path.key, &mount.target));
+    if path.kind == Kind::DataFile || path.kind != Kind::File && is_data {
         modes.sort_by_key(|mode| mode != "fill");
     }
     v1::WritableDirectory { path: path.key.clone(), modes }
+}
+
+/// Sending data again would lose it, and filling a volume with code would leave out each later commit.
+fn holds_data(key: &str, target: &str) -> bool {
+    let paths = format!("{key}/{target}").to_ascii_lowercase();
+    let mut words = paths.split(['/', '-', '_', '.']);
+    !target.starts_with("/docker-entrypoint")
+        && (target.starts_with("/var/lib/") || words.any(|word| DATA_WORDS.contains(&word) || word.ends_with("data")))
 }
 
 /// A project that runs has visitors at its published ports, so nothing is suggested that would close one.
@@ -119,7 +143,9 @@ fn host_offers(loaded: &Loaded, is_new: bool) -> Vec<v1::HostOffer> {
     let may_suggest = is_new && spec.services.values().all(|service| service.routes.is_empty());
     let offer = |(name, port): &(&proto::id::ServiceName, u16)| {
         let first = public.iter().find(|(service, _)| service == *name).map(|(_, port)| port);
-        let is_suggested = may_suggest && (first == Some(port) || offers.len() == 1);
+        // A worker has no port either.
+        let listens = *port != 0 || preview_port::of_only_service(loaded).is_some();
+        let is_suggested = may_suggest && listens && (first == Some(port) || offers.len() == 1);
         v1::HostOffer { service: name.to_string(), port: (*port).into(), is_suggested, automatic_host: String::new() }
     };
     offers.iter().take(LISTED_MAX).map(offer).collect()
@@ -149,5 +175,17 @@ pub(super) async fn add_to(
     match list(session, project, checkout, step, deployment) {
         Ok(needs) => commands::add_to(failure, &needs, project, step),
         Err(_) => failure,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_is_known_by_its_path_or_by_where_it_is_mounted() {
+        let data = [("./postgres", "/var/lib/postgresql"), ("./Data", "/srv"), ("./public/images", "/app/uploads")];
+        let code = [(".", "/app"), ("./db/init", "/docker-entrypoint-initdb.d"), ("./site", "/usr/share/nginx/html")];
+        assert_eq!([data, code].map(|all| all.map(|(key, target)| holds_data(key, target))), [[true; 3], [false; 3]]);
     }
 }

@@ -5,16 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use compose::{Disk, Input, LoadOptions, Loaded, Sources, Stored, VariableUse};
+use compose::{CommittedEnv, Disk, Input, LoadOptions, Loaded, Sources, Stored, VariableUse};
 use proto::id::BlobDigest;
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::revision::Wall;
-use proto::v1;
 use proto::variable::{SELECTORS, StoredValue, StoredVariable, VARIABLES_MAX, is_name, references};
+use proto::{command, v1};
 
 use super::{LISTED_MAX, in_repository, passwords};
 use crate::exit::Failure;
-use crate::manifest_loader::Checkout;
+use crate::manifest_loader::{Checkout, first_names};
+use crate::preview_loader;
 
 const ROUNDS_MAX: usize = 6;
 /// Of the examples of all variables, so that they fit a node's response.
@@ -26,6 +27,8 @@ pub(super) type Values = BTreeMap<String, String>;
 pub(super) struct Survey {
     pub variables: Vec<v1::MissingVariable>,
     pub files: Vec<v1::MissingFile>,
+    /// What no value of `variables` fixes.
+    pub problems: Vec<String>,
     pub loaded: Result<Loaded, Failure>,
     /// Some variable has no example, so its placeholder may be what `loaded` complains of.
     pub has_guessed: bool,
@@ -77,6 +80,7 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_gen
         })
     };
     let files = surveyor.missing_files.iter().filter_map(file).take(LISTED_MAX).collect();
+    let problems = surveyor.problems();
     let has_guessed = surveyor.variables.values().any(|variable| surveyor.is_guessed(variable));
     let mut room = EXAMPLES_MAX_BYTES;
     let fits = |one: &v1::MissingVariable| {
@@ -87,6 +91,7 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_gen
     Survey {
         variables: surveyor.variables.into_values().filter(fits).take(VARIABLES_MAX).collect(),
         files,
+        problems,
         loaded,
         has_guessed,
     }
@@ -94,7 +99,7 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_gen
 
 impl Surveyor<'_> {
     fn add(&mut self, found: &VariableUse) {
-        let is_dockerfile = matches!(self.options.inputs.first(), Some(Input::Dockerfile));
+        let is_dockerfile = self.gets_all_variables();
         for (path, is_required) in &found.missing_env_files {
             let names = Vec::from_iter(self.example(path).values.keys().cloned());
             let Some(file) = found.env_files.get(path).filter(|_| *is_required || is_dockerfile && !names.is_empty())
@@ -112,7 +117,7 @@ impl Surveyor<'_> {
             || !self.missing_files.is_empty()
             || self.as_if_answered().load(self.options).is_err();
         // Whoever runs the project is meant to copy the example, so its values count above the file's defaults.
-        if is_example_needed && !dotenv.exists() {
+        if is_example_needed && (!dotenv.exists() || self.ignores_dotenv()) {
             let used =
                 Vec::from_iter(self.example(&dotenv).values.keys().filter(|name| found.used.contains(*name)).cloned());
             used.iter().for_each(|name| _ = self.variable(name, &dotenv));
@@ -126,6 +131,40 @@ impl Surveyor<'_> {
         }
     }
 
+    /// A project has one value for each name, and an env file gets only the variables that were stored for it.
+    fn problems(&self) -> Vec<String> {
+        let (mut problems, mut first) = (Vec::new(), BTreeMap::new());
+        for (path, key) in &self.missing_files {
+            let Some(Example { values, .. }) = self.examples.get(path) else { continue };
+            let is_other = |(name, value): &(&String, &String)| {
+                !value.is_empty() && *first.entry((*name).clone()).or_insert_with(|| (*value).clone()) != **value
+            };
+            let differing = BTreeSet::from_iter(values.iter().filter(is_other).map(|(name, _)| name.clone()));
+            problems.extend((!differing.is_empty()).then(|| {
+                format!(
+                    "the example of {key} gives {} other values than that of another env file, and a project has one \
+                     value for each name. If both are needed, set one under its service's `environment`",
+                    first_names(&differing)
+                )
+            }));
+            let is_apart = |name: &&String| self.stored.variables.contains_key(*name) && !self.gets_all_variables();
+            let apart = BTreeSet::from_iter(values.keys().filter(is_apart).cloned());
+            problems.extend((!apart.is_empty()).then(|| {
+                let set = command!("ctl env set NAME --for {} -p {}", key, self.stored.project);
+                format!("{} are stored, but not for {key}; store each again with `{set}`", first_names(&apart))
+            }));
+        }
+        problems
+    }
+
+    fn gets_all_variables(&self) -> bool {
+        matches!(self.options.inputs.first(), Some(Input::Dockerfile))
+    }
+
+    fn ignores_dotenv(&self) -> bool {
+        self.stored.committed_env == CommittedEnv::Ignored && !self.stored.variables.is_empty()
+    }
+
     /// Beside the first Compose file.
     fn dotenv(&self) -> PathBuf {
         let beside = if let Some(Input::File(file)) = self.options.inputs.first() { file } else { Path::new("") };
@@ -134,12 +173,17 @@ impl Surveyor<'_> {
 
     /// Lists it, unless it is stored or cannot be.
     fn variable(&mut self, name: &str, env_file: &Path) -> Option<&mut v1::MissingVariable> {
-        if self.stored.variables.contains_key(name) || SELECTORS.contains(&name) || !is_name(name) {
+        let is_known = self.stored.variables.contains_key(name) || preview_loader::is_provided(name);
+        if is_known || SELECTORS.contains(&name) || !is_name(name) {
             return None;
         }
         let example = self.example(env_file).values.get(name).cloned();
-        let new = || v1::MissingVariable { name: name.to_owned(), example, ..Default::default() };
-        Some(self.variables.entry(name.to_owned()).or_insert_with(new))
+        let new = || v1::MissingVariable { name: name.to_owned(), ..Default::default() };
+        let listed = self.variables.entry(name.to_owned()).or_insert_with(new);
+        if listed.example().is_empty() && example.is_some() {
+            listed.example = example;
+        }
+        Some(listed)
     }
 
     fn example(&mut self, env_file: &Path) -> &Example {
@@ -217,6 +261,8 @@ fn examples_of(env_file: &Path) -> impl Iterator<Item = PathBuf> {
     let mut names = Vec::from_iter(EXAMPLE_WORDS.into_iter().flat_map(spellings));
     // Such as `.env.production`, of which the example is usually not committed apart.
     names.extend(name.starts_with(".env.").then(|| ".env.example".to_owned()));
+    // A committed file that does not count, as in a preview.
+    names.push(name.to_string());
     names.into_iter().map(|name| env_file.with_file_name(name))
 }
 

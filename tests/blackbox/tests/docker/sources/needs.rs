@@ -7,7 +7,7 @@ use tests_blackbox::docker::gitea::{Gitea, Repository};
 use tests_blackbox::docker::quorum::eventually;
 use tests_blackbox::gateway::site::assert_has;
 
-use super::untrusted::sync;
+use super::untrusted::{plain, sync};
 use super::{add, hinted, one_host, served, source, until_attempt, warnings};
 
 const QUICK: &str = "stop_signal: SIGKILL, deploy: {update_config: {monitor: 300ms}}, x-wherry: {drain: 0s}";
@@ -105,6 +105,46 @@ fn a_dockerfile_alone_is_a_project() {
     add(host, &gitea, &shop, "--host app=shop.test");
     host.ok("ctl source sync shop");
     eventually("it is served", || visit(&cluster, "shop.test") == "stored");
+}
+
+#[test]
+fn a_dockerfile_does_not_stand_in_for_a_compose_file_that_has_moved() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let commit = shop.push(&[("compose.yaml", &plain("")), ("Dockerfile", &format!("FROM {IMAGE}\n"))]);
+    add(host, &gitea, &shop, "--prune");
+    until_attempt(host, "shop", &commit, "deployed");
+    shop.sh("mkdir deploy; git mv compose.yaml deploy/");
+    shop.push(&[("README", "moved")]);
+    host.refuses("ctl source sync shop", "ctl source set shop --path deploy");
+    let in_clone = host.sh(&format!("cd {}; ctl apply --prune -p shop 2>&1", shop.clone.display()));
+    assert_has(&in_clone.expect(2).out, &["-f Dockerfile"]);
+    assert_eq!(host.ok("ctl get services -o name"), "shop/web");
+}
+
+#[test]
+fn previews_get_their_own_variables_from_a_failure_or_on_a_terminal() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let file = format!(
+        "services:
+  web: {{image: {IMAGE}, command: [hello], env_file: .env, ports: ['8080:8080'], {QUICK}}}
+"
+    );
+    let commit = shop.push(&[("compose.yaml", &file), (".env", "GREETING=production\nJWT_SECRET=public\n")]);
+    add(host, &gitea, &shop, "--forge gitea --status-token-file token.txt");
+    until_attempt(host, "shop", &commit, "deployed");
+    host.ok("ctl preview enable shop --domain pv.test");
+    let (_, proposed) = shop.propose("feature", &[("README", "words")]);
+    host.ok("ctl source sync shop --no-wait");
+    let cause = until_attempt(host, "shop-pr-1", &proposed, "failed")["cause"].to_string();
+    assert_has(&cause, &["ctl env import FILE --for .env -p shop-previews`, then `ctl source sync shop-pr-1"]);
+
+    host.write("answers", "GREETING=preview\n.\n\n\n");
+    host.ok("script -qec 'ctl preview enable shop' /dev/null <answers; ctl source sync shop-pr-1");
+    eventually("it is served", || visit(&cluster, "web--shop-pr-1.pv.test") == "preview");
+    assert_eq!(host.ok("ctl exec shop-pr-1/web -- sh -c 'echo ${#JWT_SECRET}'"), "64");
+    assert_eq!(host.ok("ctl env list -p shop -o name"), "");
 }
 
 #[test]

@@ -1,0 +1,60 @@
+//! Decides when a Dockerfile is a whole project.
+//!
+//! It never stands in for a Compose file that has another name or has moved: that would deploy the app without its
+//! database, and prune the rest. `-f Dockerfile` says that it is meant.
+
+use std::path::{Path, PathBuf};
+
+use compose::DOCKERFILE;
+use proto::v1;
+
+use crate::exit::Failure;
+
+/// The only service of such a project.
+const SERVICE: &str = "app";
+
+/// Whether a file may be a project's Compose file, by its name.
+pub fn is_compose_name(name: &str) -> bool {
+    name.contains("compose")
+        && (name.ends_with(".yaml") || name.ends_with(".yml"))
+        && !name.starts_with('.')
+        && !["override", "preview"].iter().any(|word| name.contains(word))
+}
+
+pub fn is_alone_in(dir: &Path) -> bool {
+    let mut names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
+    dir.join(DOCKERFILE).is_file() && !names.any(|name| is_compose_name(&name.to_string_lossy()))
+}
+
+/// Whether these files of `-f` are only the Dockerfile.
+pub fn is_named(files: &[PathBuf]) -> bool {
+    matches!(files, [file] if file.strip_prefix(".").unwrap_or(file) == Path::new(DOCKERFILE))
+}
+
+pub fn has_other_services(deployment: &v1::GetDeploymentResponse) -> bool {
+    deployment.release.iter().flat_map(|release| release.services.keys()).any(|name| name != SERVICE)
+}
+
+pub fn refuse_for(project: &str) -> Failure {
+    Failure::usage(format!(
+        "there is no Compose file here, and project {project} has other services than a Dockerfile's"
+    ))
+    .hint("specify its Compose file with `-f FILE`, or pass `-f Dockerfile` to deploy only that")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_compose_file_of_any_name_keeps_a_dockerfile_from_being_the_project() {
+        let dir = tempfile::tempdir().unwrap();
+        let after = |name: &str| {
+            std::fs::write(dir.path().join(name), "").unwrap();
+            is_alone_in(dir.path())
+        };
+        let files = ["README", "Dockerfile", "compose.preview.yaml", "docker-compose.prod.yml"];
+        assert_eq!(files.map(after), [false, true, true, false]);
+        assert!(is_named(&["./Dockerfile".into()]) && !is_named(&["web/Dockerfile".into()]));
+    }
+}
