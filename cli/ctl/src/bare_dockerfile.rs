@@ -8,22 +8,17 @@ use std::path::{Path, PathBuf};
 use compose::DOCKERFILE;
 use proto::v1;
 
+use crate::compose_search::{has_file_for_production, is_compose_name};
 use crate::exit::Failure;
 
 /// The only service of such a project.
 const SERVICE: &str = "app";
 
-/// Whether a file may be a project's Compose file, by its name.
-pub fn is_compose_name(name: &str) -> bool {
-    name.contains("compose")
-        && (name.ends_with(".yaml") || name.ends_with(".yml"))
-        && !name.starts_with('.')
-        && !["override", "preview"].iter().any(|word| name.contains(word))
-}
-
 pub fn is_alone_in(dir: &Path) -> bool {
     let mut names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
-    dir.join(DOCKERFILE).is_file() && !names.any(|name| is_compose_name(&name.to_string_lossy()))
+    dir.join(DOCKERFILE).is_file()
+        && !names.any(|name| is_compose_name(&name.to_string_lossy()))
+        && !has_file_for_production(dir)
 }
 
 /// Whether these files of `-f` are only the Dockerfile.
@@ -55,6 +50,9 @@ mod tests {
         };
         let files = ["README", "Dockerfile", "compose.preview.yaml", "docker-compose.prod.yml"];
         assert_eq!(files.map(after), [false, true, true, false]);
+        std::fs::create_dir(dir.path().join("deploy")).unwrap();
+        std::fs::remove_file(dir.path().join(files[3])).unwrap();
+        assert_eq!(["deploy/compose.dev.yaml", "deploy/compose.yaml"].map(after), [true, false]);
         assert!(is_named(&["./Dockerfile".into()]) && !is_named(&["web/Dockerfile".into()]));
     }
 }

@@ -15,6 +15,7 @@ pub mod command;
 #[cfg(test)]
 mod command_reference;
 pub mod complete;
+mod compose_search;
 pub mod context;
 #[cfg(target_os = "linux")]
 pub mod dev;

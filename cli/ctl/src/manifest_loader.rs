@@ -205,8 +205,11 @@ pub fn options(session: &Session, args: &ManifestArgs) -> Result<LoadOptions, Fa
     let is_dockerfile =
         bare_dockerfile::is_named(&files) || files.is_empty() && bare_dockerfile::is_alone_in(&session.dir);
     if files.is_empty() && !is_dockerfile {
-        return Err(Failure::usage("there is no Compose file in this directory or its parent directories")
-            .hint("specify a file with `-f FILE`, or change to the directory that contains compose.yaml"));
+        let hint = match session.dir.join(compose::DOCKERFILE).is_file() {
+            true => "specify a Compose file with `-f FILE`, or pass `-f Dockerfile` to deploy only that",
+            false => "specify a file with `-f FILE`, or change to the directory that contains compose.yaml",
+        };
+        return Err(Failure::usage("there is no Compose file in this directory or its parent directories").hint(hint));
     }
     let input = |path: PathBuf| match path == Path::new("-") {
         true => Ok(Input::Text { name: "-".to_owned(), bytes: stdin()? }),

@@ -9,10 +9,11 @@ use proto::preview::parent_of_group;
 use proto::source_hosts::{HostOutcome, add_routes};
 use proto::spec::MountSource;
 
+use crate::ship::paths::found;
+
 pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
     let is_preview = parent_of_group(&stored.project).is_some();
-    let mut notes =
-        Vec::from_iter(drop_ignored_mounts(loaded, stored).into_iter().map(|text| (NoticeKind::FromSource, text)));
+    let mut notes = drop_ignored_mounts(loaded, stored);
     let set = command!("{} source set {} --host SERVICE:PORT=HOST", stored.ctl, stored.project);
     for (outcome, text) in add_routes(&mut loaded.spec, &stored.hosts) {
         let kind = match outcome {
@@ -33,7 +34,7 @@ pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
         let or = stored.checkout.as_ref().map(|_| format!(", or run `{host}`")).unwrap_or_default();
         let text = format!(
             "the Dockerfile exposes no port that is usual for web pages, so no visitor reaches `app`; \
- add `EXPOSE` to it, or a compose.yaml with `ports`{or}"
+             add `EXPOSE` to it, or a compose.yaml with `ports`{or}"
         );
         notes.push((NoticeKind::NotReachable, text));
     }
@@ -47,7 +48,7 @@ pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
     }));
 }
 
-fn drop_ignored_mounts(loaded: &mut Loaded, stored: &Stored) -> Vec<String> {
+fn drop_ignored_mounts(loaded: &mut Loaded, stored: &Stored) -> Vec<(NoticeKind, String)> {
     let ignored = stored.checkout.iter().flat_map(|checkout| &checkout.ignored);
     let is_dropped = |path: &String| {
         ignored.clone().any(|one| one == Path::new(path)) && proto::spec::is_file(path) && !Path::new(path).exists()
@@ -57,9 +58,13 @@ fn drop_ignored_mounts(loaded: &mut Loaded, stored: &Stored) -> Vec<String> {
         let mounts = &mut Arc::make_mut(&mut service.container).mounts;
         mounts.retain(|mount| !matches!(&mount.source, MountSource::Bind { path, .. } if dropped.contains(path)));
     }
-    let key = |path: &String| crate::ship::paths::found::key(&loaded.dir, Path::new(path));
-    dropped
-        .iter()
-        .map(|path| format!("{} is not mounted, because the commit lacks it and the source ignores it", key(path)))
-        .collect()
+    let note = |path: &Path| {
+        let key = found::key(&loaded.dir, path);
+        let text = format!("{key} is not mounted, because the commit lacks it and the source ignores it");
+        match found::is_named_like_data(path) {
+            true => (NoticeKind::LikelyMistake, format!("{text}; what is written there is lost with its container")),
+            false => (NoticeKind::FromSource, text),
+        }
+    };
+    dropped.iter().map(Path::new).map(note).collect()
 }

@@ -44,10 +44,12 @@ pub fn matches(pattern: &str, tag: &str) -> bool {
 /// Compares runs of digits as numbers, so that `v1.10` is newer than `v1.9`.
 pub fn by_version(one: &str, other: &str) -> Ordering {
     fn runs(tag: &str) -> impl Iterator<Item = (bool, usize, &[u8])> {
-        tag.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).map(|run| {
-            let number = &run[run.iter().take_while(|digit| **digit == b'0').count()..];
-            if run[0].is_ascii_digit() { (true, number.len(), number) } else { (false, 0, run) }
-        })
+        tag.strip_prefix('v').unwrap_or(tag).as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit()).map(
+            |run| {
+                let number = &run[run.iter().take_while(|digit| **digit == b'0').count()..];
+                if run[0].is_ascii_digit() { (true, number.len(), number) } else { (false, 0, run) }
+            },
+        )
     }
     runs(one).cmp(runs(other)).then_with(|| one.cmp(other))
 }
@@ -76,6 +78,7 @@ mod tests {
             ["v1.10.0", "v1.9.0", "v2.0.0-rc10", "2027-01-10", "vnext", "", ""]
         );
         assert!(["v2.0.0rc1", "v2.0.0.beta1", "vendor2"].iter().all(|tag| !is_candidate("v*", tag)));
+        assert_eq!(by_version("0.9.0", "v2.0.0"), Ordering::Less);
         assert!(is_candidate("*", "v1.2") && is_candidate("v*", "v1.2+build7"));
         assert!(is_followable("refs/tags/v*") && !is_followable("v*") && !is_followable("refs/tags/-*"));
     }

@@ -81,7 +81,7 @@ pub fn add_routes(spec: &mut ProjectSpec, hosts: &[SourceHost]) -> Vec<(HostOutc
         let known = known_ports(written);
         let web = web_ports::web_among(written, known.iter().copied());
         let port = match (wanted.port, Vec::from_iter(if web.is_empty() { known } else { web }).as_slice()) {
-            (Some(port), _) | (None, &[port]) => Some(port),
+            (Some(port), _) | (None, &[port]) => Some(web_ports::target_of(written, port)),
             (None, []) => None,
             (None, _) => return (HostOutcome::Unusable, format!("{its} needs a port, because `{name}` has several")),
         };
@@ -132,6 +132,10 @@ mod tests {
         });
         let expected = ["own.test:80 80", "automatic.invalid:82 81", "shop.test:8000 automatic.invalid:8000 9229"];
         assert_eq!(Vec::from_iter(shown), expected);
+        let mut spec = publishing(&[("web", "app", &[80])]);
+        spec.services.values_mut().for_each(|web| web.ports[0].published = 8080);
+        add_routes(&mut spec, &["web:8080".parse().unwrap()]);
+        assert!(spec.services.values().all(|web| web.routes[0].port == 80 && web.ports.is_empty()));
         assert!(
             ["", "web:0", "web:x", "web=", "web=https://a.test"].iter().all(|it| it.parse::<SourceHost>().is_err())
         );

@@ -78,6 +78,13 @@ pub fn is_web(service: &ServiceSpec, port: u16) -> bool {
     !is_other
 }
 
+/// The container's port, also if somebody has named the one that it is published as.
+pub fn target_of(service: &ServiceSpec, port: u16) -> u16 {
+    let mut tcp = service.ports.iter().filter(|one| one.protocol == Protocol::Tcp);
+    let is_own = tcp.clone().any(|one| one.target == port) || service.expose.iter().any(|one| one.port == port);
+    tcp.find(|one| !is_own && one.published == port).map_or(port, |one| one.target)
+}
+
 /// What `x-wherry.http: {host, port}` lowers to. Without a port, it takes the image's.
 pub fn route(name: &str, host: &str, port: Option<u16>) -> Route {
     Route {

@@ -61,7 +61,7 @@ pub(super) fn add_route(spec: &mut ProjectSpec, terms: &PreviewTerms) -> Option<
     let is_present = |link: &PreviewLink| spec.services.get(&link.service).is_some_and(|service| service.job.is_none());
     let link = terms.link.clone().filter(is_present).or_else(|| only_candidate(spec))?;
     let service = spec.services.get_mut(&link.service)?;
-    let port = link.port.or_else(|| likeliest_port(service));
+    let port = link.port.map(|port| web_ports::target_of(service, port)).or_else(|| likeliest_port(service));
     let backend_tls = port.is_some_and(|port| TLS_PORTS.contains(&port));
     service.routes.push(Route { backend_tls, ..web_ports::route(ROUTE_NAME, AUTOMATIC_HOST, port) });
     let port = port.map_or("the port that its image exposes".to_owned(), |port| format!("its port {port}"));

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use compose::Stored;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use proto::limits::MANIFEST_MAX_BYTES;
 use proto::needs::Grants;
 use proto::preview::group_of;
@@ -23,6 +24,8 @@ use crate::ship::paths::mapping::MODES;
 use crate::{stored, token_text};
 
 type Values = BTreeMap<String, String>;
+
+const ESCAPED_IN_URL: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 
 /// Adds the answers to the request, and stores the variables and permissions. Returns whether it has stored any. If the
 /// commit cannot be read, it only says so.
@@ -86,6 +89,14 @@ pub(super) async fn ask(
 pub async fn ask_for_previews(session: &mut Session, client: &Client, project: &str) -> Result<(), Failure> {
     let source = client.sources(project).await?.sources.into_iter().find(|one| one.project == project);
     let Some(v1::SourceSummary { options: Some(options), .. }) = source else { return Ok(()) };
+    let parent = project.parse().map_err(|error| Failure::usage(format!("{error}")))?;
+    let group = group_of(&parent).map_err(Failure::refused)?;
+    // A project of that name keeps previews from being enabled, and must not get their variables.
+    if client.deployment(group.as_str()).await?.is_some_and(|other| other.release.is_some())
+        || client.sources(group.as_str()).await?.sources.iter().any(|one| one.project == group.as_str())
+    {
+        return Ok(());
+    }
     let (allow_http, options) = (options.url.starts_with("http://"), Some(options));
     let request = v1::InspectSourceRequest {
         project: project.to_owned(),
@@ -110,9 +121,7 @@ pub async fn ask_for_previews(session: &mut Session, client: &Client, project: &
         "Previews have variables of their own. Whoever can push a branch can read them, so give none of production's.",
     );
     show(session, &needs, &found.commit);
-    let parent = project.parse().map_err(|error| Failure::usage(format!("{error}")))?;
-    let before =
-        manifest_loader::stored_variables(session, client, group_of(&parent).map_err(Failure::refused)?).await?;
+    let before = manifest_loader::stored_variables(session, client, group).await?;
     let changes = variables(session, &before, &needs)?;
     if !changes.is_empty() && confirms(session, &format!("Store these for {}?", before.project), true)? {
         for change in changes {
@@ -197,26 +206,24 @@ fn variables(
         return Ok(Vec::new());
     }
     let mut pasted = pasted(session, before)?;
-    let (own, open): (Vec<_>, Vec<_>) =
-        needs.variables.iter().filter(|one| one.generated.is_some()).partition(|one| pasted.contains_key(&one.name));
-    let names = first_names(&open.iter().map(|one| one.name.clone()).collect());
-    // A URL may have a password that has been pasted.
-    let generates = !open.is_empty() && confirms(session, &format!("Generate passwords for {names}?"), own.is_empty())?;
+    let open = needs.variables.iter().filter(|one| one.generated.is_some() && !pasted.contains_key(&one.name));
+    let names = first_names(&open.map(|one| one.name.clone()).collect());
+    let generates = !names.is_empty() && confirms(session, &format!("Generate passwords for {names}?"), true)?;
+    let mut proposals = proposals(&needs.variables, &pasted, generates);
     if generates {
         let read = command!("{} exec PROJECT/SERVICE -- printenv NAME", session.ctl());
         session.terminal.notes([format!("if you need one to log in, `{read}` shows it")]);
     }
     let keeps_example = |one: &&v1::MissingVariable| {
-        let is_replaced = pasted.contains_key(&one.name) || generates && one.generated.is_some();
-        !is_replaced && !one.example().is_empty() && is_named_like_a_secret(&one.name)
+        let is_kept = !pasted.contains_key(&one.name) && proposals.get(&one.name) == one.example.as_ref();
+        is_kept && !one.example().is_empty() && is_named_like_a_secret(&one.name)
     };
     let public = first_names(&needs.variables.iter().filter(keeps_example).map(|one| one.name.clone()).collect());
     let note = || format!("these keep their example's value, which every reader of the repository knows: {public}");
     session.terminal.notes((!public.is_empty()).then(note));
     let mut by_file = BTreeMap::<&str, Vec<v1::NewVariable>>::new();
     for one in &needs.variables {
-        let proposed = one.generated.clone().filter(|_| generates).or_else(|| one.example.clone());
-        let value = match pasted.remove(&one.name).or(proposed) {
+        let value = match pasted.remove(&one.name).or_else(|| proposals.remove(&one.name)) {
             Some(value) => value,
             None => typed(session, one)?,
         };
@@ -226,11 +233,8 @@ fn variables(
         }
     }
     for (name, value) in pasted {
-        by_file.entry(first_file.map_or("", String::as_str)).or_default().push(v1::NewVariable {
-            name,
-            value,
-            plain: false,
-        });
+        let plain = needs.plain_if_given.contains(&name);
+        by_file.entry(first_file.map_or("", String::as_str)).or_default().push(v1::NewVariable { name, value, plain });
     }
     let plain = BTreeSet::from_iter(by_file.values().flatten().filter(|one| one.plain).map(|one| one.name.clone()));
     let note = || {
@@ -244,6 +248,31 @@ fn variables(
         ..Default::default()
     };
     Ok(by_file.into_iter().map(request).collect())
+}
+
+/// The values of those that have an example or are generated. One that contains a pasted password gets that.
+fn proposals(all: &[v1::MissingVariable], pasted: &Values, generates: bool) -> Values {
+    let passwords = all.iter().filter(|one| is_generated_password(one.generated()));
+    let given = passwords.clone().filter_map(|one| Some((one.generated(), pasted.get(&one.name)?.as_str())));
+    let proposal = |one: &v1::MissingVariable| {
+        if !generates && !given.clone().any(|(password, _)| one.generated().contains(password)) {
+            return one.example.clone();
+        }
+        let kept = passwords.clone().filter(|_| !generates).map(|one| (one.generated(), one.example()));
+        let replace = |value: String, (old, new): (&str, &str)| match value.contains("://") {
+            true => value.replace(old, &utf8_percent_encode(new, ESCAPED_IN_URL).to_string()),
+            false => value.replace(old, new),
+        };
+        one.generated
+            .clone()
+            .map(|value| given.clone().chain(kept).fold(value, replace))
+            .or_else(|| one.example.clone())
+    };
+    all.iter().filter_map(|one| Some((one.name.clone(), proposal(one)?))).collect()
+}
+
+fn is_generated_password(value: &str) -> bool {
+    value.len() >= 32 && value.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn pasted(session: &mut Session, before: &Stored) -> Result<Values, Failure> {
@@ -328,4 +357,27 @@ fn hosts(session: &mut Session, offers: &[v1::HostOffer]) -> Result<Vec<String>,
         });
     }
     Ok(hosts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pasted_password_reaches_the_values_that_contain_it() {
+        let (password, key) = ("a".repeat(32), "b".repeat(64));
+        let url = format!("pg://app:{password}@db");
+        let all = [("KEY", "public", &key), ("PASSWORD", "pw", &password), ("URL", "pg://app:pw@db", &url)];
+        let all = all.map(|(name, example, generated)| v1::MissingVariable {
+            name: name.to_owned(),
+            example: Some(example.to_owned()),
+            generated: Some(generated.clone()),
+            ..Default::default()
+        });
+        let pasted = Values::from([("PASSWORD".to_owned(), "m@ne".to_owned())]);
+        let values = |pasted: &Values, generates| Vec::from_iter(proposals(&all, pasted, generates).into_values());
+        assert_eq!(values(&pasted, true), [key.as_str(), "m@ne", "pg://app:m%40ne@db"]);
+        assert_eq!(values(&pasted, false), ["public", "m@ne", "pg://app:m%40ne@db"]);
+        assert_eq!(values(&Values::new(), false), ["public", "pw", "pg://app:pw@db"]);
+    }
 }

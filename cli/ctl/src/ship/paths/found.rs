@@ -10,7 +10,7 @@ use shipping::tree::Ownership;
 /// Files that only keep an empty directory in Git, or that macOS leaves behind.
 const PLACEHOLDERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".placeholder", ".DS_Store"];
 /// The endings of files that programs keep their data in.
-const DATA_ENDINGS: [&str; 6] = [".db", ".sqlite", ".sqlite3", ".rdb", ".log", "acme.json"];
+const DATA_ENDINGS: [&str; 8] = [".db", ".sqlite", ".sqlite3", ".rdb", ".log", "acme.json", "/data.json", "/db.json"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelativePath {
@@ -73,9 +73,13 @@ fn kind(path: &Path, must_exist: bool) -> Kind {
         Ok(found) if found.is_dir() && is_empty() => Kind::EmptyDirectory,
         Ok(found) if found.is_dir() => Kind::Directory,
         Ok(found) if !found.is_file() => Kind::Special,
-        Ok(_) if DATA_ENDINGS.iter().any(|ending| path.to_string_lossy().ends_with(ending)) => Kind::DataFile,
+        Ok(_) if is_named_like_data(path) => Kind::DataFile,
         Ok(_) => Kind::File,
     }
+}
+
+pub fn is_named_like_data(file: &Path) -> bool {
+    DATA_ENDINGS.iter().any(|ending| file.to_string_lossy().ends_with(ending))
 }
 
 /// Only on Linux do a path's owner and mode mean something to a container; Docker Desktop lets every user in.

@@ -1,6 +1,5 @@
 //! Finds the Compose files of a commit, and the directories that have only a Dockerfile.
 
-use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
 use compose::DOCKERFILE;
@@ -8,14 +7,9 @@ use proto::source::is_relative_path;
 use proto::v1;
 
 use super::{LISTED_MAX, in_repository};
+use crate::compose_search::{self, has_file_for_production, is_compose_name, is_for_production};
 use crate::session::Session;
 use crate::{bare_dockerfile, manifest_loader};
-
-const DEPTH_MAX: usize = 3;
-/// They have other people's projects, or what is not meant to be deployed.
-const SKIPPED: [&str; 5] = ["node_modules", "test", "tests", "third_party", "vendor"];
-/// A file with one of these in its path is chosen last.
-const NOT_FOR_PRODUCTION: [&str; 6] = ["dev", "example", "local", "override", "preview", "test"];
 
 /// The chosen one comes first.
 pub(super) fn find(
@@ -24,11 +18,13 @@ pub(super) fn find(
     step: &v1::DeployStep,
     deployment: &v1::GetDeploymentResponse,
 ) -> Vec<v1::ComposeChoice> {
-    let (mut all, is_implied) = (search(root), implies_dockerfile(session, root, deployment));
+    let given = given(session, root, step, implies_dockerfile(session, root, deployment));
+    // Another directory may have another app, which must not stand in for one that is mistyped or gone.
+    let mut all = search(root, &if given.is_some() { root.to_owned() } else { root.join(&step.directory) });
     for choice in all.iter_mut().filter(|choice| is_dockerfile(choice)) {
         choice.files.push(DOCKERFILE.to_owned());
     }
-    if let Some(given) = given(session, root, step, is_implied) {
+    if let Some(given) = given {
         all.retain(|choice| choice.path != given.path);
         all.insert(0, given);
     }
@@ -39,36 +35,21 @@ pub(super) fn find(
 
 /// Whether a source that names no file deploys the Dockerfile of its directory.
 pub fn implies_dockerfile(session: &Session, root: &Path, deployment: &v1::GetDeploymentResponse) -> bool {
-    let has_compose_file = || search(root).iter().any(|choice| !is_dockerfile(choice) && is_for_production(choice));
     bare_dockerfile::is_alone_in(&session.dir)
         && !bare_dockerfile::has_other_services(deployment)
-        && (deployment.release.is_some() || !has_compose_file())
+        && !has_file_for_production(root)
 }
 
 fn is_dockerfile(choice: &v1::ComposeChoice) -> bool {
     choice.path.ends_with(DOCKERFILE)
 }
 
-fn is_for_production(choice: &v1::ComposeChoice) -> bool {
-    !NOT_FOR_PRODUCTION.iter().any(|word| choice.path.contains(word))
-}
-
-/// The likeliest comes first.
-fn search(root: &Path) -> Vec<v1::ComposeChoice> {
-    let mut all = Vec::new();
-    let mut waiting = VecDeque::from([(root.to_owned(), 0)]);
-    while let Some((dir, depth)) = waiting.pop_front().filter(|_| all.len() < LISTED_MAX) {
-        let mut entries = Vec::from_iter(std::fs::read_dir(&dir).into_iter().flatten().flatten());
-        entries.sort_by_key(std::fs::DirEntry::file_name);
-        let (dirs, files): (Vec<_>, Vec<_>) = entries.iter().partition(|it| it.file_type().is_ok_and(|it| it.is_dir()));
-        all.extend(of_directory(root, &dir, files.iter().filter_map(|it| it.file_name().into_string().ok())));
-        let is_searched = |name: &str| depth < DEPTH_MAX && !name.starts_with('.') && !SKIPPED.contains(&name);
-        waiting.extend(
-            dirs.iter().filter(|it| it.file_name().to_str().is_some_and(is_searched)).map(|it| (it.path(), depth + 1)),
-        );
-    }
+/// Below `start`. The likeliest comes first.
+fn search(root: &Path, start: &Path) -> Vec<v1::ComposeChoice> {
+    let found = compose_search::directories(start).flat_map(|(dir, names)| of_directory(root, &dir, names.into_iter()));
+    let mut all = Vec::from_iter(found.take(4 * LISTED_MAX));
     // A Compose file says more than the Dockerfiles that it builds.
-    all.sort_by_key(|choice| (!is_for_production(choice), is_dockerfile(choice), !choice.path.contains("prod")));
+    all.sort_by_key(|choice| (!is_for_production(&choice.path), is_dockerfile(choice), !choice.path.contains("prod")));
     all
 }
 
@@ -88,7 +69,7 @@ fn of_directory(root: &Path, dir: &Path, names: impl Iterator<Item = String>) ->
         let files = match usual.iter().position(|own| *own == Path::new(&name)) {
             Some(0) => Vec::new(),
             None if name == DOCKERFILE && !has_compose_file_above => Vec::new(),
-            None if bare_dockerfile::is_compose_name(&name) => vec![name.clone()],
+            None if is_compose_name(&name) => vec![name.clone()],
             _ => return None,
         };
         let path = in_repository(root, &dir.join(name)).filter(|path| is_relative_path(path))?;

@@ -55,7 +55,7 @@ pub(super) fn list(
     let mut needs =
         v1::SourceNeeds { choices: choices::find(session, &checkout.dir, step, &deployment), ..Default::default() };
     let Some(chosen) = needs.choices.iter().find(|choice| choice.is_chosen) else {
-        needs.problems.push("the commit has no Compose file and no Dockerfile".to_owned());
+        needs.problems.push(format!("the commit has no Compose file and no Dockerfile in /{}", step.directory));
         return Ok(needs);
     };
     checkout.enter(session, &chosen.directory);
@@ -72,7 +72,7 @@ pub(super) fn list(
     // A database that has data has its password already.
     let is_new = cluster.release.is_none() && cluster.volumes.is_empty();
     let survey = variables::survey(&options, stored, &checkout.dir, is_new);
-    (needs.variables, needs.files) = (survey.variables, survey.files);
+    (needs.variables, needs.files, needs.plain_if_given) = (survey.variables, survey.files, survey.plain_if_given);
     let mut problems = survey.problems;
     problems.extend(match survey.loaded {
         _ if !step.parent.is_empty() => Vec::new(),
@@ -83,6 +83,7 @@ pub(super) fn list(
         Err(_) if survey.has_guessed => Vec::new(),
         Err(failure) => failure.problems.iter().map(|problem| problem.to_string().replace("\n  hint:", ";")).collect(),
     });
+    problems.append(&mut needs.problems);
     problems.truncate(LISTED_MAX);
     needs.problems = problems.iter().map(|text| proto::chain::shorten(text, PROBLEM_MAX_BYTES)).collect();
     Ok(needs)
@@ -99,7 +100,16 @@ fn add_for_spec(
     let undecided = mapping::undecided(cluster, loaded, &given);
     needs.directories = undecided.iter().take(LISTED_MAX).map(|path| writable(path, loaded)).collect();
     let missing = found::all(loaded).into_iter().filter(|path| path.kind == Kind::MissingFile);
-    let missing = missing.filter_map(|path| in_repository(&checkout.dir, &path.absolute));
+    let (data, missing): (Vec<_>, Vec<_>) =
+        missing.partition(|path| path.is_written && found::is_named_like_data(&path.absolute));
+    needs.problems.extend(data.iter().map(|path| {
+        format!(
+            "{} is mounted to hold data, but is not in the commit. Commit it as an empty file, and give it the mode \
+             `fill`, or mount a volume on its directory",
+            path.key
+        )
+    }));
+    let missing = missing.iter().filter_map(|path| in_repository(&checkout.dir, &path.absolute));
     needs.files.extend(missing.take(LISTED_MAX).map(|path| v1::MissingFile { path, ..Default::default() }));
     needs.permissions = permissions::lacking(cluster, &without_relative_paths(loaded, &[]));
     needs.permissions.iter_mut().for_each(|permission| permission.requests.truncate(LISTED_MAX));

@@ -36,7 +36,7 @@ pub(super) fn generate<'a>(
     let fixed = Vec::from_iter(environments.filter(|(_, value)| !value.is_empty()));
     let is_fixed = |example: &str| {
         fixed.iter().any(|(name, value)| {
-            ends_in(name, &PASSWORD_ENDINGS) && *value == example || value.contains(&in_url(example))
+            ends_in(name, &PASSWORD_ENDINGS) && *value == example || replaced(value, example, "") != **value
         })
     };
     let own = examples.iter().filter(|(name, example)| {
@@ -67,8 +67,19 @@ fn random(bytes: usize) -> Option<String> {
     getrandom::fill(&mut drawn).ok().map(|()| hex(&drawn))
 }
 
-fn in_url(password: &str) -> String {
-    format!(":{password}@")
+/// Where it is the password of a URL, or of a connection string such as `Host=db;Password=old`.
+fn replaced(value: &str, old: &str, new: &str) -> String {
+    let (mut text, mut done) = (String::new(), 0);
+    for (start, _) in value.match_indices(old) {
+        let (before, next) = (&value.as_bytes()[..start], value.as_bytes().get(start + old.len()));
+        let follows = |key: &str| before[start.saturating_sub(key.len())..].eq_ignore_ascii_case(key.as_bytes());
+        let is_option = (follows("password=") || follows("pwd=")) && next.is_none_or(|next| b";& ".contains(next));
+        if is_option || follows(":") && next == Some(&b'@') {
+            text.extend([&value[done..start], new]);
+            done = start + old.len();
+        }
+    }
+    text + &value[done..]
 }
 
 /// An env file with the new values, so that those which refer to them follow.
@@ -80,11 +91,11 @@ pub(super) fn rewrite(text: &str, new: &Values) -> String {
     text.lines().map(line).collect()
 }
 
-/// Sets the new values, also where a URL has a password's example as text.
+/// Sets the new values, also where a URL or a connection string has a password's example as text.
 pub(super) fn replace_in(mut values: Values, examples: &Values, new: &Values) -> Values {
     for (name, password) in new {
         if let Some(old) = examples.get(name).filter(|old| !old.is_empty() && ends_in(name, &PASSWORD_ENDINGS)) {
-            values.values_mut().for_each(|value| *value = value.replace(&in_url(old), &in_url(password)));
+            values.values_mut().for_each(|value| *value = replaced(value, old, password));
         }
     }
     values.extend(new.clone());
@@ -112,6 +123,7 @@ mod tests {
         assert_eq!(Vec::from_iter(new.keys()), ["ADMIN_PASS", "DB_PASSWORD", "JWT_SECRET", "POSTGRES_PASSWORD"]);
         let (all, password) = (replace_in(examples.clone(), &examples, &new), &new["POSTGRES_PASSWORD"]);
         assert_eq!([&all["DB_PASSWORD"], &all["URL"]], [password, &format!("pg://app:{password}@db")]);
+        assert_eq!(replaced("User=pw;Password=pw;pwd=pw2&PWD=pw", "pw", "x"), "User=pw;Password=x;pwd=pw2&PWD=x");
         assert!(password.len() == 2 * PASSWORD_BYTES && *password != new["ADMIN_PASS"]);
         assert_eq!(
             rewrite("export JWT_SECRET=\"\" # new\nA=$JWT_SECRET", &new),

@@ -13,11 +13,13 @@ use proto::variable::{SELECTORS, StoredValue, StoredVariable, VARIABLES_MAX, is_
 use proto::{command, v1};
 
 use super::{LISTED_MAX, in_repository, passwords};
+use crate::command::env::is_named_like_a_secret;
 use crate::exit::Failure;
 use crate::manifest_loader::{Checkout, first_names};
 use crate::preview_loader;
 
 const ROUNDS_MAX: usize = 6;
+const OPTIONAL_MAX: usize = 200;
 /// Of the examples of all variables, so that they fit a node's response.
 const EXAMPLES_MAX_BYTES: usize = 48 << 10;
 const EXAMPLE_WORDS: [&str; 6] = ["example", "sample", "template", "dist", "default", "defaults"];
@@ -27,6 +29,7 @@ pub(super) type Values = BTreeMap<String, String>;
 pub(super) struct Survey {
     pub variables: Vec<v1::MissingVariable>,
     pub files: Vec<v1::MissingFile>,
+    pub plain_if_given: Vec<String>,
     /// What no value of `variables` fixes.
     pub problems: Vec<String>,
     pub loaded: Result<Loaded, Failure>,
@@ -54,23 +57,25 @@ struct Surveyor<'a> {
     missing_files: BTreeMap<PathBuf, String>,
 }
 
-pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_generate: bool) -> Survey {
+pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, is_new: bool) -> Survey {
     let (variables, required, examples, missing_files) = Default::default();
     let mut surveyor = Surveyor { options, stored, variables, required, examples, missing_files };
     let mut interpolated = None;
     for _ in 0..ROUNDS_MAX {
         let Ok(found) = compose::variable_use(options, &surveyor.as_if_answered()) else { break };
         let before = (surveyor.variables.clone(), surveyor.required.len(), surveyor.missing_files.len());
-        surveyor.add(&found);
+        surveyor.add(&found, is_new);
         interpolated.get_or_insert(found.used);
         if before == (surveyor.variables.clone(), surveyor.required.len(), surveyor.missing_files.len()) {
             break;
         }
     }
     let loaded = surveyor.as_if_answered().load(options);
-    if may_generate {
-        surveyor.generate(&interpolated.unwrap_or_default(), loaded.as_ref().ok());
+    let interpolated = interpolated.unwrap_or_default();
+    if is_new {
+        surveyor.generate(&interpolated, loaded.as_ref().ok());
     }
+    let plain_if_given = surveyor.plain_if_given(&interpolated);
     let file = |(path, key): (&PathBuf, &String)| {
         let example = surveyor.examples.get(path).and_then(|example| in_repository(root, &example.path));
         Some(v1::MissingFile {
@@ -91,6 +96,7 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_gen
     Survey {
         variables: surveyor.variables.into_values().filter(fits).take(VARIABLES_MAX).collect(),
         files,
+        plain_if_given,
         problems,
         loaded,
         has_guessed,
@@ -98,7 +104,7 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, may_gen
 }
 
 impl Surveyor<'_> {
-    fn add(&mut self, found: &VariableUse) {
+    fn add(&mut self, found: &VariableUse, is_new: bool) {
         let is_dockerfile = self.gets_all_variables();
         for (path, is_required) in &found.missing_env_files {
             let names = Vec::from_iter(self.example(path).values.keys().cloned());
@@ -116,8 +122,9 @@ impl Surveyor<'_> {
         let is_example_needed = !found.unset.is_empty()
             || !self.missing_files.is_empty()
             || self.as_if_answered().load(self.options).is_err();
-        // Whoever runs the project is meant to copy the example, so its values count above the file's defaults.
-        if is_example_needed && (!dotenv.exists() || self.ignores_dotenv()) {
+        // Whoever runs the project is meant to copy the example, so its values count above the file's defaults. But a
+        // project that runs with those defaults keeps them.
+        if is_new && is_example_needed && (!dotenv.exists() || self.ignores_dotenv()) {
             let used =
                 Vec::from_iter(self.example(&dotenv).values.keys().filter(|name| found.used.contains(*name)).cloned());
             used.iter().for_each(|name| _ = self.variable(name, &dotenv));
@@ -155,6 +162,23 @@ impl Surveyor<'_> {
             }));
         }
         problems
+    }
+
+    /// Of the variables that have a default, those that could not be sealed.
+    fn plain_if_given(&self, interpolated: &BTreeSet<String>) -> Vec<String> {
+        let mut answered = self.as_if_answered();
+        let Some(Stored { variables, .. }) = &mut answered.0 else { return Vec::new() };
+        let is_open = |name: &&String| {
+            !variables.contains_key(*name) && !SELECTORS.contains(&name.as_str()) && !is_named_like_a_secret(name)
+        };
+        let open = Vec::from_iter(interpolated.iter().filter(is_open).take(OPTIONAL_MAX).cloned());
+        for name in &open {
+            let (value, env_files) =
+                (StoredValue::sealed(BlobDigest(String::new()), placeholder(name)), BTreeSet::new());
+            variables.insert(name.clone(), StoredVariable { value, env_files, changed_at: Wall(0) });
+        }
+        let misplaced = compose::variable_use(self.options, &answered).unwrap_or_default().misplaced;
+        open.into_iter().filter(|name| misplaced.contains_key(name)).collect()
     }
 
     fn gets_all_variables(&self) -> bool {

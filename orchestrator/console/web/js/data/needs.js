@@ -86,7 +86,9 @@ export function variablesToStore(needs, answers) {
     for (const file of files.length > 0 ? files : [""]) add(file, { name, value, plain: why !== "" });
   }
   const { names, envFile } = otherPasted(needs, answers);
-  for (const name of names) add(envFile, { name, value: answers.pasted.variables.get(name) ?? "", plain: false });
+  for (const name of names) {
+    add(envFile, { name, value: answers.pasted.variables.get(name) ?? "", plain: needs.plain_if_given.includes(name) });
+  }
   return byFile;
 }
 

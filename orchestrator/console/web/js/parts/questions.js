@@ -106,7 +106,8 @@ function pasteField(needs, answers) {
   const { badLine } = answers.pasted;
   const fault = badLine ? `Line ${badLine} is not KEY=value, or its quotes are not closed.` : "";
   const [{ names, envFile }, files] = [otherPasted(needs, answers), missingEnvFiles(needs)];
-  const others = names.length > 0 && `Also stored${envFile && ` for \`${envFile}\``}: ${names.join(", ")}.`;
+  const listed = names.map((name) => (needs.plain_if_given.includes(name) ? `${name} (as plain text)` : name));
+  const others = names.length > 0 && `Also stored${envFile && ` for \`${envFile}\``}: ${listed.join(", ")}.`;
   /** @type {Props} */
   const choice = {
     value: envFile,

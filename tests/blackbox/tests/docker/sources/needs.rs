@@ -20,7 +20,7 @@ fn blog(gitea: &Gitea) -> (Repository<'_>, String) {
         "services:
   web: {{image: {IMAGE}, profiles: [web], env_file: ./.env, ports: ['${{PORT}}:8080'], cap_add: [SYS_TIME], {QUICK},
     entrypoint: [sh, -c, 'GREETING=$$(cat /src/word) exec /shop hello'], environment: {{TITLE: '${{TITLE:?}}'}},
-    volumes: ['./src:/src', './local.conf:/local.conf']}}
+    volumes: ['./src:/src', './local.conf:/local.conf'], mem_limit: '${{MEMORY:-1g}}'}}
   tunnel: {{image: {IMAGE}, profiles: [dev], environment: {{TOKEN: '${{TUNNEL_TOKEN}}'}}}}
 "
     );
@@ -44,7 +44,7 @@ fn one_round_of_answers_on_a_terminal_serves_a_repository_under_https() {
         format!("ctl source add blog {} --token-file token.txt --ca {} --prune", blog.url(), gitea.ca_file().display());
     let answer = |last: &str, exit| {
         // The values, passwords, the mounted file, the directory, the permission and the host name.
-        host.write("answers", &format!("TITLE='My blog'\nEXTRA=1\n.\n\n\n\ny\nblog.test\n{last}\n"));
+        host.write("answers", &format!("TITLE='My blog'\nEXTRA=1\nMEMORY=200m\n.\n\n\n\ny\nblog.test\n{last}\n"));
         host.sh(&format!("script -qec '{add}' /dev/null <answers")).expect(exit).out
     };
     let screen = answer("n", 1);
