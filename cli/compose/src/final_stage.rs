@@ -66,6 +66,11 @@ impl FinalStage {
         stage
     }
 
+    /// The port of `ENV PORT`, on which many frameworks listen.
+    pub fn port_of_variable(&self) -> Option<u16> {
+        self.variables.get("PORT")?.parse().ok().filter(|port| *port > 0)
+    }
+
     /// If it starts from a well-known web server.
     pub fn port_of_base(&self) -> Option<u16> {
         let (name, is_php) = (repository(&self.base), self.base.contains("-fpm") || self.base.contains(":fpm"));

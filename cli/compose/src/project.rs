@@ -104,6 +104,9 @@ pub fn host_path(cx: &Context<'_>, at: Mark, text: &str) -> Result<PathBuf, Stri
     let in_home = text.strip_prefix('~').filter(|rest| rest.is_empty() || rest.starts_with(is_separator));
     match (in_home, cx.home.clone().or_else(|| cx.env(at).get("HOME").cloned())) {
         (Some(rest), Some(home)) => Ok(absolute(Path::new(&home), Path::new(rest.trim_start_matches(is_separator)))),
+        (Some(_), None) if cx.sources.of_source().is_some() => {
+            Err("`~` cannot be expanded, because a Git source has no home directory".into())
+        }
         (Some(_), None) => Err("`~` cannot be expanded, because the environment variable HOME is not set".into()),
         (None, _) if text.starts_with('~') => Err("`~` can refer only to your own home directory, as in `~/`".into()),
         (None, _) => Ok(absolute(cx.dir(at), Path::new(text))),

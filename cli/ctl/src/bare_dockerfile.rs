@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use compose::DOCKERFILE;
 use proto::v1;
 
-use crate::compose_search::{has_file_for_production, is_compose_name};
+use crate::compose_search::{has_file_for_production, is_compose_file};
 use crate::exit::Failure;
 
 /// The only service of such a project.
@@ -17,7 +17,7 @@ const SERVICE: &str = "app";
 pub fn is_alone_in(dir: &Path) -> bool {
     let mut names = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.file_name());
     dir.join(DOCKERFILE).is_file()
-        && !names.any(|name| is_compose_name(&name.to_string_lossy()))
+        && !names.any(|name| is_compose_file(dir, &name.to_string_lossy()))
         && !has_file_for_production(dir)
 }
 
@@ -26,13 +26,15 @@ pub fn is_named(files: &[PathBuf]) -> bool {
     matches!(files, [file] if file.strip_prefix(".").unwrap_or(file) == Path::new(DOCKERFILE))
 }
 
-pub fn has_other_services(deployment: &v1::GetDeploymentResponse) -> bool {
-    deployment.release.iter().flat_map(|release| release.services.keys()).any(|name| name != SERVICE)
+/// Whether the project has services or mounts that only a Compose file can have given it.
+pub fn runs_more(deployment: &v1::GetDeploymentResponse) -> bool {
+    let mut services = deployment.release.iter().flat_map(|release| &release.services);
+    services.any(|(name, service)| name != SERVICE || service.container.iter().any(|it| !it.mounts.is_empty()))
 }
 
 pub fn refuse_for(project: &str) -> Failure {
     Failure::usage(format!(
-        "there is no Compose file here, and project {project} has other services than a Dockerfile's"
+        "there is no Compose file here, and project {project} has services or mounts that a Dockerfile lacks"
     ))
     .hint("specify its Compose file with `-f FILE`, or pass `-f Dockerfile` to deploy only that")
 }

@@ -46,11 +46,14 @@ pub fn variables_of(source: &ReleaseSource) -> Environment {
 
 /// The same for a clone. Nearly every command needs this, so Git runs only if its files do not tell.
 pub fn variables(dir: &Path, env: &Environment) -> Environment {
-    let found = root(dir, env).and_then(|root| from_files(root).or_else(|| from_git(root, env)));
-    found
-        .filter(|found| is_commit(&found.commit))
-        .map(|found| variables_of(&with_branch(found, env)))
-        .unwrap_or_default()
+    let Some(root) = root(dir, env) else { return Environment::new() };
+    let found = from_files(root).or_else(|| from_git(root, env)).filter(|found| is_commit(&found.commit));
+    let Some(mut found) = found.map(|found| with_branch(found, env)) else { return Environment::new() };
+    if found.branch.is_empty() {
+        let tag = output_of_git(root, env, &["describe", "--tags", "--exact-match"]).unwrap_or_default();
+        String::from_utf8_lossy(&tag).trim().clone_into(&mut found.branch);
+    }
+    variables_of(&found)
 }
 
 fn root<'a>(dir: &'a Path, env: &Environment) -> Option<&'a Path> {
@@ -145,7 +148,8 @@ mod tests {
         let without_git = [("PATH", "/nonexistent")];
         assert_eq!(words("app", &without_git), "C on main, not checked for changes");
 
-        sh("git checkout -q --detach");
+        sh("git checkout -q --detach; git tag v1");
+        assert_eq!(variables(dir.path(), &Environment::new())["WHERRY_BRANCH"], "v1");
         assert_eq!(words("app", &[("GITHUB_SHA", "another"), ("GITHUB_REF_NAME", "v2")]), "C, \"Fix the cart\"");
         let ci = [("GITHUB_SHA", commit.as_str()), ("GITHUB_HEAD_REF", ""), ("GITHUB_REF_NAME", "v2")];
         assert_eq!(words("app", &ci), "C on v2, \"Fix the cart\"");

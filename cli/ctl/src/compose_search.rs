@@ -3,23 +3,39 @@
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 
+use compose::{Disk, Sources};
+use proto::limits::MANIFEST_MAX_BYTES;
+
 const DEPTH_MAX: usize = 3;
 const DIRECTORIES_MAX: usize = 10_000;
 /// They have other people's projects, or what is not meant to be deployed.
 const SKIPPED: [&str; 5] = ["node_modules", "test", "tests", "third_party", "vendor"];
-const NOT_FOR_PRODUCTION: [&str; 6] = ["dev", "example", "local", "override", "preview", "test"];
+#[rustfmt::skip]
+const NOT_FOR_PRODUCTION: [&str; 14] = [
+    "ci", "debug", "dev", "development", "e2e", "example", "examples", "local", "override", "preview", "sample", "test",
+    "testing", "tests",
+];
 
-/// Whether a file may be a project's Compose file, by its name.
-pub fn is_compose_name(name: &str) -> bool {
-    name.contains("compose")
-        && (name.ends_with(".yaml") || name.ends_with(".yml"))
+/// Whether a file may be a project's Compose file, by its name or else by its content.
+pub fn is_compose_file(dir: &Path, name: &str) -> bool {
+    let text = || String::from_utf8(Disk.read(&dir.join(name), MANIFEST_MAX_BYTES).ok()?).ok();
+    (name.ends_with(".yaml") || name.ends_with(".yml"))
         && !name.starts_with('.')
         && !["override", "preview"].iter().any(|word| name.contains(word))
+        && (name.contains("compose") || text().is_some_and(|text| has_services(&text)))
+}
+
+/// Other programs have `services` too, but as a list, or without images.
+fn has_services(text: &str) -> bool {
+    let below = text.lines().skip_while(|line| line.trim_end() != "services:").skip(1).map(str::trim);
+    let mut lines = below.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.next().is_some_and(|first| !first.starts_with('-'))
+        && lines.any(|line| line.starts_with("image:") || line.starts_with("build:"))
 }
 
 /// The path is relative to the repository.
 pub fn is_for_production(path: &str) -> bool {
-    !NOT_FOR_PRODUCTION.iter().any(|word| path.contains(word))
+    !path.split(['/', '\\', '.', '-', '_']).any(|word| NOT_FOR_PRODUCTION.contains(&word))
 }
 
 /// Each directory that may have a project, with the names of its files. The nearest comes first.
@@ -42,6 +58,19 @@ pub fn directories(root: &Path) -> impl Iterator<Item = (PathBuf, Vec<String>)> 
 pub fn has_file_for_production(root: &Path) -> bool {
     directories(root).any(|(dir, names)| {
         let below = dir.strip_prefix(root).unwrap_or(&dir);
-        names.iter().any(|name| is_compose_name(name) && is_for_production(&below.join(name).to_string_lossy()))
+        names.iter().any(|name| is_for_production(&below.join(name).to_string_lossy()) && is_compose_file(&dir, name))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_of_any_name_is_known_by_its_services() {
+        let texts =
+            ["services:\n  # a\n  app:\n    build: .", "services:\n- type: web\n  image: a", "services:\n  a: {}"];
+        assert_eq!(texts.map(has_services), [true, false, false]);
+        assert_eq!(["devops/compose.yaml", "compose.dev.yaml"].map(is_for_production), [true, false]);
+    }
 }

@@ -128,11 +128,7 @@ impl Manifest {
         let checkout = Box::pin(Checkout::on(session, client, &self.options)).await;
         let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
         if let Some(stored) = checkout.0.as_ref().filter(|_| self.is_implied)
-            && client
-                .deployment(stored.project.as_str())
-                .await?
-                .as_ref()
-                .is_some_and(bare_dockerfile::has_other_services)
+            && client.deployment(stored.project.as_str()).await?.as_ref().is_some_and(bare_dockerfile::runs_more)
         {
             return Err(bare_dockerfile::refuse_for(stored.project.as_str()));
         }

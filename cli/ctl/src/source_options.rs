@@ -6,8 +6,9 @@ use std::sync::Arc;
 use compose::{Input, LoadOptions, Loaded, Notice, NoticeKind, Stored};
 use proto::command;
 use proto::preview::parent_of_group;
-use proto::source_hosts::{HostOutcome, add_routes};
+use proto::source_hosts::{HostOutcome, add_routes, known_ports};
 use proto::spec::MountSource;
+use proto::web_ports::target_of;
 
 use crate::ship::paths::found;
 
@@ -15,6 +16,18 @@ pub fn apply(loaded: &mut Loaded, options: &LoadOptions, stored: &Stored) {
     let is_preview = parent_of_group(&stored.project).is_some();
     let mut notes = drop_ignored_mounts(loaded, stored);
     let set = command!("{} source set {} --host SERVICE:PORT=HOST", stored.ctl, stored.project);
+    for host in stored.hosts.iter().filter(|_| !is_preview) {
+        let Some((service, port)) = loaded.spec.services.get(&host.service).zip(host.port) else { continue };
+        let known = known_ports(service);
+        if !known.is_empty() && !known.contains(&target_of(service, port)) {
+            let text = format!(
+                "the host name `{host}` leads to a port that the file neither publishes nor exposes; if `{}` does not \
+                 listen there, an admin can give all names anew with `{set}`",
+                host.service
+            );
+            notes.push((NoticeKind::LikelyMistake, text));
+        }
+    }
     for (outcome, text) in add_routes(&mut loaded.spec, &stored.hosts) {
         let kind = match outcome {
             // A pull request may rename the service, and then gets its link as if production had no host name.

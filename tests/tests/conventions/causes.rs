@@ -21,7 +21,7 @@ const FOREIGN: &[&str] = &[
     "not found", ": unknown", "invalid reference format", "Error unpacking", "credentials not found",
     // BuildKit and Dockerfiles.
     "failed to prepare extraction snapshot", "does not exist: not found", "context canceled", "exit code: 137",
-    "--mount=", "--from",
+    "--mount=", "--from", "dockerfile parse error", "unknown ",
     // restic.
     "NO_CONFIG", "NO_BUCKET", "no such file", "does not exist", "already locked", "wrong password",
     "wrong password or no key found", " returned error, retrying after ", "restic ",
@@ -30,9 +30,9 @@ const FOREIGN: &[&str] = &[
     r#"port="{port}" protocol="{protocol}" accept"#,
     // Shells, tar, setpriv, Git, ssh, clap and the ACME client.
     "sh -c", "export ", "NO_PIPEFAIL", "GNU tar", "Cannot set 'security.capability'", "--pdeathsig", "gitdir: ",
-    "ref: refs/heads/", "hostname ", "Usage: ", "API error: ",
+    "ref: ", "ref: refs/heads/", "hostname ", "Usage: ", "API error: ",
     // curl, Git LFS and the forges.
-    "returned error: ", "curl: ({code})", "VERSION_LINE", "rate limit",
+    "returned error: ", "returned error: 30", "<= Recv header: ", "curl: ({code})", "VERSION_LINE", "rate limit",
     // Stack traces in containers' logs.
     "Traceback (most recent call last):", "Caused by: ",
     // Protocols and file formats.

@@ -16,7 +16,8 @@ pub(super) const NAME: &str = "(the service of the Dockerfile)";
 pub(super) fn compose_file(sources: &dyn Sources, dir: &Path) -> String {
     let bytes = sources.read(&dir.join(DOCKERFILE), MANIFEST_MAX_BYTES).unwrap_or_default();
     let stage = FinalStage::of(&encoding::decode(&bytes).unwrap_or_default(), None);
-    let exposed = Vec::from_iter(stage.ports.iter().copied().chain(stage.port_of_base()));
+    let exposed =
+        Vec::from_iter(stage.ports.iter().copied().chain(stage.port_of_base()).chain(stage.port_of_variable()));
     // Nobody has asked to publish the port of a debugger or of metrics.
     let web = web_among(&ServiceSpec::default(), exposed.iter().copied());
     let port =

@@ -61,17 +61,13 @@ impl Context<'_> {
             && self.sources.read(path, 0) == Err(ReadError::NotFound)
     }
 
-    /// Fills a build's secret with the local values of sealed variables. A Git source gets the others from the cluster.
-    pub fn fill_build_secret(&mut self, at: Mark, content: &mut Zeroizing<Vec<u8>>) {
+    /// Fills a build's secret with the local values of sealed variables. The others stay references, which a Git source
+    /// fills from the cluster, and which ctl otherwise refuses to build with.
+    pub fn fill_build_secret(&self, content: &mut Zeroizing<Vec<u8>>) {
         let Ok(mut text) = String::from_utf8(content.to_vec()).map(Zeroizing::new) else { return };
         let local = self.variables.overrides.iter().map(|(name, value)| (name.clone(), value.to_string())).collect();
         if fill([&mut *text], &local).is_ok() {
             *content = Zeroizing::new(text.as_bytes().to_vec());
-        }
-        let unread = references(&text).filter(|name| self.variables.sealed.contains_key(*name));
-        for name in Vec::from_iter(unread.filter(|_| self.sources.of_source().is_none())) {
-            let otherwise = "only a Git source can read it for a build, so also set it in your shell; or ";
-            self.misplaced(at, name, "the input of a build", "cannot hold a secret", otherwise);
         }
     }
 

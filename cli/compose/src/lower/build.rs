@@ -222,7 +222,7 @@ fn secrets(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) -> 
         let origin = declared.origins.get(&(BlobKind::Secret, name.to_owned()));
         let mut content = origin.and_then(|(origin, at)| blobs::content(cx, BlobKind::Secret, name, origin, *at));
         if let Some(content) = &mut content {
-            cx.fill_build_secret(source.at, content);
+            cx.fill_build_secret(content);
         }
         secrets.extend(content.map(|content| (id.unwrap_or_else(|| name.to_owned()), BuildSecret(content))));
     }

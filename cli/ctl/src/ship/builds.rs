@@ -103,6 +103,14 @@ enum Builder<'a> {
     Node(NodeEngine<'a>),
 }
 
+fn refuse_sealed_secrets(builds: &[SharedBuild]) -> Result<(), Failure> {
+    let secrets = builds.iter().flat_map(|build| build.spec.secrets.values());
+    let texts = secrets.filter_map(|secret| std::str::from_utf8(&secret.0).ok());
+    let Some(name) = texts.flat_map(proto::variable::references).next() else { return Ok(()) };
+    Err(Failure::refused(format!("a build's secret needs the variable `{name}`, which is sealed"))
+        .hint("only a Git source can read it for a build, so also set it in your shell"))
+}
+
 /// Runs the builds in their order, and returns the ids by which the cluster has the images. An image that only other
 /// builds use has none.
 pub async fn build(
@@ -112,6 +120,7 @@ pub async fn build(
     builds: &[SharedBuild],
     project: &ProjectSpec,
 ) -> Result<Vec<Option<String>>, Failure> {
+    refuse_sealed_secrets(builds)?;
     if shipment.cluster.is_dev {
         let mut ids = Vec::new();
         for build in builds {
@@ -437,7 +446,7 @@ async fn run(
 fn hint_for(shipment: Shipment<'_>, cause: &str, place: &str) -> String {
     let (cluster, is_source) = (shipment.cluster, shipment.policy.is_unattended);
     let login = command!("ctl registry login REGISTRY --username NAME --password-stdin -p {}", cluster.settings_owner);
-    let node = cluster.nodes.iter().find(|node| place.strip_prefix(" on ") == Some(&node.name));
+    let node = cluster.nodes.iter().find(|node| place.split_whitespace().last() == Some(&node.name));
     match (proto::login::is_refusal(cause), node) {
         (true, _) if is_source => format!(
             "if the base image is private, run `{login}`. A build gets no login that is stored for all projects, because \

@@ -9,6 +9,7 @@ use proto::peer::{Remote, Trust};
 use proto::preview::group_of;
 use proto::release_source::ReleaseSource;
 use proto::source::{apply_command, directory_mode};
+use proto::states::RouteState;
 use proto::{command, v1};
 
 use super::jail::of_node;
@@ -109,16 +110,10 @@ async fn apply(
     step: &v1::DeployStep,
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
-    if step.files.is_empty()
-        && manifest_loader::chosen(session).is_empty()
-        && !needs::implies_dockerfile(
-            session,
-            &checkout.dir,
-            &client.deployment(project.as_str()).await?.unwrap_or_default(),
-        )
-    {
+    let deployment = client.deployment(project.as_str()).await?.unwrap_or_default();
+    if step.files.is_empty() && needs::default_file(session, &checkout.dir, step, &deployment).is_none() {
         let failure = checkout.explain(step, Failure::refused("the commit has no Compose file"));
-        return Err(failure.hint("add compose.yaml, or give `ctl source set` the option --path or --file"));
+        return Err(failure.hint("add compose.yaml, or choose a file with the source's options --path and --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());
     let manifest = ManifestArgs { file, profile, project: Some(project.to_string()), ..Default::default() };
@@ -158,7 +153,24 @@ async fn apply(
         after: After::Return,
         cluster_since_unix_ms: None,
     };
-    Box::pin(apply::send(session, client, loaded, &ship, Some(source), options)).await
+    let exit = Box::pin(apply::send(session, client, loaded, &ship, Some(source), options)).await?;
+    if step.is_strict {
+        Box::pin(check_ports_of_routes(client, project, step)).await?;
+    }
+    Ok(exit)
+}
+
+/// Only a running image tells that it exposes no port for a route that names none.
+async fn check_ports_of_routes(client: &Client, project: &ProjectName, step: &v1::DeployStep) -> Result<(), Failure> {
+    let routes = client.gateway(project.as_str(), "").await.map(|answer| answer.routes).unwrap_or_default();
+    let leads_nowhere =
+        |it: &&v1::RouteStatus| it.port == 0 && it.ready_tasks > 0 && it.state() == Some(RouteState::Unavailable);
+    let Some(route) = routes.iter().find(leads_nowhere) else { return Ok(()) };
+    let failure = Failure::refused(format!("it runs, but {} does not answer: {}", route.urls.join(", "), route.cause));
+    let service = route.service.as_ref().map_or("SERVICE", |key| &key.service);
+    let owner = if step.parent.is_empty() { project.as_str() } else { &step.parent };
+    let set = command!("ctl source set {} --host {}", owner, format!("{service}:PORT=HOST"));
+    Err(failure.hint(format!("if the host name is the source's, an admin can give it a port with `{set}`")))
 }
 
 /// For an attempt whose first ctl was lost after it had made its release.

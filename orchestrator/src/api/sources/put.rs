@@ -6,6 +6,7 @@ use proto::compat::versions::UNATTENDED;
 use proto::convert::parsed;
 use proto::digest::hex;
 use proto::id::{BlobDigest, ProjectName};
+use proto::route::Route;
 use proto::source::{GitUrl, Scheme};
 use proto::source_hosts::SourceHost;
 use proto::v1;
@@ -27,6 +28,27 @@ const NO_ZONE: &str = "the cluster has no zone, so no commit is deployed until e
     web=shop.example.com, or you run `ctl gateway settings zone=DOMAIN`";
 
 impl Api {
+    /// No commit could be deployed with a new name that another project has.
+    fn check_hosts_are_free(
+        &self,
+        project: &ProjectName,
+        hosts: &[String],
+        earlier: Option<&SourceSettings>,
+    ) -> Result<(), Status> {
+        let state = self.present();
+        let new = hosts.iter().filter(|text| earlier.is_none_or(|earlier| !earlier.hosts.contains(text)));
+        for host in new.filter_map(|text| text.parse::<SourceHost>().ok()?.host) {
+            let has_it = |route: &Route| !route.from_labels && route.claims().contains(&host);
+            if let Some(owner) =
+                state.services().find(|it| it.key.project != *project && it.spec.routes.iter().any(has_it))
+            {
+                let message = format!("host {host} belongs to `{}`; choose another host name", owner.key);
+                return Err(Status::failed_precondition(message));
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn store_source(
         &self,
         call: &CallContext,
@@ -37,6 +59,7 @@ impl Api {
         // Without `replace` the command is refused, unless the request is a repeated one.
         let earlier = earlier.as_deref().filter(|_| request.replace);
         let mut remote = self.remote(&project, &request, earlier)?;
+        self.check_hosts_are_free(&project, &remote.options.hosts, earlier)?;
         let forge = self.forge_settings(call, &request, &remote.options, &remote.url, earlier).await?;
         let tried = tokio::time::timeout(CHECK_WITHIN, Box::pin(self.try_remote(&mut remote))).await;
         let deploy_key = tried.map_err(|_| too_slow(&remote.git))??;

@@ -108,15 +108,16 @@ pub fn is_volume_of(project: &ProjectName, id: Revision, name: &str) -> bool {
     rest.is_some_and(|rest| rest.split('.').skip(1).any(|part| part == id.to_string()))
 }
 
-/// The URL of each service with a route. The first is the preview's link: that of a route for a whole host, whose service
-/// no other one with a route depends on.
+/// The URL of each service with a route. The first is the preview's link: that of the chosen service, or else of a
+/// route for a whole host, whose service no other one with a route depends on.
 pub fn urls<'a>(spec: &'a ProjectSpec, terms: &PreviewTerms) -> Vec<(&'a ServiceName, String)> {
     let routed = || spec.services.iter().filter(|(_, service)| !service.routes.is_empty());
     let back_ends = BTreeSet::from_iter(routed().flat_map(|(_, service)| service.depends_on.keys()));
     let ranked = |(name, service): (&'a ServiceName, &ServiceSpec)| {
         let (rank, url) = service.routes.iter().filter_map(|route| url_of(route, terms)).min_by_key(|one| one.0)?;
         let place = FRONT_ENDS.iter().position(|word| *word == name.as_str()).unwrap_or(FRONT_ENDS.len());
-        Some(((rank, back_ends.contains(name), place), name, url))
+        let is_chosen = terms.link.as_ref().is_some_and(|link| link.service == *name);
+        Some(((!is_chosen, rank, back_ends.contains(name), place), name, url))
     };
     let mut all = Vec::from_iter(routed().filter_map(ranked));
     all.sort();

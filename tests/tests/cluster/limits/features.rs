@@ -25,7 +25,7 @@ async fn passes<T, E: Debug>(max: usize, words: &str, later: &str, send: impl As
 #[tokio::test(flavor = "multi_thread")]
 async fn lists_and_names_of_a_source() {
     const NO_NODE: &str = "no node that may build";
-    const HOST_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAA\n";
+    const HOST_KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAAA";
     type Change = fn(&mut v1::SourceOptions, usize);
 
     let (site, client) = server().await;
@@ -43,16 +43,17 @@ async fn lists_and_names_of_a_source() {
             project: "shop".into(),
             options: Some(options),
             status_token: "token".into(),
-            host_keys: HOST_KEY.repeat(host_keys),
+            host_keys: (0..host_keys).map(|number| format!("{HOST_KEY}{number:04}\n")).collect(),
             ..Default::default()
         };
         client.call(request).await
     };
-    let limits: [(usize, &str, Change); 8] = [
+    let limits: [(usize, &str, Change); 9] = [
         (20, "at most 20 items", |options, count| options.files = names("f", count)),
         (20, "at most 20 items", |options, count| options.profiles = names("p", count)),
         (20, "at most 20 items", |options, count| options.directory_modes = vec!["data=send".into(); count]),
         (20, "at most 20 items", |options, count| options.checks = names("c", count)),
+        (20, "at most 20 items", |options, count| options.hosts = names("web=shop.test", count)),
         (500, "relative paths", |options, bytes| options.files = vec!["f".repeat(bytes)]),
         (500, "names of profiles", |options, bytes| options.profiles = vec!["p".repeat(bytes)]),
         (500, "name of a branch", |options, bytes| options.branch = "b".repeat(bytes)),
@@ -66,7 +67,7 @@ async fn lists_and_names_of_a_source() {
         })
         .await;
     }
-    passes(20, "1 to 20 public keys", NO_NODE, async |count| put(plain.clone(), count).await).await;
+    passes(20, "at most 20 keys", NO_NODE, async |count| put(plain.clone(), count).await).await;
     site.shutdown().await;
 }
 

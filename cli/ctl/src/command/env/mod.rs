@@ -14,9 +14,9 @@ use proto::{command, v1};
 use crate::args::{EnvCommand, EnvProject, EnvSetArgs, ManifestArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
-use crate::manifest_loader;
 use crate::session::Session;
 use crate::stored::{self, for_whom};
+use crate::{bare_dockerfile, manifest_loader};
 pub use import::is_named_like_a_secret;
 
 pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Failure> {
@@ -61,7 +61,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
 }
 
 fn project(session: &Session, of: &EnvProject, manifest: &ManifestArgs) -> Result<ProjectName, Failure> {
-    let name = match of.project.is_none() && !of.file.is_empty() {
+    let name = match of.project.is_none() && (!of.file.is_empty() || bare_dockerfile::is_alone_in(&session.dir)) {
         true => manifest_loader::project_of(session, manifest)?,
         false => stored::project(session, of.project.as_ref())?,
     };

@@ -18,9 +18,7 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
     let (client, project) = (session.client().await?, &args.project);
     let known = policy(&client, project).await?.settings.unwrap_or_default();
     // First, because open pull requests get their previews at once.
-    if session.terminal.can_ask {
-        Box::pin(ask_for_previews(session, &client, project)).await?;
-    }
+    let has_stored = session.terminal.can_ask && Box::pin(ask_for_previews(session, &client, project)).await?;
     let request = v1::EnablePreviewsRequest {
         request: None,
         project: project.clone(),
@@ -60,11 +58,13 @@ pub(super) async fn run(session: &mut Session, args: &PreviewEnableArgs) -> Resu
              keeps the passwords that it has there"
         )
     }));
-    terminal.notes([format!(
-        "previews get none of the variables and secrets of {project}; store theirs with `{}` and `{}`",
-        command!("{} env set -p {} NAME", ctl, group),
-        command!("{} secret create NAME FILE -p {}", ctl, group)
-    )]);
+    terminal.notes((!has_stored).then(|| {
+        format!(
+            "previews get none of the variables and secrets of {project}; store theirs with `{}` and `{}`",
+            command!("{} env set -p {} NAME", ctl, group),
+            command!("{} secret create NAME FILE -p {}", ctl, group)
+        )
+    }));
     terminal.notes(notices.iter().map(|notice| one_line(notice)));
     let next = match follows_pull_requests {
         true => command!("{} preview list -p {}", ctl, project),

@@ -4,8 +4,10 @@ mod add;
 mod follow;
 mod list;
 mod options;
+mod prompt;
 mod questions;
 mod set;
+mod values;
 
 use proto::command;
 use proto::v1;
@@ -38,7 +40,14 @@ pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit,
         }
         SourceCommand::Remove(of) => {
             let client = session.client().await?;
+            let hosts = client.deployment(&of.project).await?.unwrap_or_default().source_hosts.join(", ");
             client.call(v1::RemoveSourceRequest { request: None, project: of.project.clone() }).await?;
+            session.terminal.notes((!hosts.is_empty()).then(|| {
+                format!(
+                    "the next `ctl apply` drops the source's host names ({hosts}), unless the Compose file has them as \
+                     `x-wherry: {{http: {{host: NAME, port: PORT}}}}`"
+                )
+            }));
             format!("removed the source of {}; the project stays as it is", of.project)
         }
     };

@@ -17,6 +17,7 @@ pub(super) fn add_to(
     needs: &v1::SourceNeeds,
     project: &ProjectName,
     step: &v1::DeployStep,
+    hosts: &[String],
 ) -> Failure {
     let Some(chosen) = needs.choices.first() else { return failure };
     let (mut lines, mut commands) = (Vec::new(), Vec::new());
@@ -31,7 +32,17 @@ pub(super) fn add_to(
     let permissions = Vec::from_iter(needs.permissions.iter().map(|one| one.name.as_str())).join(",");
     commands.extend((!permissions.is_empty()).then(|| command!("ctl permission grant {} -p {}", permissions, project)));
     // A pull request changes no option of its parent's source.
-    let options = step.parent.is_empty().then(|| source_options(needs, chosen, step, &mut lines));
+    let is_refused = |offer: &&v1::HostOffer| {
+        let field = format!("services.{}.ports: ", offer.service);
+        !hosts.iter().any(|host| host.split([':', '=']).next() == Some(&offer.service))
+            && failure.problems.iter().any(|problem| problem.message.starts_with(&field))
+    };
+    let taken = Vec::from_iter(needs.hosts.iter().filter(is_refused).map(with_any_host));
+    let options = step.parent.is_empty().then(|| {
+        lines.extend(taken.iter().map(|host| format!("a host name in place of a port that is taken: {host}")));
+        let all = hosts.iter().filter(|_| !taken.is_empty()).chain(&taken).map(|host| command!("--host {}", host));
+        CommandLine::from_iter(source_options(needs, chosen, step, &mut lines).into_iter().chain(all))
+    });
     if lines.is_empty() {
         return failure;
     }
@@ -39,10 +50,11 @@ pub(super) fn add_to(
         None => command!("ctl source sync {}", project),
         Some(options) => command!("ctl source set {} {}", project, options),
     });
-    if let Some(offer) = needs.hosts.iter().find(|offer| offer.is_suggested) {
-        let port = if offer.port == 0 { String::new() } else { format!(":{}", offer.port) };
-        let set = command!("ctl source set {} --host {}=HOST", project, format!("{}{port}", offer.service));
-        lines.push(format!("optionally a host name for HTTPS: `{set}`"));
+    let suggested = needs.hosts.iter().filter(|offer| offer.is_suggested && taken.is_empty());
+    if let [first, others @ ..] = &Vec::from_iter(suggested.map(with_any_host))[..] {
+        let set = command!("ctl source set {} --host {}", project, first);
+        let others = String::from_iter(others.iter().map(|other| format!(", or with {other}")));
+        lines.push(format!("optionally a host name for HTTPS: `{set}`{others}"));
     }
     failure.detail.push("the commit needs:".to_owned());
     failure.detail.extend(lines.iter().chain(&needs.problems).map(|line| format!("- {line}")));
@@ -53,6 +65,11 @@ pub(super) fn add_to(
     let commands = Vec::from_iter(commands.iter().map(|command| format!("`{command}`"))).join(", then ");
     failure.hints.insert(0, format!("to provide all that the commit needs, an admin can run {commands}"));
     failure
+}
+
+fn with_any_host(offer: &v1::HostOffer) -> String {
+    let port = if offer.port == 0 { String::new() } else { format!(":{}", offer.port) };
+    format!("{}{port}=HOST", offer.service)
 }
 
 fn add_variables(
@@ -102,7 +119,7 @@ fn source_options(
     chosen: &v1::ComposeChoice,
     step: &v1::DeployStep,
     lines: &mut Vec<String>,
-) -> CommandLine {
+) -> Vec<CommandLine> {
     let mut options = Vec::new();
     if (&chosen.directory, &chosen.files) != (&step.directory, &step.files) {
         let all = Vec::from_iter(needs.choices.iter().map(|choice| choice.path.as_str())).join(", ");
@@ -133,5 +150,5 @@ fn source_options(
     lines.extend(mounted.iter().map(|path| format!("the mounted file {path}, unless --ignore deploys without it")));
     let present = step.ignored_paths.iter().filter(|_| !mounted.is_empty());
     options.extend(present.chain(mounted.iter().copied()).map(|path| command!("--ignore {}", path)));
-    CommandLine::from_iter(options)
+    options
 }

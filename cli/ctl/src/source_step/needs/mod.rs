@@ -10,14 +10,14 @@ mod variables;
 
 use std::path::Path;
 
-use compose::Loaded;
-use proto::id::ProjectName;
+use compose::{Loaded, Problem};
+use proto::id::{ProjectName, ServiceName};
 use proto::source::{Unattended, directory_mode};
 use proto::source_hosts::known_ports;
-use proto::spec::MountSource;
+use proto::spec::{MountSource, ServiceSpec};
 use proto::{v1, web_ports};
 
-pub(super) use choices::implies_dockerfile;
+pub(super) use choices::default_file;
 
 use super::confine;
 use super::surprises::{self, Checkout};
@@ -81,12 +81,17 @@ pub(super) fn list(
             problems_of(&mut loaded, project, checkout, step.is_strict)
         }
         Err(_) if survey.has_guessed => Vec::new(),
-        Err(failure) => failure.problems.iter().map(|problem| problem.to_string().replace("\n  hint:", ";")).collect(),
+        Err(failure) => failure.problems.iter().map(with_its_hint).collect(),
     });
     problems.append(&mut needs.problems);
     problems.truncate(LISTED_MAX);
     needs.problems = problems.iter().map(|text| proto::chain::shorten(text, PROBLEM_MAX_BYTES)).collect();
     Ok(needs)
+}
+
+fn with_its_hint(problem: &Problem) -> String {
+    let bare = Problem { hint: None, ..problem.clone() };
+    problem.hint.iter().fold(bare.to_string(), |text, hint| format!("{text}; {hint}"))
 }
 
 fn add_for_spec(
@@ -113,7 +118,8 @@ fn add_for_spec(
     needs.files.extend(missing.take(LISTED_MAX).map(|path| v1::MissingFile { path, ..Default::default() }));
     needs.permissions = permissions::lacking(cluster, &without_relative_paths(loaded, &[]));
     needs.permissions.iter_mut().for_each(|permission| permission.requests.truncate(LISTED_MAX));
-    needs.hosts = host_offers(loaded, cluster.release.is_none());
+    let in_ports = needs.variables.iter().any(|one| one.plain_because.ends_with(".ports"));
+    needs.hosts = host_offers(loaded, cluster.release.is_none(), in_ports || !needs.plain_if_given.is_empty());
 }
 
 fn in_repository(root: &Path, path: &Path) -> Option<String> {
@@ -139,24 +145,27 @@ fn holds_data(key: &str, target: &str) -> bool {
         && (target.starts_with("/var/lib/") || words.any(|word| DATA_WORDS.contains(&word) || word.ends_with("data")))
 }
 
-/// A project that runs has visitors at its published ports, so nothing is suggested that would close one.
-fn host_offers(loaded: &Loaded, is_new: bool) -> Vec<v1::HostOffer> {
+/// A project that runs has visitors at its published ports, so nothing is suggested that would close one. If the answers
+/// may change ports, a service's only one is not named.
+fn host_offers(loaded: &Loaded, is_new: bool, ports_may_change: bool) -> Vec<v1::HostOffer> {
     let (spec, public) = (&loaded.spec, web_ports::candidates(&loaded.spec));
     let mut offers = Vec::new();
     for (name, service) in spec.services.iter().filter(|(_, it)| it.job.is_none() && it.routes.is_empty()) {
         let known = known_ports(service);
         let of_image = (known.is_empty() && spec.services.len() == 1).then_some(0);
-        offers.extend(
-            web_ports::web_among(service, known.into_iter()).into_iter().chain(of_image).map(|port| (name, port)),
-        );
+        let ports = Vec::from_iter(web_ports::web_among(service, known.into_iter()).into_iter().chain(of_image));
+        offers.extend(ports.iter().map(|port| (name, service, *port, ports.len() == 1)));
     }
     let may_suggest = is_new && spec.services.values().all(|service| service.routes.is_empty());
-    let offer = |(name, port): &(&proto::id::ServiceName, u16)| {
-        let first = public.iter().find(|(service, _)| service == *name).map(|(_, port)| port);
+    let offer = |&(name, service, port, is_only): &(&ServiceName, &ServiceSpec, u16, bool)| {
+        let first = public.iter().find(|(service, _)| service == name).map(|(_, port)| *port);
         // A worker has no port either.
-        let listens = *port != 0 || preview_port::of_only_service(loaded).is_some();
-        let is_suggested = may_suggest && listens && (first == Some(port) || offers.len() == 1);
-        v1::HostOffer { service: name.to_string(), port: (*port).into(), is_suggested, automatic_host: String::new() }
+        let listens = port != 0 || preview_port::of_only_service(loaded).is_some();
+        // One that is published on the loopback only may not be meant for visitors.
+        let is_last_resort = offers.len() == 1 && service.ports.iter().all(|published| published.target != port);
+        let is_suggested = may_suggest && listens && (first == Some(port) || is_last_resort);
+        let port = if ports_may_change && is_only { 0 } else { port.into() };
+        v1::HostOffer { service: name.to_string(), port, is_suggested, automatic_host: String::new() }
     };
     offers.iter().take(LISTED_MAX).map(offer).collect()
 }
@@ -182,8 +191,9 @@ pub(super) async fn add_to(
     step: &v1::DeployStep,
 ) -> Failure {
     let Ok(Some(deployment)) = client.deployment(project.as_str()).await else { return failure };
+    let hosts = deployment.source_hosts.clone();
     match list(session, project, checkout, step, deployment) {
-        Ok(needs) => commands::add_to(failure, &needs, project, step),
+        Ok(needs) => commands::add_to(failure, &needs, project, step, &hosts),
         Err(_) => failure,
     }
 }

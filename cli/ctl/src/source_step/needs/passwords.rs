@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use proto::digest::hex;
 
-use super::variables::Values;
+type Values = BTreeMap<String, String>;
 
 const PASSWORD_ENDINGS: [&str; 4] = ["PASSWORD", "PASSWD", "_PASS", "_PWD"];
 const KEY_ENDINGS: [&str; 4] = ["SECRET", "SECRET_KEY", "SECRET_KEY_BASE", "SALT"];
@@ -49,6 +49,9 @@ pub(super) fn generate<'a>(
         let is_ours = interpolated.contains(name) || DATABASES.iter().any(|database| name.starts_with(database));
         if ends_in(name, &KEY_ENDINGS) {
             new.extend(random(KEY_BYTES).map(|key| (name.clone(), key)));
+        } else if name == "APP_KEY" {
+            // Laravel takes exactly 32 characters.
+            new.extend(random(PASSWORD_BYTES).map(|key| (name.clone(), key)));
         } else if ends_in(name, &PASSWORD_ENDINGS) && is_ours && !name.contains("EMPTY") && !name.contains("RANDOM") {
             let shared = by_example.entry(if example.is_empty() { name } else { example });
             new.extend(

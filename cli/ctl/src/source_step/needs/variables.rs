@@ -24,7 +24,7 @@ const OPTIONAL_MAX: usize = 200;
 const EXAMPLES_MAX_BYTES: usize = 48 << 10;
 const EXAMPLE_WORDS: [&str; 6] = ["example", "sample", "template", "dist", "default", "defaults"];
 
-pub(super) type Values = BTreeMap<String, String>;
+type Values = BTreeMap<String, String>;
 
 pub(super) struct Survey {
     pub variables: Vec<v1::MissingVariable>,
@@ -84,7 +84,12 @@ pub(super) fn survey(options: &LoadOptions, stored: Stored, root: &Path, is_new:
             example: example.unwrap_or_default(),
         })
     };
-    let files = surveyor.missing_files.iter().filter_map(file).take(LISTED_MAX).collect();
+    let mut files = Vec::from_iter(surveyor.missing_files.iter().filter_map(file).take(LISTED_MAX));
+    // Variables cannot stand in for an env file that is mounted too.
+    let mounted = compose::load(options, &surveyor.as_if_answered()).map(|it| it.relative_paths).unwrap_or_default();
+    let is_mounted = |path: &&PathBuf| mounted.iter().any(|one| Path::new(one) == *path) && !path.exists();
+    let mounted = surveyor.missing_files.keys().filter(is_mounted).filter_map(|path| in_repository(root, path));
+    files.extend(mounted.take(LISTED_MAX).map(|path| v1::MissingFile { path, ..Default::default() }));
     let problems = surveyor.problems();
     let has_guessed = surveyor.variables.values().any(|variable| surveyor.is_guessed(variable));
     let mut room = EXAMPLES_MAX_BYTES;
@@ -140,7 +145,10 @@ impl Surveyor<'_> {
 
     /// A project has one value for each name, and an env file gets only the variables that were stored for it.
     fn problems(&self) -> Vec<String> {
-        let (mut problems, mut first) = (Vec::new(), BTreeMap::new());
+        let committed = Disk.read(&self.dotenv(), MANIFEST_MAX_BYTES).ok().filter(|_| !self.ignores_dotenv());
+        let mut first = parse(&String::from_utf8_lossy(&committed.unwrap_or_default()), &self.stored);
+        first.retain(|_, value| !value.is_empty());
+        let mut problems = Vec::new();
         for (path, key) in &self.missing_files {
             let Some(Example { values, .. }) = self.examples.get(path) else { continue };
             let is_other = |(name, value): &(&String, &String)| {
@@ -172,9 +180,9 @@ impl Surveyor<'_> {
             !variables.contains_key(*name) && !SELECTORS.contains(&name.as_str()) && !is_named_like_a_secret(name)
         };
         let open = Vec::from_iter(interpolated.iter().filter(is_open).take(OPTIONAL_MAX).cloned());
-        for name in &open {
+        for (index, name) in open.iter().enumerate() {
             let (value, env_files) =
-                (StoredValue::sealed(BlobDigest(String::new()), placeholder(name)), BTreeSet::new());
+                (StoredValue::sealed(BlobDigest(String::new()), &placeholder(name, index)), BTreeSet::new());
             variables.insert(name.clone(), StoredVariable { value, env_files, changed_at: Wall(0) });
         }
         let misplaced = compose::variable_use(self.options, &answered).unwrap_or_default().misplaced;
@@ -226,8 +234,9 @@ impl Surveyor<'_> {
 
     fn as_if_answered(&self) -> Checkout {
         let mut stored = self.stored.clone();
-        for variable in self.variables.values() {
-            let text = if self.is_guessed(variable) { placeholder(&variable.name) } else { variable.example() };
+        for (index, variable) in self.variables.values().enumerate() {
+            let guess = placeholder(&variable.name, index);
+            let text = if self.is_guessed(variable) { &guess } else { variable.example() };
             let value = match variable.plain_because.is_empty() {
                 true => StoredValue::sealed(BlobDigest(String::new()), text),
                 false => StoredValue::Plain(text.to_owned()),
@@ -278,7 +287,9 @@ fn examples_of(env_file: &Path) -> impl Iterator<Item = PathBuf> {
             format!("{name}-{word}"),
             format!("{name}_{word}"),
             format!("{bare}.{word}"),
+            format!("{bare}-{word}"),
             format!("{word}.{bare}"),
+            format!("{}.{bare}", str::to_uppercase(word)),
             format!("{stem}.{word}.env"),
         ]
     };
@@ -290,11 +301,11 @@ fn examples_of(env_file: &Path) -> impl Iterator<Item = PathBuf> {
     names.into_iter().map(|name| env_file.with_file_name(name))
 }
 
-/// A value with which the file probably loads.
-fn placeholder(name: &str) -> &'static str {
+/// A value with which the file probably loads. No two ports are the same.
+fn placeholder(name: &str, index: usize) -> String {
     match name.to_ascii_uppercase() {
-        name if name.ends_with("DIR") || name.ends_with("PATH") || name.ends_with("LOCATION") => "./placeholder",
-        name if name.contains("PORT") => "8080",
-        _ => "1",
+        name if ["DIR", "PATH", "LOCATION"].iter().any(|end| name.ends_with(end)) => "./placeholder".to_owned(),
+        name if name.contains("PORT") => (18_000 + index).to_string(),
+        _ => "1".to_owned(),
     }
 }

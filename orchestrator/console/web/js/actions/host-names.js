@@ -19,7 +19,10 @@ export function addHostName(source, services) {
   const settings = settingsOf(formOf(source));
   const texts = { service: services.length === 1 ? services[0] : "", port: "", host: "" };
   const entry = () => hostEntry(targetOf({ service: texts.service.trim(), port: texts.port }), texts.host);
-  const changed = () => withOptions(settings, { hosts: [...new Set([...settings.options.hosts, entry()])] });
+  /** A name that is given again gets the new service and port. @param {string} other */
+  const stays = (other) => !other.includes("=") || other.split("=")[1] !== entry().split("=")[1];
+  const hosts = () => [...new Set([...settings.options.hosts.filter(stays), entry()])];
+  const changed = () => withOptions(settings, { hosts: hosts() });
   const zone = gateway.value?.zone?.name;
   /** @param {keyof typeof texts} name @param {string} label @param {Props & {hint?: string}} props */
   const field = (name, label, props) =>

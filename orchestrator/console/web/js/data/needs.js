@@ -25,6 +25,8 @@ export const noAnswers = () => ({
   routed: new Map(),
   /** @type {Map<string, string>} */
   hostNames: new Map(),
+  /** @type {Map<string, string>} For the offers that have none. */
+  ports: new Map(),
 });
 
 /**
@@ -124,7 +126,9 @@ export function hostEntry(target, name) {
 export function answeredOptions(options, needs, answers) {
   const modes = needs.directories.map((directory) => `${directory.path}=${modeOf(answers, directory)}`);
   const targets = needs.hosts.filter((offer) => isRouted(answers, offer)).map(targetOf);
-  const hosts = targets.map((target) => hostEntry(target, answers.hostNames.get(target) ?? ""));
+  const hosts = targets.map((service) =>
+    hostEntry(targetOf({ service, port: answers.ports.get(service) ?? "" }), answers.hostNames.get(service) ?? ""),
+  );
   return {
     ...options,
     directory_modes: [...new Set([...options.directory_modes, ...modes])],

@@ -10,7 +10,7 @@ import { section } from "../ui/layout.js";
 import { aside, externalLink, state } from "../ui/text.js";
 import { certificateAdvice } from "./certificates.js";
 
-const NO_ROUTE = "It is not served: no release has it yet, or the service has routes in the Compose file.";
+const NO_ROUTE = "It is served once a commit has been deployed with it, unless the service has routes of its own.";
 
 /** @param {Api.Snapshot} snapshot @param {Api.SourceSummary} source */
 export function hostNames(snapshot, source) {

@@ -68,6 +68,16 @@ function hosts({ hosts: offers }, answers) {
           placeholder: automatic || "app.example.com",
           hint: automatic ? `If you leave it empty, the name is \`${automatic}\`.` : DNS_ADVICE,
         }),
+      routed.includes(offer) &&
+        !offer.port &&
+        !offer.is_suggested &&
+        textField(`port-${target}`, `Port of ${target}`, {
+          value: answers.ports.get(target) ?? "",
+          set: (port) => answers.ports.set(target, port),
+          inputmode: "numeric",
+          pattern: "[0-9]{1,5}",
+          hint: "The port on which the app listens. Leave it empty only if the Compose file or the image names it.",
+        }),
     );
   }
   return topic("Host names", aside("A port that gets a host name is not published."), offers.map(question));
@@ -77,6 +87,7 @@ function hosts({ hosts: offers }, answers) {
 function variables(needs, answers) {
   const examples = [...new Set(needs.files.flatMap(({ example }) => (example ? `\`${example}\`` : [])))];
   const origin = examples.length > 0 ? `The proposed values are from ${examples.join(", ")}. ` : "";
+  const caution = origin && "They may be meant for a laptop, as a debug mode is, so check them. ";
   /** @param {Api.MissingVariable} variable */
   function question(variable) {
     const { name, plain_because: why } = variable;
@@ -91,7 +102,7 @@ function variables(needs, answers) {
   }
   return topic(
     "Variables",
-    aside(`${origin}Values are sealed unless noted, and are not shown again, so copy those that you need.`),
+    aside(`${origin}${caution}Values are sealed unless noted, and are not shown again, so copy those that you need.`),
     needs.variables.some(({ generated }) => generated) &&
       checkbox("Generate passwords", answers.generates, (isOn) => {
         answers.generates = isOn;

@@ -15,7 +15,11 @@ fn a_page_of_a_browser_a_default_branch_and_a_renamed_repository_work() {
     let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
     shop.sh("git checkout -q -b trunk");
     let commit = shop.push(&[("compose.yaml", &plain("")), ("app/compose.yaml", &plain("environment: {A: b}"))]);
-    shop.call("PATCH", "", &json!({"default_branch": "trunk"}));
+    // Gitea takes the repository for empty until it has processed the push.
+    eventually("trunk is the default", || {
+        shop.call("PATCH", "", &json!({"default_branch": "trunk"}));
+        shop.sh("git ls-remote --symref origin HEAD").contains("refs/heads/trunk")
+    });
     let (url, ca) = (shop.url(), gitea.ca_file());
     let add =
         |url: &str, options: &str| format!("ctl source add shop '{url}' --ca {} --replace {options}", ca.display());

@@ -18,6 +18,7 @@ const BLOG: &str = "services:
   web:
     build: .
     env_file: .env
+    environment: {DB_PASSWORD: '${DB_PASSWORD}'}
     volumes: ['./src:/src']
     ports: ['8081:8080']
     stop_grace_period: 1s

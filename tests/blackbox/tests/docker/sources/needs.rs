@@ -50,7 +50,7 @@ fn one_round_of_answers_on_a_terminal_serves_a_repository_under_https() {
     let screen = answer("n", 1);
     assert_has(
         &screen,
-        &["app/docker-compose.yml", "app/.env.example", "app/local.conf", "./src", "capabilities", "web:8080"],
+        &["app/docker-compose.yml", "app/.env.example", "app/local.conf", "./src", "capabilities", "PORT=8081"],
     );
     assert!(!screen.contains("TUNNEL_TOKEN") && source(host, "blog").is_null(), "{screen}");
     assert_eq!(host.ok("ctl env list -p blog -o name"), "");
@@ -64,7 +64,7 @@ fn one_round_of_answers_on_a_terminal_serves_a_repository_under_https() {
     cluster.switch.sh(&format!("! curl -s -m 5 --noproxy '*' http://{}:8081/", Cluster::address(0)));
 
     let in_clone = format!("cd {}/app; touch local.conf", blog.clone.display());
-    assert_has(&host.ok(&format!("{in_clone}; ctl plan -p blog 2>&1")), &["web:8080=blog.test", "Git source"]);
+    assert_has(&host.ok(&format!("{in_clone}; ctl plan -p blog 2>&1")), &["web=blog.test", "Git source"]);
     host.ok(&format!("{in_clone}; ctl apply -p blog; rm local.conf"));
     assert_eq!(visit(&cluster, "blog.test"), "blog");
 
@@ -85,7 +85,7 @@ fn a_failed_attempt_lists_all_that_is_needed_as_commands_that_work() {
     let (host, (blog, commit)) = (&cluster.hosts[0], blog(&gitea));
     add(host, &gitea, &blog, "");
     let cause = until_attempt(host, "blog", &commit, "failed")["cause"].as_str().unwrap_or_default().to_owned();
-    assert_has(&host.ok("ctl source logs blog"), &["TITLE", "POSTGRES_PASSWORD", "./src", "--host web:8080=HOST"]);
+    assert_has(&host.ok("ctl source logs blog"), &["TITLE", "POSTGRES_PASSWORD", "./src", "--host web=HOST"]);
     host.write("FILE", &format!("{EXAMPLE}TITLE=Blog\n"));
     cause.split('`').skip(1).step_by(2).for_each(|command| _ = host.ok(command));
     assert_eq!(until_attempt(host, "blog", &commit, "deployed")["number"], 2, "{cause}");
@@ -105,6 +105,37 @@ fn a_dockerfile_alone_is_a_project() {
     add(host, &gitea, &shop, "--host app=shop.test");
     host.ok("ctl source sync shop");
     eventually("it is served", || visit(&cluster, "shop.test") == "stored");
+}
+
+#[test]
+fn a_host_name_without_a_port_or_of_another_project_is_no_success() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let dockerfile =
+        format!("FROM {IMAGE} AS base\nFROM scratch\nCOPY --from=base /shop /\nCMD [\"/shop\", \"hello\"]\n");
+    let commit = shop.push(&[("compose.yaml", &plain("")), ("site/Dockerfile", &dockerfile)]);
+    add(host, &gitea, &shop, "--path site --host app=shop.test");
+    assert_has(&until_attempt(host, "shop", &commit, "failed")["cause"].to_string(), &["--file Dockerfile"]);
+    host.ok("ctl source set shop --file Dockerfile");
+    host.refuses("ctl source sync shop", "ctl source set shop --host app:PORT=HOST");
+    host.ok("ctl source set shop --host app:8080=shop.test; ctl source sync shop");
+    eventually("it is served", || visit(&cluster, "shop.test") != "failed");
+    host.refuses(&format!("ctl source add other {} --host web=shop.test", shop.url()), "belongs to `shop/app`");
+}
+
+#[test]
+fn a_missing_database_file_is_not_dropped_and_a_build_secret_stays_sealed() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let file = "services: {web: {build: {secrets: [auth]}, volumes: ['./db.sqlite3:/db.sqlite3']}}
+secrets: {auth: {environment: COMPOSER_AUTH}}
+";
+    let commit = shop.push(&[("compose.yaml", file), ("Dockerfile", &format!("FROM {IMAGE}\n"))]);
+    host.ok(&format!("cd {}; echo COMPOSER_AUTH=private >../values; ctl env import ../values", shop.clone.display()));
+    assert!(!host.ok("ctl env list -p shop").contains("private"));
+    add(host, &gitea, &shop, "");
+    let cause = until_attempt(host, "shop", &commit, "failed")["cause"].to_string();
+    assert!(cause.contains("db.sqlite3") && !cause.contains("--ignore"), "{cause}");
 }
 
 #[test]
@@ -162,7 +193,7 @@ secrets: {{npm: {{environment: NPM_TOKEN}}}}
     let step = "RUN --mount=type=secret,id=npm echo using $(cat /run/secrets/npm); echo $WHERRY_COMMIT $(wc -c </run/secrets/npm) >/seen";
     let commit = shop.push(&[
         ("compose.yaml", &file),
-        ("Dockerfile", &format!("FROM {IMAGE}\nUSER 0\nARG WHERRY_COMMIT\n{step}\n")),
+        ("Dockerfile", &format!("FROM {IMAGE}\nUSER 0:0\nARG WHERRY_COMMIT\n{step}\n")),
     ]);
     host.write("status.txt", &gitea.token);
     host.ok(&format!("printf {TOKEN} | ctl env set NPM_TOKEN -p shop; ctl preview enable shop --domain pv.test"));
@@ -178,6 +209,7 @@ secrets: {{npm: {{environment: NPM_TOKEN}}}}
 
     let in_clone = format!("cd {}; unset WHERRY_COMMIT", shop.clone.display());
     assert_has(&host.ok(&format!("{in_clone}; NPM_TOKEN=local ctl config")), &[&commit, "BRANCH: main"]);
+    host.ok(&format!("{in_clone}; ctl plan"));
     host.refuses(&format!("{in_clone}; ctl apply"), "also set it in your shell");
 
     let (number, proposed) = shop.propose("feature", &[("README", "words")]);
