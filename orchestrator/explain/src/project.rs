@@ -83,6 +83,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
             "the project is being deleted".to_owned(),
             "the project disappears once everything in it is removed".into(),
         ),
+        None if let Some(unserved) = super::route::first_unserved(state, name) => unserved,
         None if let Some(job) = own_services(state, name).find(|job| super::job::trouble(state, job).is_some()) => {
             cause_and_next(state, job, wall)
         }

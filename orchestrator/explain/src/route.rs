@@ -2,7 +2,7 @@
 
 use proto_model::command;
 use proto_model::compat::causes::GatewaySubject;
-use proto_model::id::ServiceKey;
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::route::{ForwardAuth, Route, wildcard_of};
 use proto_model::states::RouteState;
@@ -186,6 +186,22 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
             })
         })
         .unwrap_or_else(|| verdict(RouteState::Ready, "", &Next::Nothing.to_string()))
+}
+
+/// The cause and next step for a project's first route on which every request fails. Labels may be meant for another proxy.
+pub(super) fn first_unserved(state: &State, project: &ProjectName) -> Option<(String, Next)> {
+    let mut own =
+        state.services_of(project).flat_map(|it| it.spec.routes.iter().map(|route| (&it.key, route))).peekable();
+    own.peek()?;
+    // What is left out here makes a route degraded at most.
+    let (obstacles, hosts_with_secret, by_host) = (Obstacles::of(state), BTreeSet::new(), BTreeMap::new());
+    let all = AllRoutes { obstacles, hosts_with_secret, by_host, hides_foreign_publishers: true };
+    own.find_map(|(key, route)| {
+        let RouteVerdict { state: word, cause, next } = route_verdict(state, &all, key, route, state.wall());
+        let is_unserved = matches!(word, RouteState::Unavailable | RouteState::Refused)
+            || word == RouteState::Inactive && !route.from_labels;
+        is_unserved.then(|| (format!("the route to {} is {word}: {cause}", key.service), next.into()))
+    })
 }
 
 fn is_asleep(state: &State, key: &ServiceKey) -> bool {

@@ -145,6 +145,7 @@ fn rollback_of<'a>(state: &'a State, project: &ProjectName, release: u64) -> Opt
 fn is_serving(state: &State, project: &ProjectName, release: u64) -> bool {
     let mut services = state.services_of(project).filter(|service| !service.is_one_off());
     state.project(project).is_some_and(|project| project.release == release)
+        && super::route::first_unserved(state, project).is_none()
         && services.all(|service| {
             let word = super::service(state, service).state;
             matches!(word, ServiceState::Running | ServiceState::Sleeping | ServiceState::Complete)

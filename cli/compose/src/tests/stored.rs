@@ -96,7 +96,6 @@ fn a_sealed_value_is_refused_where_no_secret_can_go() {
         ("environment: {OTEL_RESOURCE_ATTRIBUTES: '${PW}'}", "x-wherry: {otel: true}"),
         ("command: serve ${FLAGS}", ""),
         ("build: {context: ., args: [PW]}", ""),
-        ("build: {context: ., secrets: [s]}", "secrets: {s: {environment: PW}}"),
         ("extends: {file: base.yaml, service: b}", ""),
         ("", "include: ['${PW}.yaml']"),
     ] {
@@ -104,6 +103,14 @@ fn a_sealed_value_is_refused_where_no_secret_can_go() {
         let said = shown(&load(world, keys, rest).unwrap_err());
         assert!(said.contains("`ctl env set --plain ") && said.contains("=VALUE -p shop`"), "{keys}: {said}");
     }
+}
+
+#[test]
+fn a_sealed_value_stays_a_reference_in_a_secret_of_a_build() {
+    let loaded = load(world(), "build: {context: ., secrets: [s]}", "secrets: {s: {environment: PW}}").unwrap();
+    let secrets = Vec::from_iter(loaded.builds.values().map(|build| build.secrets["s"].0.to_vec()));
+    assert_eq!(secrets, [proto_model::variable::reference("PW").into_bytes()]);
+    assert!(loaded.variables.misplaced.is_empty());
 }
 
 #[test]

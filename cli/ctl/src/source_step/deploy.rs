@@ -9,12 +9,11 @@ use proto::peer::{Remote, Trust};
 use proto::preview::group_of;
 use proto::release_source::ReleaseSource;
 use proto::source::{apply_command, directory_mode};
-use proto::states::RouteState;
 use proto::{command, v1};
 
 use super::jail::of_node;
 use super::surprises::{self, Checkout};
-use super::{build_secrets, confine, needs};
+use super::{build_secrets, confine, needs, routes};
 use crate::args::{ManifestArgs, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
@@ -46,7 +45,7 @@ pub(super) fn run(
     let runtime = runtime.map_err(of_node("start ctl"))?;
     let ended = runtime.block_on(Box::pin(async {
         let client = connect(step).await?;
-        match step.release {
+        let exit = match step.release {
             Some(release) => {
                 if !step.parent.is_empty() {
                     wait::preview::until_data(&mut session.terminal, &client, project.as_str(), ROLLOUT_WITHIN).await?;
@@ -59,7 +58,11 @@ pub(super) fn run(
                 }
                 ended => ended,
             },
+        }?;
+        if exit == Exit::Done && step.is_strict {
+            Box::pin(routes::until_served(&mut session.terminal, &client, project, step)).await?;
         }
+        Ok::<_, Failure>(exit)
     }));
     runtime.shutdown_background();
     match ended {
@@ -153,24 +156,7 @@ async fn apply(
         after: After::Return,
         cluster_since_unix_ms: None,
     };
-    let exit = Box::pin(apply::send(session, client, loaded, &ship, Some(source), options)).await?;
-    if step.is_strict {
-        Box::pin(check_ports_of_routes(client, project, step)).await?;
-    }
-    Ok(exit)
-}
-
-/// Only a running image tells that it exposes no port for a route that names none.
-async fn check_ports_of_routes(client: &Client, project: &ProjectName, step: &v1::DeployStep) -> Result<(), Failure> {
-    let routes = client.gateway(project.as_str(), "").await.map(|answer| answer.routes).unwrap_or_default();
-    let leads_nowhere =
-        |it: &&v1::RouteStatus| it.port == 0 && it.ready_tasks > 0 && it.state() == Some(RouteState::Unavailable);
-    let Some(route) = routes.iter().find(leads_nowhere) else { return Ok(()) };
-    let failure = Failure::refused(format!("it runs, but {} does not answer: {}", route.urls.join(", "), route.cause));
-    let service = route.service.as_ref().map_or("SERVICE", |key| &key.service);
-    let owner = if step.parent.is_empty() { project.as_str() } else { &step.parent };
-    let set = command!("ctl source set {} --host {}", owner, format!("{service}:PORT=HOST"));
-    Err(failure.hint(format!("if the host name is the source's, an admin can give it a port with `{set}`")))
+    Box::pin(apply::send(session, client, loaded, &ship, Some(source), options)).await
 }
 
 /// For an attempt whose first ctl was lost after it had made its release.

@@ -11,6 +11,7 @@ mod git;
 mod jail;
 mod lfs;
 mod needs;
+mod routes;
 mod ssh;
 mod surprises;
 mod tool;

@@ -72,7 +72,7 @@ export function removeHostName(source, entry, name) {
     title: `Remove ${name} from ${source.project}`,
     verb: "Remove",
     isDisruptive: true,
-    body: () => h("p", `The name is no longer served. ${port} ${effect(source)}`),
+    body: () => h("p", `The name will no longer be served. ${port} ${effect(source)}`),
     command: () => commandOf(changed),
     async send(request) {
       const { notes = [] } = await storeSource(changed, request);

@@ -88,6 +88,7 @@ fn a_failed_attempt_lists_all_that_is_needed_as_commands_that_work() {
     assert_has(&host.ok("ctl source logs blog"), &["TITLE", "POSTGRES_PASSWORD", "./src", "--host web=HOST"]);
     host.write("FILE", &format!("{EXAMPLE}TITLE=Blog\n"));
     cause.split('`').skip(1).step_by(2).for_each(|command| _ = host.ok(command));
+    eventually("it is tried again", || source(host, "blog")["attempts"][0]["number"] != 1);
     assert_eq!(until_attempt(host, "blog", &commit, "deployed")["number"], 2, "{cause}");
     assert!(
         cluster.switch.sh(&format!("curl -s --noproxy '*' http://{}:8081/", Cluster::address(0))).starts_with("blog")
@@ -108,7 +109,7 @@ fn a_dockerfile_alone_is_a_project() {
 }
 
 #[test]
-fn a_host_name_without_a_port_or_of_another_project_is_no_success() {
+fn a_host_name_with_no_port_or_a_wrong_one_or_of_another_project_is_no_success() {
     let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
     let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
     let dockerfile =
@@ -118,6 +119,13 @@ fn a_host_name_without_a_port_or_of_another_project_is_no_success() {
     assert_has(&until_attempt(host, "shop", &commit, "failed")["cause"].to_string(), &["--file Dockerfile"]);
     host.ok("ctl source set shop --file Dockerfile");
     host.refuses("ctl source sync shop", "ctl source set shop --host app:PORT=HOST");
+    assert_has(&host.ok("ctl why shop"), &["exposes no TCP port"]);
+    host.ok("ctl source set shop --host app:81=shop.test");
+    eventually("the port is found closed", || host.ok("ctl why shop").contains("nothing listens on port 81"));
+    while source(host, "shop")["attempts"][0]["state"] == "rolling-out" {
+        std::thread::sleep(std::time::Duration::from_secs(1));
+    }
+    assert_has(&until_attempt(host, "shop", &commit, "failed")["cause"].to_string(), &["listens on 8080"]);
     host.ok("ctl source set shop --host app:8080=shop.test; ctl source sync shop");
     eventually("it is served", || visit(&cluster, "shop.test") != "failed");
     host.refuses(&format!("ctl source add other {} --host web=shop.test", shop.url()), "belongs to `shop/app`");
@@ -186,7 +194,7 @@ fn a_build_gets_the_commit_and_a_sealed_secret_that_reaches_no_log_layer_or_prev
     let file = format!(
         "services:
   web: {{build: {{network: none, secrets: [npm], args: [WHERRY_COMMIT]}}, entrypoint: [sleep, 1d], {QUICK},
-    environment: {{BRANCH: '${{WHERRY_BRANCH}}'}}}}
+    environment: {{BRANCH: '${{WHERRY_BRANCH}}', COMMIT: '${{WHERRY_COMMIT}}'}}}}
 secrets: {{npm: {{environment: NPM_TOKEN}}}}
 "
     );
