@@ -2,10 +2,13 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::netns::Netns;
+
+const STOPS_WITHIN: Duration = Duration::from_secs(20);
 
 #[derive(Debug)]
 pub struct Daemon(Child);
@@ -27,6 +30,12 @@ impl Daemon {
 impl Drop for Daemon {
     fn drop(&mut self) {
         let _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
+        // Gitea can hang in its graceful shutdown.
+        let asked = Instant::now();
+        while matches!(self.0.try_wait(), Ok(None)) && asked.elapsed() < STOPS_WITHIN {
+            std::thread::sleep(Duration::from_millis(20));
+        }
+        let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
