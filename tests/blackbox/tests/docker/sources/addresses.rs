@@ -2,6 +2,7 @@
 
 use serde_json::json;
 use tests_blackbox::docker::cluster::SWITCH;
+use tests_blackbox::docker::daemon::Daemon;
 use tests_blackbox::docker::engine_kind::EngineKind;
 use tests_blackbox::docker::quorum::eventually;
 use tests_blackbox::gateway::site::assert_has;
@@ -72,4 +73,27 @@ fn a_source_follows_the_tag_with_the_highest_version() {
     assert_eq!(source(host, "shop")["head"], newest);
     assert_eq!(host.ok("ctl exec shop/web -- sh -c 'echo $VERSION'"), "v1.10.0");
     host.refuses("ctl source set shop --branch v1.9.0", "--tag v1.9.0");
+}
+
+#[test]
+fn a_redirect_to_another_server_is_not_followed() {
+    let (cluster, gitea) = one_host(EngineKind::Installed, &[]);
+    let (host, shop, dir) = (&cluster.hosts[0], gitea.create("shop"), tempfile::tempdir().expect("a directory"));
+    shop.push(&[("compose.yaml", &plain(""))]);
+    let script = format!(
+        "from http.server import *
+class Moved(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(301)
+        self.send_header('Location', 'https://{SWITCH}:3000' + self.path)
+        self.end_headers()
+HTTPServer(('{SWITCH}', 3001), Moved).serve_forever()"
+    );
+    std::fs::write(dir.path().join("moved.py"), script).expect("a writable directory");
+    let _server = Daemon::start(&cluster.switch, dir.path(), "log", "python3 moved.py");
+    let url = format!("http://{SWITCH}:3001/ada/shop");
+    eventually("it redirects", || host.sh(&format!("curl -s --noproxy '*' {url}")).exit == 0);
+    host.write("token.txt", &gitea.token);
+    let options = format!("--allow-http --token-file token.txt --ca {}", gitea.ca_file().display());
+    host.refuses(&format!("ctl source add shop {url} {options}"), "which is another server");
 }

@@ -63,7 +63,7 @@ fn a_repository_reaches_nothing_of_the_node() {
         (plain("secrets: [key]") + "secrets: {key: {environment: OF_THE_NODE}}\n", "OF_THE_NODE"),
         (plain(&format!("volumes: ['{node}:/node']")), "ctl permission grant host-paths -p shop"),
         (plain("privileged: true"), "ctl permission grant privileged -p shop"),
-        (plain("volumes: ['./app:/data']"), "an admin must decide this, with `ctl source set shop --directory"),
+        (plain("volumes: ['./app:/data']"), "an admin can run `ctl source set shop --directory ./app=fill`"),
         (compose(&format!("build: {node}")), "is not a directory"),
         (compose("build: directory"), "is not a directory"),
         (compose(&format!("build: {{dockerfile: {node}/Dockerfile}}")), "no Dockerfile"),
@@ -91,7 +91,7 @@ fn a_repository_reaches_nothing_of_the_node() {
         &compose(&format!("{variables}\n    {build}\n    volumes: ['./data:/data', './app:/app:ro']")),
         0,
     );
-    assert_has(&said, &["Git LFS"]);
+    assert!(!said.contains("Git LFS"), "no file is a pointer: {said}");
     assert_eq!(host.ok("ctl exec shop/web -- sh -c 'echo $SEEN'"), "kept no no no no");
     assert_eq!(host.ok("ctl exec shop/web -- ls -A /copied | xargs"), ".gitattributes app compose.yaml");
     assert_eq!(host.ok("ctl exec shop/web -- stat -c '%a %u' /app/Dockerfile /copied/app | xargs"), "644 0 755 0");
@@ -152,9 +152,6 @@ fn settings_are_checked_before_git_sees_them() {
     host.write("token.txt", &gitea.token);
     let (url, ca) = (shop.url(), format!("--ca {}", gitea.ca_file().display()));
     let known = format!("{url} {ca} --token-file token.txt");
-    shop.call("PATCH", "", &serde_json::json!({"name": "store"}));
-    host.refuses(&format!("ctl source add shop {known}"), "redirects are not followed");
-    let (url, known) = (url.replace("/shop", "/store"), known.replace("/shop", "/store"));
     for (arguments, cause) in [
         ("'ext::sh -c id'".to_owned(), "must be https://"),
         ("file:///etc".to_owned(), "must be https://"),
