@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use proto::needs::{self, Grants, Permission};
+use proto::route::is_label_proxy;
 use proto::spec::ProjectSpec;
 use proto::{command, v1};
 
@@ -76,7 +77,14 @@ impl Needed {
 
 /// What the project must be granted for this spec.
 pub fn lacking(cluster: &Deployment, spec: &ProjectSpec) -> Vec<v1::NeededPermission> {
-    let missing = missing(cluster, spec, &cluster.granted);
+    let mut missing = missing(cluster, spec, &cluster.granted);
+    let proxy = |spec: &ProjectSpec| {
+        spec.services.iter().find(|(_, it)| is_label_proxy(&it.container.image)).map(|(name, _)| name.to_string())
+    };
+    if !cluster.granted.contains(&Permission::CrossProject) && cluster.release.as_ref().and_then(proxy).is_none() {
+        let what = |name| format!("{name} is a reverse proxy, which ends the label-based routes of all projects");
+        missing.extend(proxy(spec).map(|name| (Permission::CrossProject, what(name))));
+    }
     let needed = |word: Permission| {
         let requests = missing.iter().filter(|(permission, _)| *permission == word).map(|(_, what)| what.clone());
         let requests = BTreeSet::from_iter(requests).into_iter().collect();

@@ -102,6 +102,10 @@ fn take(disk: &Path, memory: &Path, result: &mut v1::SourceResult) -> Result<(),
 /// What `ctl why`, alerts and the list of attempts show. The rest is in the attempt's log.
 fn in_one_line(failure: &Failure) -> String {
     let headline = failure.places.first().map_or(failure.message.as_str(), String::as_str);
+    // Of several obstacles, the headline only announces the list.
+    let listed = failure.detail.iter().take_while(|line| headline.ends_with(':') && line.starts_with(['-', ' ']));
+    let reasons = Vec::from_iter(listed.filter_map(|line| line.strip_prefix("- "))).join("; ");
+    let headline = format!("{headline} {reasons}");
     let hints = failure.hints.iter().take(3).map(String::as_str);
-    Vec::from_iter([headline].into_iter().chain(hints)).join("; ")
+    Vec::from_iter([headline.trim_end()].into_iter().chain(hints)).join("; ")
 }

@@ -11,7 +11,7 @@ use crate::compose_search::{self, has_file_for_production, is_compose_file, is_f
 use crate::session::Session;
 use crate::{bare_dockerfile, manifest_loader};
 
-const WITHOUT_OVERRIDE: &str = " alone";
+pub(super) const WITHOUT_OVERRIDE: &str = " alone";
 
 /// The chosen one comes first.
 pub(super) fn find(

@@ -83,6 +83,9 @@ pub(super) fn list(
         Err(_) if survey.has_guessed => Vec::new(),
         Err(failure) => failure.problems.iter().map(with_its_hint).collect(),
     });
+    let alone = format!("{}{}", needs.choices[0].path, choices::WITHOUT_OVERRIDE);
+    let has_other_way = !problems.is_empty() && needs.choices.iter().any(|choice| choice.path == alone);
+    problems.extend(has_other_way.then(|| format!("if the override file is the cause, choose {alone}")));
     problems.append(&mut needs.problems);
     problems.truncate(LISTED_MAX);
     needs.problems = problems.iter().map(|text| proto::chain::shorten(text, PROBLEM_MAX_BYTES)).collect();
@@ -155,6 +158,12 @@ fn host_offers(loaded: &Loaded, is_new: bool, ports_may_change: bool) -> Vec<v1:
         let of_image = (known.is_empty() && spec.services.len() == 1).then_some(0);
         let ports = Vec::from_iter(web_ports::web_among(service, known.into_iter()).into_iter().chain(of_image));
         offers.extend(ports.iter().map(|port| (name, service, *port, ports.len() == 1)));
+    }
+    // The ports may be in an override file that is left out, or only in the images.
+    if offers.is_empty() && spec.services.values().all(|service| service.routes.is_empty()) {
+        let built = spec.services.iter().filter(|(name, it)| it.job.is_none() && loaded.builds.contains_key(*name));
+        offers
+            .extend(built.filter(|(_, it)| known_ports(it).is_empty()).map(|(name, service)| (name, service, 0, true)));
     }
     let may_suggest = is_new && spec.services.values().all(|service| service.routes.is_empty());
     let offer = |&(name, service, port, is_only): &(&ServiceName, &ServiceSpec, u16, bool)| {

@@ -134,9 +134,12 @@ impl Surveyor<'_> {
                 Vec::from_iter(self.example(&dotenv).values.keys().filter(|name| found.used.contains(*name)).cloned());
             used.iter().for_each(|name| _ = self.variable(name, &dotenv));
         }
+        // They would be in `.env`, so the services that have it as their env file get them too.
+        let as_env_file = self.missing_files.get(&dotenv).cloned();
         for name in &found.unset {
             self.required.insert(name.clone());
-            self.variable(name, &dotenv);
+            let apart = self.variable(name, &dotenv).filter(|variable| variable.env_files.is_empty());
+            apart.into_iter().for_each(|variable| variable.env_files.extend(as_env_file.clone()));
         }
         for (name, place) in &found.misplaced {
             self.variables.get_mut(name).into_iter().for_each(|variable| variable.plain_because.clone_from(place));
