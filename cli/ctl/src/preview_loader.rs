@@ -94,6 +94,7 @@ fn without_link(candidates: &[(ServiceName, u16)], terms: &PreviewTerms, parent:
 }
 
 /// Prepares a load that only finds out which variables the previews of `parent` need.
+#[cfg(target_os = "linux")]
 pub fn as_any_preview(options: &mut LoadOptions, stored: &mut Stored, parent: &ProjectName) -> Result<(), Failure> {
     use_group(stored, parent, "pr-1")?;
     add_override_file(options);
@@ -101,6 +102,7 @@ pub fn as_any_preview(options: &mut LoadOptions, stored: &mut Stored, parent: &P
 }
 
 /// Whether each preview gets its own value of this variable.
+#[cfg(target_os = "linux")]
 pub fn is_provided(name: &str) -> bool {
     name.starts_with(NAME_VARIABLE)
 }
