@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use compose::DOCKERFILE;
 use proto::v1;
 
+use crate::client::Client;
 use crate::compose_search::{has_file_for_production, is_compose_file};
 use crate::exit::Failure;
 
@@ -32,9 +33,19 @@ pub fn runs_more(deployment: &v1::GetDeploymentResponse) -> bool {
     services.any(|(name, service)| name != SERVICE || service.container.iter().any(|it| !it.mounts.is_empty()))
 }
 
+/// Whether the route is neither a source's host name nor a preview's link.
+pub fn is_of_file(route: &v1::RouteStatus) -> bool {
+    route.name != "preview" && !route.name.starts_with("source-")
+}
+
+/// A Dockerfile would drop such a route with its login, and publish the port instead.
+pub async fn has_routes_of_file(client: &Client, project: &str) -> Result<bool, Failure> {
+    Ok(client.gateway(project, "").await?.routes.iter().any(is_of_file))
+}
+
 pub fn refuse_for(project: &str) -> Failure {
     Failure::usage(format!(
-        "there is no Compose file here, and project {project} has services or mounts that a Dockerfile lacks"
+        "there is no Compose file here, and project {project} has services, mounts or routes that a Dockerfile lacks"
     ))
     .hint("specify its Compose file with `-f FILE`, or pass `-f Dockerfile` to deploy only that")
 }

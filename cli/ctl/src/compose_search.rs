@@ -46,7 +46,8 @@ pub fn directories(root: &Path) -> impl Iterator<Item = (PathBuf, Vec<String>)> 
         let mut entries = Vec::from_iter(std::fs::read_dir(&dir).into_iter().flatten().flatten());
         entries.sort_by_key(std::fs::DirEntry::file_name);
         let (dirs, files): (Vec<_>, Vec<_>) = entries.iter().partition(|it| it.file_type().is_ok_and(|it| it.is_dir()));
-        let is_searched = |name: &str| depth < DEPTH_MAX && !name.starts_with('.') && !SKIPPED.contains(&name);
+        let is_searched =
+            |name: &str| depth < DEPTH_MAX && (!name.starts_with('.') || name == ".docker") && !SKIPPED.contains(&name);
         waiting.extend(
             dirs.iter().filter(|it| it.file_name().to_str().is_some_and(is_searched)).map(|it| (it.path(), depth + 1)),
         );

@@ -127,10 +127,11 @@ impl Manifest {
     pub async fn load(self, session: &Session, client: &Client) -> Result<Loaded, Failure> {
         let checkout = Box::pin(Checkout::on(session, client, &self.options)).await;
         let checkout = checkout.map_err(|failure| self.with_local_problems(failure))?;
-        if let Some(stored) = checkout.0.as_ref().filter(|_| self.is_implied)
-            && client.deployment(stored.project.as_str()).await?.as_ref().is_some_and(bare_dockerfile::runs_more)
+        if let Some(project) = checkout.0.as_ref().filter(|_| self.is_implied).map(|stored| stored.project.as_str())
+            && let Some(deployment) = client.deployment(project).await?.filter(|known| known.release.is_some())
+            && (bare_dockerfile::runs_more(&deployment) || bare_dockerfile::has_routes_of_file(client, project).await?)
         {
-            return Err(bare_dockerfile::refuse_for(stored.project.as_str()));
+            return Err(bare_dockerfile::refuse_for(project));
         }
         match (checkout.stored(), self.local) {
             (Some(_), _) => checkout.load(&self.options),

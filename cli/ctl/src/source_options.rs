@@ -1,6 +1,7 @@
 //! Applies to a loaded Compose file what the project's Git source adds: host names, and files to do without.
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compose::{Input, LoadOptions, Loaded, Notice, NoticeKind, Stored};
@@ -67,14 +68,20 @@ fn drop_ignored_mounts(loaded: &mut Loaded, stored: &Stored) -> Vec<(NoticeKind,
         ignored.clone().any(|one| one == Path::new(path)) && proto::spec::is_file(path) && !Path::new(path).exists()
     };
     let dropped = Vec::from_iter(loaded.relative_paths.extract_if(.., is_dropped));
+    let mut written = BTreeSet::new();
     for service in loaded.spec.services.values_mut().filter(|_| !dropped.is_empty()) {
-        let mounts = &mut Arc::make_mut(&mut service.container).mounts;
-        mounts.retain(|mount| !matches!(&mount.source, MountSource::Bind { path, .. } if dropped.contains(path)));
+        Arc::make_mut(&mut service.container).mounts.retain(|mount| match &mount.source {
+            MountSource::Bind { path, .. } if dropped.contains(path) => {
+                written.extend((!mount.read_only).then(|| PathBuf::from(path)));
+                false
+            }
+            _ => true,
+        });
     }
     let note = |path: &Path| {
         let key = found::key(&loaded.dir, path);
         let text = format!("{key} is not mounted, because the commit lacks it and the source ignores it");
-        match found::is_named_like_data(path) {
+        match written.contains(path) {
             true => (NoticeKind::LikelyMistake, format!("{text}; what is written there is lost with its container")),
             false => (NoticeKind::FromSource, text),
         }

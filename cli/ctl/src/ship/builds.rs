@@ -108,7 +108,7 @@ fn refuse_sealed_secrets(builds: &[SharedBuild]) -> Result<(), Failure> {
     let texts = secrets.filter_map(|secret| std::str::from_utf8(&secret.0).ok());
     let Some(name) = texts.flat_map(proto::variable::references).next() else { return Ok(()) };
     Err(Failure::refused(format!("a build's secret needs the variable `{name}`, which is sealed"))
-        .hint("only a Git source can read it for a build, so also set it in your shell"))
+        .hint("only a Git source can read it for a build, so also set it in your shell, or store it with --plain"))
 }
 
 /// Runs the builds in their order, and returns the ids by which the cluster has the images. An image that only other

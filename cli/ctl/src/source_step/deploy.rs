@@ -1,5 +1,6 @@
 //! Applies the checkout as `ctl apply` does, with the attempt's token and with nobody to ask. Runs in the jail.
 
+use std::path::Path;
 use std::time::Duration;
 
 use proto::hint::CommandLine;
@@ -15,6 +16,7 @@ use super::jail::of_node;
 use super::surprises::{self, Checkout};
 use super::{build_secrets, confine, needs, routes};
 use crate::args::{ManifestArgs, ShipArgs, Waiting};
+use crate::bare_dockerfile;
 use crate::client::Client;
 use crate::command::apply::{self, After, ApplyOptions};
 use crate::exit::{Exit, Failure, FailureKind};
@@ -114,8 +116,16 @@ async fn apply(
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
     let deployment = client.deployment(project.as_str()).await?.unwrap_or_default();
-    if step.files.is_empty() && needs::default_file(session, &checkout.dir, step, &deployment).is_none() {
-        let failure = checkout.explain(step, Failure::refused("the commit has no Compose file"));
+    let has_file = !step.files.is_empty()
+        || match needs::default_file(session, &checkout.dir, step, &deployment) {
+            Some(file) if file == Path::new(compose::DOCKERFILE) && deployment.release.is_some() => {
+                !bare_dockerfile::has_routes_of_file(client, project.as_str()).await?
+            }
+            file => file.is_some(),
+        };
+    if !has_file {
+        let place = if step.directory.is_empty() { String::new() } else { format!(" in {}", step.directory) };
+        let failure = checkout.explain(step, Failure::refused(format!("the commit has no Compose file{place}")));
         return Err(failure.hint("add compose.yaml, or choose a file with the source's options --path and --file"));
     }
     let (file, profile) = (step.files.iter().map(Into::into).collect(), step.profiles.clone());

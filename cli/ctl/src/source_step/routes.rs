@@ -7,12 +7,15 @@ use proto::states::RouteState;
 use proto::{command, v1};
 use tokio::time::{Instant, sleep};
 
+use crate::bare_dockerfile::is_of_file;
 use crate::client::Client;
 use crate::exit::Failure;
 use crate::output::Terminal;
 
 /// An agent has reported by then whether a ready task listens on its route's port.
-const REPORTED_WITHIN: Duration = Duration::from_secs(4);
+const REPORTED_WITHIN: Duration = Duration::from_secs(5);
+/// The leader reads it from the image of a ready task. A route that only redirects never has one.
+const PORT_KNOWN_WITHIN: Duration = Duration::from_secs(15);
 /// A task without a health check is ready at once, and may need this long to start.
 const LISTENS_WITHIN: Duration = Duration::from_secs(90);
 const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -24,10 +27,16 @@ pub(super) async fn until_served(
     step: &v1::DeployStep,
 ) -> Result<(), Failure> {
     let (began, mut has_said) = (Instant::now(), false);
+    let mut ports_known_at = began;
     loop {
         let routes = client.gateway(project.as_str(), "").await?.routes;
+        let awaits_port =
+            |it: &v1::RouteStatus| it.port == 0 && it.ready_tasks > 0 && it.state() == Some(RouteState::Pending);
+        if routes.iter().any(awaits_port) && began.elapsed() < PORT_KNOWN_WITHIN {
+            ports_known_at = Instant::now();
+        }
         match routes.iter().find(|route| leads_nowhere(route)) {
-            None if routes.is_empty() || began.elapsed() >= REPORTED_WITHIN => return Ok(()),
+            None if routes.is_empty() || ports_known_at.elapsed() >= REPORTED_WITHIN => return Ok(()),
             None => {}
             Some(route) if !may_be_starting(route) || began.elapsed() >= LISTENS_WITHIN => {
                 return Err(unserved(route, if step.parent.is_empty() { project.as_str() } else { &step.parent }));
@@ -45,7 +54,7 @@ pub(super) async fn until_served(
 fn leads_nowhere(route: &v1::RouteStatus) -> bool {
     match route.state() {
         Some(RouteState::Unavailable) => route.ready_tasks > 0,
-        Some(RouteState::Inactive) => route.name == "preview" || route.name.starts_with("source-"),
+        Some(RouteState::Inactive) => !is_of_file(route),
         _ => false,
     }
 }

@@ -10,7 +10,7 @@ use shipping::tree::Ownership;
 /// Files that only keep an empty directory in Git, or that macOS leaves behind.
 const PLACEHOLDERS: [&str; 5] = [".gitkeep", ".gitignore", ".keep", ".placeholder", ".DS_Store"];
 /// The endings of files that programs keep their data in.
-const DATA_ENDINGS: [&str; 8] = [".db", ".sqlite", ".sqlite3", ".rdb", ".log", "acme.json", "/data.json", "/db.json"];
+const DATA_ENDINGS: [&str; 6] = [".db", ".sqlite", ".sqlite3", ".rdb", ".log", "acme.json"];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RelativePath {

@@ -112,7 +112,9 @@ impl Surveyor<'_> {
     fn add(&mut self, found: &VariableUse, is_new: bool) {
         let is_dockerfile = self.gets_all_variables();
         for (path, is_required) in &found.missing_env_files {
-            let names = Vec::from_iter(self.example(path).values.keys().cloned());
+            let has_default = |name: &&String| found.used.contains(*name) && !found.unset.contains(*name);
+            let names = self.example(path).values.keys().filter(|name| is_new || !has_default(name));
+            let names = Vec::from_iter(names.cloned());
             let Some(file) = found.env_files.get(path).filter(|_| *is_required || is_dockerfile && !names.is_empty())
             else {
                 continue;

@@ -58,6 +58,7 @@ fn one_round_of_answers_on_a_terminal_serves_a_repository_under_https() {
     answer("", 0);
     assert_eq!(until_attempt(host, "blog", &commit, "deployed")["number"], 1);
     eventually("it is served", || visit(&cluster, "blog.test") == "blog");
+    assert_has(&warnings(host, "blog"), &["./local.conf is not mounted"]);
     let seen = host.ok("ctl exec blog/web -- sh -c 'echo $POSTGRES_PASSWORD $DATABASE_URL $TITLE $EXTRA'");
     let password = seen.split(' ').next().unwrap_or_default();
     assert_eq!((password.len(), &*seen), (32, &*format!("{password} pg://app:{password}@db My blog 1")));
@@ -159,6 +160,11 @@ fn a_dockerfile_does_not_stand_in_for_a_compose_file_that_has_moved() {
     let in_clone = host.sh(&format!("cd {}; ctl apply --prune -p shop 2>&1", shop.clone.display()));
     assert_has(&in_clone.expect(2).out, &["-f Dockerfile"]);
     assert_eq!(host.ok("ctl get services -o name"), "shop/web");
+
+    let routed = format!("services: {{app: {{image: {IMAGE}, command: [hello], {QUICK}}}}}");
+    host.write("stack.yml", &routed.replace("drain: 0s", "drain: 0s, http: {host: app.test, port: 8080}"));
+    host.ok("ctl apply -f stack.yml -p routed; mkdir routed; echo FROM scratch >routed/Dockerfile");
+    assert_has(&host.sh("cd routed; ctl apply 2>&1").expect(2).out, &["routes that a Dockerfile lacks"]);
 }
 
 #[test]
