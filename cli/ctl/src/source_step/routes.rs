@@ -50,11 +50,12 @@ pub(super) async fn until_served(
     }
 }
 
-/// A service may be stopped or asleep on purpose, and the file's own routes may be meant for another proxy.
+/// A service may be stopped or asleep on purpose, and the routes of labels may be meant for another proxy. Those of
+/// `x-wherry` are named `http-N`.
 fn leads_nowhere(route: &v1::RouteStatus) -> bool {
     match route.state() {
         Some(RouteState::Unavailable) => route.ready_tasks > 0,
-        Some(RouteState::Inactive) => !is_of_file(route),
+        Some(RouteState::Inactive) => !is_of_file(route) || route.name.starts_with("http-"),
         _ => false,
     }
 }

@@ -133,6 +133,24 @@ fn a_host_name_with_no_port_or_a_wrong_one_or_of_another_project_is_no_success()
 }
 
 #[test]
+fn a_preview_is_not_ready_while_production_has_the_gateways_port() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    let file = format!("services: {{web: {{image: {IMAGE}, command: [hello], ports: ['443:8080'], {QUICK}}}}}");
+    let commit = shop.push(&[("compose.yaml", &file)]);
+    add(host, &gitea, &shop, "--forge gitea --status-token-file token.txt");
+    until_attempt(host, "shop", &commit, "deployed");
+    host.ok("ctl preview enable shop --domain pv.test");
+    for (branch, file) in [("link", file.clone()), ("route", file.replace("drain: 0s", "http: {port: 8080}"))] {
+        shop.sh("git checkout -q main");
+        let (number, proposed) = shop.propose(branch, &[("compose.yaml", &file), ("README", branch)]);
+        host.ok("ctl source sync shop --no-wait");
+        let cause = until_attempt(host, &format!("shop-pr-{number}"), &proposed, "failed")["cause"].to_string();
+        assert_has(&cause, &["port 443", "ctl source set shop --host"]);
+    }
+}
+
+#[test]
 fn a_missing_database_file_is_not_dropped_and_a_build_secret_stays_sealed() {
     let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
     let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
