@@ -1,6 +1,6 @@
 //! Decides when a Dockerfile is a whole project.
 //!
-//! It never stands in for a Compose file that has another name or has moved: that would deploy the app without its
+//! It must not stand in for a Compose file that has another name or has moved: that would deploy the app without its
 //! database, and prune the rest. `-f Dockerfile` says that it is meant.
 
 use std::path::{Path, PathBuf};

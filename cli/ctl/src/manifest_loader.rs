@@ -271,8 +271,11 @@ pub fn project_of(session: &Session, args: &ManifestArgs) -> Result<String, Fail
 
 /// The project of the Compose file in the working directory, if there is one and it can be read.
 fn project_here(session: &Session) -> Option<String> {
+    // Any directory may have a Dockerfile, so it names no project. Deciding whether it is one would search the tree.
+    if chosen(session).is_empty() {
+        return None;
+    }
     let options = options(session, &ManifestArgs::default()).ok()?;
-    // Any directory may have a Dockerfile.
     options.inputs.first().filter(|input| !matches!(input, Input::Dockerfile))?;
     compose::name(&options, &Disk).map(|name| name.to_string())
 }

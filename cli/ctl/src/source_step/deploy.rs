@@ -107,6 +107,22 @@ async fn connect(step: &v1::DeployStep) -> Result<Client, Failure> {
     Ok(Client::with_token(remote, &step.api_token).await?)
 }
 
+async fn has_default_file(
+    session: &Session,
+    client: &Client,
+    project: &ProjectName,
+    checkout: &Checkout,
+    step: &v1::DeployStep,
+) -> Result<bool, Failure> {
+    let deployment = client.deployment(project.as_str()).await?.unwrap_or_default();
+    Ok(match needs::default_file(session, &checkout.dir, step, &deployment) {
+        Some(file) if file == Path::new(compose::DOCKERFILE) && deployment.release.is_some() => {
+            !bare_dockerfile::has_routes_of_file(client, project.as_str()).await?
+        }
+        file => file.is_some(),
+    })
+}
+
 async fn apply(
     session: &mut Session,
     client: &Client,
@@ -115,15 +131,7 @@ async fn apply(
     step: &v1::DeployStep,
     source: ReleaseSource,
 ) -> Result<Exit, Failure> {
-    let deployment = client.deployment(project.as_str()).await?.unwrap_or_default();
-    let has_file = !step.files.is_empty()
-        || match needs::default_file(session, &checkout.dir, step, &deployment) {
-            Some(file) if file == Path::new(compose::DOCKERFILE) && deployment.release.is_some() => {
-                !bare_dockerfile::has_routes_of_file(client, project.as_str()).await?
-            }
-            file => file.is_some(),
-        };
-    if !has_file {
+    if step.files.is_empty() && !has_default_file(session, client, project, checkout, step).await? {
         let place = if step.directory.is_empty() { String::new() } else { format!(" in {}", step.directory) };
         let failure = checkout.explain(step, Failure::refused(format!("the commit has no Compose file{place}")));
         return Err(failure.hint("add compose.yaml, or choose a file with the source's options --path and --file"));
