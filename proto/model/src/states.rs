@@ -40,7 +40,9 @@ states! {
         JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed", RestoreTestFailed = "restore-test-failed",
         ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
         AlertsDropped = "alerts-dropped", RequestsFailing = "requests-failing", ScaleMetric = "scale-metric-unreadable",
-        ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled"
+        RestoreIncomplete = "restore-incomplete",
+        ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled",
+        TokenExpiring = "token-expiring"
     }
     /// Of a project's Git source. `Overridden`: a person has changed the project since its newest commit was seen.
     SourceState {
@@ -111,7 +113,8 @@ states! {
     PreviewState { Seeding = "seeding", Resetting = "resetting", Removing = "removing" }
     /// What an event says of a standby copy, a backup or a restore test.
     CopyEvent {
-        Ready = "ready", Saved = "saved", Passed = "passed", Warned = "warned", Failed = "failed", Missing = "missing"
+        Ready = "ready", Saved = "saved", Passed = "passed", Warned = "warned", Failed = "failed", Missing = "missing",
+        Empty = "empty"
     }
     /// A server's role in Raft.
     ServerRole { Leader = "leader", Follower = "follower", Learner = "learner" }
