@@ -1,5 +1,6 @@
 //! Queries on jobs, backup targets and the copies of volumes.
 
+use proto_model::compat::versions::OWN_SNAPSHOTS;
 use proto_model::id::{NodeId, ServiceKey};
 use proto_model::spec::CopyPolicy;
 use proto_model::states::ServiceChange;
@@ -73,9 +74,17 @@ impl State {
         };
         let mut leaving =
             self.services_of(&project.name).filter(|s| s.is_updating() && !s.mounts(name) && still_needs(s));
-        leaving.find_map(|service| {
+        let left = leaving.find_map(|service| {
             let (spec, key) = project.last_mounting(&service.key.service, name)?;
             spec.copies.get(&key)
+        });
+        // The new version may still mount it, to read the old data.
+        let mut returning = self.services_of(&project.name).filter(|s| s.would_mount_after_rollback(name));
+        left.or_else(|| {
+            returning.find_map(|service| {
+                let from = service.rollout.as_ref()?.from.as_ref().filter(|_| self.version() >= OWN_SNAPSHOTS)?;
+                project.numbered(from.release)?.spec.copies.get(&volume.key.name)
+            })
         })
     }
 

@@ -30,7 +30,7 @@ impl CopyWorld {
     }
 
     pub(super) fn check_tick(&mut self) -> Result<(), String> {
-        // Every file asks for both copies of what it mounts, whichever release a task is of.
+        // Every release that works asks for both copies of what it mounts, and the others are rolled back to one.
         let running = self.state.tasks().filter(|task| task.is_wanted() && task.status.phase == Phase::Running);
         for volume in running.flat_map(|task| self.state.volumes_of(task)).filter(|volume| volume.is_live()) {
             if self.state.copy_policy(volume).is_none_or(|policy| policy.standby.is_none() || policy.backup.is_none()) {

@@ -3,7 +3,7 @@
 use orchestrator::engine::command::VolumeAction;
 use orchestrator::engine::copies::{Group, backup, promotion, restore};
 use orchestrator::engine::model::copies::{BackupTarget, CopyChange};
-use orchestrator::engine::model::{LifecycleAction, Volume};
+use orchestrator::engine::model::{LifecycleAction, Service, Volume};
 use orchestrator::engine::{Command, Steer};
 use orchestrator::leader::term::LeaderTerm;
 use proto::id::{BlobDigest, NodeId, ServiceKey};
@@ -63,16 +63,22 @@ impl CopyWorld {
         self.apply_file(15, "db:good");
     }
 
-    /// The database mounts the two volumes of one major version, and only those have copies.
+    /// The database mounts the two volumes of one major version, and only those have copies. A release that is going to
+    /// fail may also mount the present ones, as an upgrade that reads the old data does.
     pub(super) fn apply_file(&mut self, major: u64, image: &str) -> bool {
         let keys = |major| ["data", "log"].map(|key| format!("{key}{major}"));
-        let mounts = keys(major).map(|name| Mount {
+        let mount = |name: String, read_only| Mount {
             target: format!("/{name}"),
             source: MountSource::Volume { name, nocopy: false, subpath: None },
-            read_only: false,
+            read_only,
             selinux: None,
-        });
-        let container = ContainerSpec { image: image.to_owned(), mounts: mounts.into(), ..ContainerSpec::default() };
+        };
+        let mut mounts = Vec::from(keys(major).map(|name| mount(name, false)));
+        let is_settled = |db: &&Arc<Service>| db.rollout.as_ref().is_some_and(|rollout| rollout.is_done());
+        let present = self.state.service(&service()).filter(is_settled).filter(|_| image == BAD_IMAGE);
+        let old = Vec::from_iter(present.into_iter().flat_map(|db| db.volumes.keys().cloned()));
+        mounts.extend(old.iter().filter(|key| !keys(major).contains(key)).map(|key| mount(key.clone(), true)));
+        let container = ContainerSpec { image: image.to_owned(), mounts, ..ContainerSpec::default() };
         let mut db = ServiceSpec { container: Arc::new(container), ..ServiceSpec::default() };
         (db.update.monitor_ms, db.update.deadline_ms, db.failover.on_lost) = (2_000, 20_000, Some(OnLost::Fence));
         db.rollback = db.update.clone();
@@ -82,7 +88,7 @@ impl CopyWorld {
             backup: Some(BackupPolicy { schedule, target: TARGET.to_owned(), ..BackupPolicy::default() }),
             max_pause_ms: None,
         };
-        let declared = (15..=17).filter(|other| *other == major || self.rng.chance(700)).flat_map(keys);
+        let declared = (15..=17).filter(|other| *other == major || self.rng.chance(700)).flat_map(keys).chain(old);
         let spec = ProjectSpec {
             name: service().project,
             services: [(service().service, db)].into(),
