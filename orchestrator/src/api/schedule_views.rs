@@ -34,6 +34,7 @@ pub(super) fn copy_status(status: CopyStatus) -> v1::CopyStatus {
         bytes: copy.map_or(0, |copy| copy.bytes),
         pause_ms: copy.map_or(0, |copy| copy.pause_ms),
         outdated: status.is_outdated,
+        empty: copy.is_some_and(|copy| copy.is_empty_snapshot()),
         place: status.place,
         problem: status.problem.unwrap_or_default(),
     }

@@ -1,6 +1,7 @@
 //! Has a node run restic: saves volumes and the cluster's state, restores and checks.
 
 use proto::command;
+use proto::compat::versions::OWN_SNAPSHOTS;
 use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::node::FEATURE_COPY_CHECKS;
 use proto::spec::{BackupHook, BackupPolicy};
@@ -14,7 +15,7 @@ use tonic::Status;
 use super::claims::Claim;
 use super::progress::Progress;
 use super::{Copied, Copier, NO_MIRROR, capture_step, for_log, snapshot_tags};
-use crate::engine::copies::{Group, backup, origin, restore};
+use crate::engine::copies::{Group, backup, empty, origin, restore};
 use crate::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, Mirror, SwitchCause};
 use crate::engine::{CONTENTS, State};
 use crate::pki::salt::unsalted;
@@ -90,6 +91,14 @@ impl Copier {
         self.follow(self.any_node(&target.location)?, NO_MIRROR, step, progress).await.map(drop)
     }
 
+    /// For an operator who has asked for a backup of these very volumes. Their later snapshots can seed previews.
+    pub(crate) async fn confirm(&self, group: &Group) -> Result<(), Status> {
+        if group.volumes().iter().all(|volume| !volume.is_unconfirmed) {
+            return Ok(());
+        }
+        self.commit(CopyChange::ConfirmContent { set: group.set() }).await
+    }
+
     /// For an operator. It removes no snapshots, so that one from before a risky change outlasts one from after it.
     pub(crate) async fn back_up_now(&self, group: &Group, policy: BackupPolicy, progress: &Progress) -> Copied {
         let _claim = self.claims.claim(&group.mirror_name(CopyKind::Backup.as_str())).await;
@@ -135,12 +144,16 @@ impl Copier {
             tags: snapshot_tags::write(&state, Some(group), &copy),
             keep: Some((&policy.keep).into()),
             generation,
-            ..in_series(&state, group.project().as_str(), Some(&group.lineage()))
+            ..in_series(&state, group.project().as_str(), Some(&origin::series_lineage(&state, group)))
         };
         let _repository = self.claim_repository(&target).await;
         let uploaded =
             self.follow(group.node(), &mirror, self.restic(&target, Restic::Backup(upload))?, progress).await?;
-        Ok((copy, [Vec::from_iter(ignored), captured.warnings, uploaded.warnings].concat()))
+        let emptiness = copy.is_empty_snapshot().then(|| empty::warning(&self.state(), group));
+        Ok((
+            copy,
+            [Vec::from_iter(emptiness.into_iter().chain(ignored)), captured.warnings, uploaded.warnings].concat(),
+        ))
     }
 
     pub(crate) async fn save_state(&self, name: &str, progress: &Progress) -> Copied {
@@ -187,7 +200,7 @@ impl Copier {
             restore::destination(&self.state(), &project, &names, to, &target.location)
                 .map_err(Status::failed_precondition)
         };
-        let is_own = snapshot.provenance() != v1::BackupProvenance::Foreign
+        let is_own = snapshot.is_of_this_project()
             && snapshot.project == project.as_str()
             && volumes.iter().all(|volume| volume.from == volume.docker_name);
         let cause =
@@ -200,7 +213,7 @@ impl Copier {
         progress.say(format!("downloading snapshot {:.8} to {}", snapshot.id, self.state().node_name(mirror.node)));
         let directories = volumes.iter().map(|volume| volume.from.clone()).collect();
         let download = Restic::Restore(v1::ResticRestore {
-            snapshot: snapshot.id,
+            snapshot: snapshot.id.clone(),
             directories,
             generation: mirror.generation.0,
             seed_bytes: 0,
@@ -212,10 +225,23 @@ impl Copier {
                 let way_back = restore::way_back(&self.state(), &group, mirror.node);
                 self.switch(&group, volumes, cause, progress, async { Ok(mirror.clone()) }).await?;
                 way_back.into_iter().for_each(|text| progress.say(text));
+                if snapshot.of_earlier_project {
+                    self.note_restored(&project, &names, mirror.node, snapshot.id).await;
+                }
             }
             None => drop(self.install(&mirror, volumes, progress).await?),
         }
         Ok(mirror.node)
+    }
+
+    /// Lets the project's restore tests open the snapshot. If that fails, they only have to wait for a backup.
+    async fn note_restored(&self, project: &ProjectName, names: &[String], node: NodeId, snapshot: String) {
+        let state = self.state();
+        let records = names.iter().filter_map(|name| state.record_on(project, name, node));
+        let group = Group::of(records.map(|volume| &**volume)).filter(|_| state.version() >= OWN_SNAPSHOTS);
+        if let Some(group) = group {
+            let _ = self.commit(CopyChange::RestoredFrom { set: group.set(), snapshot }).await;
+        }
     }
 }
 

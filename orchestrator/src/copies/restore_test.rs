@@ -7,8 +7,8 @@ use tonic::Status;
 
 use super::backups::hooks;
 use super::progress::Progress;
-use super::{Copied, Copier};
-use crate::engine::copies::{Group, backup, restore_test};
+use super::{Copied, Copier, snapshot_tags};
+use crate::engine::copies::{Group, backup, empty, restore, restore_test};
 use crate::engine::model::copies::{CopyKind, CopyPlace};
 
 impl Copier {
@@ -58,7 +58,12 @@ impl Copier {
         self.follow(node, &mirror, self.restic(&target, Restic::Restore(download))?, progress).await.map_err(about)?;
         drop(repository);
         let step = v1::TestStep { volumes, generation, checks: hooks(&self.state(), group, &checks)? };
-        let checked = self.ask(node, &mirror, Step::Test(step)).await.map_err(about)?;
+        let emptiness = (snapshot.bytes == 0).then(|| empty::warning(&state, group));
+        // A check that fails on an empty snapshot shows that the volume is not meant to be empty.
+        let checked = self.ask(node, &mirror, Step::Test(step)).await.map_err(|status| match &emptiness {
+            Some(why) => about(Status::new(status.code(), format!("{}; {why}", status.message()))),
+            None => about(status),
+        })?;
         let size = v1::MirrorResult { bytes: snapshot.bytes, ..Default::default() };
         let outdated = group.is_outdated(CopyKind::Backup).then(|| {
             format!(
@@ -66,25 +71,30 @@ impl Copier {
                 snapshot.id
             )
         });
-        let warnings = checked.warnings.into_iter().chain(outdated).collect();
+        let warnings = emptiness.into_iter().chain(checked.warnings).chain(outdated).collect();
         Ok((self.good_copy(CopyPlace::Target(name.to_owned()), &size), warnings))
     }
 
-    /// The one that `ctl backup restore` would take.
+    /// The check is the deployer's code, so it gets only data that the project has had.
     async fn newest_of(&self, group: &Group, target: &str, volumes: &[String]) -> Result<v1::BackupSnapshot, Status> {
         let request = v1::ListBackupsRequest { project: group.project().to_string(), ..Default::default() };
         let listed = self.list(target, &request).await?.backups.into_iter();
         let has_all =
             |snapshot: &v1::BackupSnapshot| volumes.iter().all(|name| snapshot.volumes.values().any(|own| own == name));
-        let usable = listed.filter(|snapshot| snapshot.provenance() != BackupProvenance::Foreign && has_all(snapshot));
-        usable.max_by_key(|snapshot| (snapshot.provenance() == BackupProvenance::Own, snapshot.at_unix_ms)).ok_or_else(
-            || {
-                Status::failed_precondition(format!(
-                    "the backup target {target} has no snapshot of {} from this cluster; create one with `{}`",
-                    group.title(),
-                    proto::command!("ctl backup run {}", group.first().key.title())
-                ))
-            },
-        )
+        let (state, lineage) = (self.state(), snapshot_tags::lineage(group));
+        // The lineage also changes with the members of a group. A volume that was created again has no backups yet.
+        let has_backups = group.volumes().iter().all(|volume| restore::has_backups(&state, volume));
+        let is_own = |one: &v1::BackupSnapshot| one.lineage == lineage || has_backups && !one.of_earlier_project;
+        let is_restored =
+            |one: &v1::BackupSnapshot| group.volumes().iter().all(|volume| volume.restored_from == one.id);
+        let usable = listed.filter(|one| one.provenance() != BackupProvenance::Foreign && has_all(one));
+        let usable = usable.filter(|one| is_own(one) || is_restored(one));
+        usable.max_by_key(|one| (one.provenance() == BackupProvenance::Own, one.at_unix_ms)).ok_or_else(|| {
+            Status::failed_precondition(format!(
+                "the backup target {target} has no snapshot of {} from this cluster and project; create one with `{}`",
+                group.title(),
+                proto::command!("ctl backup run {}", group.first().key.title())
+            ))
+        })
     }
 }

@@ -7,8 +7,8 @@ use proto::command;
 use proto::id::{NodeId, ProjectName};
 use proto::preview::volume_name;
 use proto::revision::Revision;
+use proto::v1;
 use proto::v1::restic_step::Command as Restic;
-use proto::v1::{self, BackupProvenance};
 use tonic::Status;
 
 use super::claims::Claim;
@@ -27,6 +27,8 @@ const NODES_TRIED: usize = 3;
 struct Part {
     snapshot: v1::BackupSnapshot,
     targets: Vec<v1::TargetVolume>,
+    /// A newer snapshot was passed over, because it is unconfirmed.
+    is_superseded: bool,
 }
 
 impl Copier {
@@ -57,10 +59,13 @@ impl Copier {
             self.switch(&group, targets, SwitchCause::Import, &Progress::default(), async { Ok(mirror) }).await?;
         }
         let ids = Vec::from_iter(parts.iter().map(|part| format!("{:.8}", part.snapshot.id))).join(", ");
-        Ok(format!("from snapshot {ids} of project {seed}, on {}", self.state().node_name(node)))
+        let skipped = parts.iter().any(|part| part.is_superseded);
+        let skipped =
+            if skipped { format!("; newer snapshots are not used, {}", until_confirmed(&seed)) } else { String::new() };
+        Ok(format!("from snapshot {ids} of project {seed}, on {}{skipped}", self.state().node_name(node)))
     }
 
-    /// Another cluster's project of the same name may be anything, so its snapshots are never taken.
+    /// Another project of the same name, in this cluster or another, may be anything, so its snapshots are never taken.
     async fn newest_snapshots(
         &self,
         seed: &ProjectName,
@@ -73,15 +78,10 @@ impl Copier {
                 let request = v1::ListBackupsRequest { project: seed.to_string(), ..Default::default() };
                 listings.insert(target, self.list(target, &request).await?.backups);
             }
-            let found = listings[target].iter().filter(|one| one.provenance() != BackupProvenance::Foreign);
-            let found = found.filter(|one| one.volumes.get(key) == Some(saved_as));
-            let snapshot = found.min_by_key(|one| (one.provenance(), Reverse(one.at_unix_ms))).ok_or_else(|| {
-                let run = command!("ctl backup run {}", seed);
-                Status::failed_precondition(format!("volume {seed}/{key} has no backup yet; run `{run}`"))
-            })?;
+            let (snapshot, is_superseded) = choose(&listings[target], seed, key, saved_as)?;
             let (from, labels) = (saved_as.clone(), volume_labels(&self.state(), project, key));
             let part = parts.entry(snapshot.id.clone());
-            let part = part.or_insert_with(|| Part { snapshot: snapshot.clone(), targets: Vec::new() });
+            let part = part.or_insert_with(|| Part { snapshot: snapshot.clone(), targets: Vec::new(), is_superseded });
             part.targets.push(v1::TargetVolume { from, docker_name: volume_name(project, id, key), labels });
         }
         Ok(parts.into_values().collect())
@@ -113,7 +113,7 @@ impl Copier {
         // Each download measures the free space first, so no two may run at once.
         let _turn = self.claims.claim(&format!("seeds-{node}")).await;
         let mut mirrors = Vec::new();
-        for Part { snapshot, targets } in parts {
+        for Part { snapshot, targets, .. } in parts {
             let name = format!("seed-{}", proto::digest::short_hash(&targets.first().map(|one| &one.docker_name)));
             let (claim, generation) = (self.claims.claim(&name).await, self.state().revision());
             let download = Restic::Restore(v1::ResticRestore {
@@ -127,5 +127,55 @@ impl Copier {
             mirrors.push((Mirror { node, name, generation }, claim));
         }
         Ok(mirrors)
+    }
+}
+
+/// The volume's newest snapshot that an operator has confirmed, and whether there is a newer one.
+fn choose<'a>(
+    listed: &'a [v1::BackupSnapshot],
+    seed: &ProjectName,
+    key: &str,
+    saved_as: &String,
+) -> Result<(&'a v1::BackupSnapshot, bool), Status> {
+    let own = listed.iter().filter(|one| one.is_of_this_project() && one.volumes.get(key) == Some(saved_as));
+    let mut own = Vec::from_iter(own);
+    own.sort_by_key(|one| (one.provenance(), Reverse(one.at_unix_ms)));
+    let why = match own.iter().position(|one| !one.unconfirmed) {
+        Some(at) => return Ok((own[at], at > 0)),
+        None if own.is_empty() => format!("has no backup yet; run `{}`", command!("ctl backup run {}", seed)),
+        None => format!("has only snapshots that are not used, {}", until_confirmed(seed)),
+    };
+    Err(Status::failed_precondition(format!("volume {seed}/{key} {why}")))
+}
+
+fn until_confirmed(seed: &ProjectName) -> String {
+    format!(
+        "because they were taken automatically after the data was replaced. Remove what previews must not see, and \
+         then run `{}`",
+        command!("ctl backup run {}", seed)
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_seed_is_the_newest_snapshot_that_is_confirmed_and_of_this_very_project() {
+        let (seed, name) = ("staging".parse().expect("a name"), "staging_d".to_owned());
+        let listed = Vec::from_iter((0..4).map(|at_unix_ms| v1::BackupSnapshot {
+            at_unix_ms,
+            volumes: [("d".to_owned(), name.clone())].into(),
+            of_earlier_project: at_unix_ms == 0,
+            unconfirmed: at_unix_ms % 2 == 1,
+            ..Default::default()
+        }));
+        let chosen = |count: usize| match choose(&listed[..count], &seed, "d", &name) {
+            Ok((one, is_superseded)) => format!("{} {is_superseded}", one.at_unix_ms),
+            Err(status) => status.message().to_owned(),
+        };
+        assert_eq!(chosen(1), "volume staging/d has no backup yet; run `ctl backup run staging`");
+        assert!(chosen(2).ends_with("and then run `ctl backup run staging`"));
+        assert_eq!([chosen(3), chosen(4)], ["2 false", "2 true"]);
     }
 }

@@ -1,7 +1,7 @@
 //! The tags of restic's snapshots, from which a new cluster learns what a repository has. `docs/reference/backups.md` has them.
 
 use proto::id::ProjectName;
-use proto::revision::Epoch;
+use proto::revision::{Epoch, Wall};
 use proto::syntax::is_docker_name;
 use proto::v1;
 use std::collections::BTreeMap;
@@ -13,6 +13,7 @@ use crate::engine::model::Volume;
 use crate::engine::model::copies::GoodCopy;
 
 const OF_STATE: &str = "cluster-state";
+const UNCONFIRMED: &str = "unconfirmed";
 
 /// For the cluster's state if there is no group.
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
@@ -26,13 +27,21 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
             tags.extend([format!("created={key}={}", volume.uid), format!("created-at={key}={}", volume.created_at.0)]);
         }
     }
-    tags.extend(group.map(|group| format!("lineage={:.8}", group.lineage())));
+    if let Some(group) = group {
+        tags.push(format!("lineage={}", lineage(group)));
+        tags.extend(state.project(group.project()).map(|project| format!("project-id={}", project.uid)));
+        tags.extend(group.volumes().iter().any(|volume| volume.is_unconfirmed).then(|| UNCONFIRMED.to_owned()));
+    }
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
     // The first epoch too, because restic cannot select by the absence of a tag.
     tags.push(format!("epoch={}", state.epoch().0));
     tags.extend(origin::adopted(state).into_iter().map(|epoch| format!("succeeds={}", epoch.0)));
     tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
     tags
+}
+
+pub(super) fn lineage(group: &Group) -> String {
+    format!("{:.8}", group.lineage())
 }
 
 /// During an update, the key of a volume may already mean another one.
@@ -64,7 +73,8 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
         pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
     };
     let epochs = |name| values(name).filter_map(|value| value.parse().ok().map(Epoch));
-    let cluster = values("cluster").find(|id| is_docker_name(id)).unwrap_or_default();
+    let [cluster, project_id, lineage] =
+        ["cluster", "project-id", "lineage"].map(|name| values(name).find(|id| is_docker_name(id)).unwrap_or_default());
     let epoch = epochs("epoch").next().unwrap_or(FIRST_EPOCH);
     let provenance = match origin::provenance(state, cluster, epoch) {
         Provenance::Own => v1::BackupProvenance::Own,
@@ -72,14 +82,22 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
         Provenance::Foreign => v1::BackupProvenance::Foreign,
     };
     let project = match snapshot.tags.iter().any(|tag| tag == OF_STATE) {
-        true => String::new(),
-        false => values("project").next()?.parse::<ProjectName>().ok()?.to_string(),
+        true => None,
+        false => Some(values("project").next()?.parse::<ProjectName>().ok()?),
     };
+    let at_unix_ms = number("taken").unwrap_or(snapshot.at_unix_ms);
+    let present = project.as_ref().and_then(|name| state.project(name));
+    let of_earlier_project = provenance != v1::BackupProvenance::Foreign
+        && present.is_some_and(|present| !origin::is_of_project(present, project_id, Wall(at_unix_ms)));
     Some(v1::BackupSnapshot {
         target: target.to_owned(),
         id: snapshot.id.clone(),
-        at_unix_ms: number("taken").unwrap_or(snapshot.at_unix_ms),
-        project,
+        at_unix_ms,
+        project: project.map(|name| name.to_string()).unwrap_or_default(),
+        project_id: project_id.to_owned(),
+        of_earlier_project,
+        lineage: lineage.to_owned(),
+        unconfirmed: snapshot.tags.iter().any(|tag| tag == UNCONFIRMED),
         volumes: by_key("volume"),
         contents: by_key("content"),
         bytes: number("bytes").unwrap_or_default(),

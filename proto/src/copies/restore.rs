@@ -20,6 +20,13 @@ pub struct Restore<'a> {
     pub is_in_place: bool,
 }
 
+impl BackupSnapshot {
+    /// False if only its name says that it is of the cluster's project: it is another cluster's, or an earlier project's.
+    pub fn is_of_this_project(&self) -> bool {
+        self.provenance() != BackupProvenance::Foreign && !self.of_earlier_project
+    }
+}
+
 impl Restore<'_> {
     /// `all` are the snapshots that were listed.
     pub fn warnings(&self, all: &[BackupSnapshot]) -> Result<Vec<String>, Refusal> {
@@ -67,10 +74,10 @@ pub fn request(chosen: &BackupSnapshot) -> v1::RestoreBackupRequest {
     }
 }
 
-/// Whether the cluster has backed up one of its volumes since. Another cluster's data is saved at once anyway.
+/// Whether the cluster has backed up one of its volumes since. Another project's data is saved at once anyway.
 fn is_superseded(chosen: &BackupSnapshot, cluster: &v1::Snapshot) -> bool {
     let mut backups = chosen.volumes.keys().filter_map(|key| live_volume(cluster, chosen, key)?.backup.as_ref());
-    chosen.provenance() != BackupProvenance::Foreign && backups.any(|last| last.taken_at_unix_ms() > chosen.at_unix_ms)
+    chosen.is_of_this_project() && backups.any(|last| last.taken_at_unix_ms() > chosen.at_unix_ms)
 }
 
 fn empty_starts(chosen: &BackupSnapshot) -> Vec<String> {
@@ -92,6 +99,8 @@ fn other_data(chosen: &BackupSnapshot, asked: &PlanRestoreRequest, cluster: &v1:
     let present = Vec::from_iter(present);
     if chosen.provenance() == BackupProvenance::Foreign && !present.is_empty() {
         return vec![format!("snapshot {id} was taken by another cluster, {}", origin(chosen))];
+    } else if chosen.of_earlier_project {
+        return vec![format!("snapshot {id} is of an earlier project with the name {project}")];
     }
     // An inherited snapshot may be newer than all that this cluster knows.
     let is_replaced = |(key, volume): &(&String, &v1::Volume)| {

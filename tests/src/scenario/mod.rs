@@ -149,6 +149,7 @@ impl World {
             ["resume", name] => self.steer(name, Steer::Resume),
             ["undo", name] => self.steer(name, Steer::Undo { to: None }),
             ["undo", name, release] => self.steer(name, Steer::Undo { to: Some(parse(release)?) }),
+            ["undo-project", project] => self.tell_of(Command::UndoProject { project: parse(project)?, to: None }),
             ["rollout", name] => self.rollout(name),
             ["releases", project] => self.releases(project),
             ["settle"] => self.settle(),

@@ -1,6 +1,7 @@
 //! The commands of a script about jobs, standby copies and backups.
 
 use orchestrator::engine::copies::{self, Work};
+use orchestrator::engine::git::previews::{seed_nodes, seed_volumes};
 use orchestrator::engine::model::copies::{
     BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror, SwitchCause,
 };
@@ -10,7 +11,7 @@ use proto::revision::Wall;
 use proto::spec::{BackupPolicy, CopyPolicy, RestoreTest, StandbyPolicy};
 
 use super::spec::{cron, ms};
-use super::{Done, World, pairs};
+use super::{Done, World, pairs, parse};
 
 /// The options of a line `copies KEY` in a manifest. Backups go to `far`.
 pub(super) fn policy(options: &[&str]) -> Result<CopyPolicy, String> {
@@ -50,7 +51,7 @@ impl World {
             ["copies", how @ ("promote" | "begin-promotion")] => {
                 let volume = self.state.volumes().find(|volume| volume.is_live()).ok_or("there is no volume")?;
                 match copies::promotion::of(&self.state, volume) {
-                    Ok(found) if how == "promote" => self.perform(Work::Promote(found), true),
+                    Ok(found) if how == "promote" => self.perform(Work::Promote(found), Some(1)),
                     Ok(found) => self.begin_promotion(&found.group),
                     Err(why) => self.say(format!("refused: {why}")),
                 }
@@ -78,11 +79,32 @@ impl World {
                 });
                 self.change_copies(CopyChange::PutTarget { name: "far".to_owned(), target, replace: false });
             }
-            // The same, and the copies that are due succeed or fail at once.
-            ["copies", how @ ("succeed" | "fail"), span, ref heard @ ..] => {
+            // The settings that are in force for each volume.
+            ["copies", "settings"] => {
+                for volume in self.state.clone().volumes() {
+                    let CopyPolicy { standby, backup, .. } =
+                        self.state.copy_policy(volume).cloned().unwrap_or_default();
+                    let settings = [
+                        standby.map(|standby| format!(" standby={}ms", standby.every_ms)),
+                        backup.as_ref().map(|backup| format!(" backup=`{}`", backup.schedule.expression)),
+                        backup
+                            .and_then(|backup| backup.test)
+                            .map(|test| format!(" test=`{}`", test.schedule.expression)),
+                    ];
+                    self.say(format!("{}:{}", volume.docker_name, String::from_iter(settings.into_iter().flatten())));
+                }
+            }
+            // The nodes that would take the data of this seed, the best first.
+            ["copies", "seed-nodes", seed] => {
+                let volumes = seed_volumes(&self.state, &parse("parent")?, &parse(seed)?);
+                let nodes = seed_nodes(&self.state, &parse("parent-pr-1")?, &volumes);
+                self.say(Vec::from_iter(nodes.into_iter().map(|node| self.state.node_name(node))).join(" "));
+            }
+            // As `jobs`, and the copies that are due succeed, fail, or find no data, at once.
+            ["copies", how @ ("succeed" | "fail" | "find-nothing"), span, ref heard @ ..] => {
                 self.pass_quietly(span, heard)?;
                 for work in copies::due(&self.state, self.now, Wall(self.now.0)) {
-                    self.perform(work, how == "succeed");
+                    self.perform(work, (how != "fail").then_some(u64::from(how == "succeed")));
                 }
             }
             _ => return Err("no such command".to_owned()),
@@ -119,7 +141,8 @@ impl World {
         })
     }
 
-    fn perform(&mut self, work: Work, succeeds: bool) {
+    /// Without `bytes` it fails.
+    fn perform(&mut self, work: Work, bytes: Option<u64>) {
         let (group, kind, place) = match work {
             Work::Standby(group, node) => {
                 let mirror = Mirror { node, name: group.mirror_name("standby"), generation: self.state.revision() };
@@ -143,8 +166,8 @@ impl World {
             Work::SaveState(_) => return,
         };
         self.say(format!("{} of {}", kind.as_str(), group.title()));
-        let copy = GoodCopy { place, taken: self.now, taken_at: Wall(self.now.0), bytes: 1, pause_ms: 1 };
-        let outcome = succeeds.then_some(copy).ok_or("no space left".to_owned());
+        let copy = |bytes| GoodCopy { place, taken: self.now, taken_at: Wall(self.now.0), bytes, pause_ms: 1 };
+        let outcome = bytes.map(copy).ok_or("no space left".to_owned());
         self.change_copies(CopyChange::Copied { set: group.set(), kind, outcome, warnings: Vec::new() });
     }
 

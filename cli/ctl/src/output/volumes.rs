@@ -35,14 +35,16 @@ pub fn describe_copy(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
 pub fn last_copy(snapshot: &v1::Snapshot, status: &Option<v1::CopyStatus>) -> String {
     let Some(status) = status else { return String::new() };
     let mark = if status.outdated { " (outdated)" } else { "" };
-    let taken = |at| format!("{} on {}{mark}", ago(snapshot.at_unix_ms, at), status.place);
+    let empty = if status.empty { " (empty)" } else { "" };
+    let taken = |at| format!("{} on {}{empty}{mark}", ago(snapshot.at_unix_ms, at), status.place);
     status.taken_at_unix_ms.map_or("none yet".to_owned(), taken)
 }
 
-/// When a restore test last passed; empty for a volume without such tests.
+/// When a restore test last passed, or found the snapshot empty. Nothing for a volume without such tests.
 pub fn last_restore_test(snapshot: &v1::Snapshot, volume: &v1::Volume) -> String {
     let Some(status) = &volume.restore_test else { return String::new() };
-    let passed = status.taken_at_unix_ms.map(|at| format!("passed {}", ago(snapshot.at_unix_ms, at)));
+    let outcome = if status.empty { "empty" } else { "passed" };
+    let passed = status.taken_at_unix_ms.map(|at| format!("{outcome} {}", ago(snapshot.at_unix_ms, at)));
     match passed {
         _ if status.problem.is_empty() => passed.unwrap_or("none yet".to_owned()),
         Some(passed) => format!("failed (last {passed})"),

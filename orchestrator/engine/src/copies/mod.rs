@@ -7,6 +7,7 @@
 //! - A copy of content that has been replaced is never promoted automatically, and a new one is due at once.
 
 pub mod backup;
+pub mod empty;
 mod group;
 pub mod host_path;
 pub mod notices;

@@ -1,9 +1,12 @@
 //! Whose snapshots are whose. A restored cluster has the id of the original, which may still be running, so the *origin*
-//! of a snapshot is a cluster's id and its epoch.
+//! of a snapshot is a cluster's id and its epoch. Within a cluster, a project's name can be used again, and its id cannot.
 
-use proto_model::revision::Epoch;
+use proto_model::digest::short_hash;
+use proto_model::revision::{Epoch, Wall};
 use std::collections::BTreeSet;
 
+use super::group::Group;
+use crate::model::Project;
 use crate::state::State;
 
 /// That of a cluster which was never restored, and of all snapshots of version 0.3.0.
@@ -39,6 +42,24 @@ pub fn provenance(state: &State, cluster: &str, epoch: Epoch) -> Provenance {
         true if epoch == state.epoch() => Provenance::Own,
         true if ancestors(state).contains(&epoch) => Provenance::Inherited,
         _ => Provenance::Foreign,
+    }
+}
+
+/// Whether a snapshot that has this project's name, and is not foreign, is of this very project. Version 0.4.0 and
+/// earlier wrote no `project_id`, so their snapshots go by their time.
+pub fn is_of_project(project: &Project, project_id: &str, taken_at: Wall) -> bool {
+    // Version 0.3.0 did not record when a project was created.
+    let created_at = project.numbered(1).map_or(project.created_at, |first| first.at);
+    if project_id.is_empty() { taken_at >= created_at } else { project_id == project.uid.to_string() }
+}
+
+/// What tells the group's series from the others of its project. A volume can outlive its project, and the `keep` of
+/// the next one must not delete the snapshots from before.
+pub fn series_lineage(state: &State, group: &Group) -> String {
+    let has_taken_over = |project: &Project| group.volumes().iter().any(|volume| volume.uid < project.uid);
+    match state.project(group.project()) {
+        Some(project) if has_taken_over(project) => short_hash(&(group.lineage(), project.uid)),
+        _ => group.lineage(),
     }
 }
 

@@ -1,6 +1,6 @@
 //! What the cluster remembers of standby copies and backups: when, where and how large, and never the data.
 
-use proto_model::compat::versions::{CONTENTS, LAST_DAY, SCHEDULES};
+use proto_model::compat::versions::{CONTENTS, LAST_DAY, OWN_SNAPSHOTS, SCHEDULES};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{Cron, Retention};
@@ -68,7 +68,7 @@ pub struct CopyFailure {
 pub enum CopyKind {
     Standby,
     Backup,
-    /// Its `GoodCopy` tells when the test passed, and the size of the snapshot.
+    /// Its `GoodCopy` tells when the test passed or found the snapshot empty, and the size of the snapshot.
     RestoreTest,
 }
 
@@ -171,6 +171,15 @@ pub enum CopyChange {
         mirror: Mirror,
         is_missing: bool,
     },
+    /// An operator has asked for a backup of the `contents` of the set, and so vouches for them.
+    ConfirmContent {
+        set: VolumeSet,
+    },
+    /// An admin has restored this snapshot of an earlier project into them.
+    RestoredFrom {
+        set: VolumeSet,
+        snapshot: String,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -194,6 +203,7 @@ impl CopyChange {
             | CopyChange::Replace { .. }
             | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
+            CopyChange::ConfirmContent { .. } | CopyChange::RestoredFrom { .. } => OWN_SNAPSHOTS,
             CopyChange::PutTarget { target, .. } if target.state_schedule.iter().any(Cron::has_last_day) => LAST_DAY,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,
@@ -223,6 +233,11 @@ impl Mirror {
 }
 
 impl GoodCopy {
+    /// Whether it is a snapshot without a file that has any data. The size tells that for those of every version.
+    pub fn is_empty_snapshot(&self) -> bool {
+        self.bytes == 0 && matches!(self.place, CopyPlace::Target(_))
+    }
+
     /// Cluster time stands still without a leader, and wall time may be set back, so the larger age counts.
     pub fn age_ms(&self, now: Time, wall: Wall) -> u64 {
         now.since_ms(self.taken).max(wall.0.saturating_sub(self.taken_at.0))

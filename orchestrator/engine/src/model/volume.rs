@@ -108,6 +108,13 @@ pub struct Volume {
     /// Of a volume with backups: its data was restored, or is older than this record. So it has not started empty.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_inherited_data: bool,
+    /// Its data came from elsewhere, and no operator has asked for a backup of it since. It may still be waiting to be
+    /// scrubbed, so its snapshots seed no previews. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_unconfirmed: bool,
+    /// The id of an earlier project's snapshot, if an admin has restored its content from one. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restored_from: String,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,

@@ -26,6 +26,8 @@ impl State {
             directory_id: 0,
             removal_refused: false,
             has_inherited_data: false,
+            is_unconfirmed: false,
+            restored_from: String::new(),
             last_slot: None,
             is_primary: false,
             content: Default::default(),

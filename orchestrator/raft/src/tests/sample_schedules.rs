@@ -122,6 +122,25 @@ pub(super) fn with_contents() -> (Vec<(&'static str, Command)>, State) {
     (all, state)
 }
 
+/// What version 13 has added, and a State with the restored snapshot of an earlier project.
+pub(super) fn with_own_snapshots() -> (Vec<(&'static str, Command)>, State) {
+    let (_, mut state) = history();
+    accept(&mut state, &Command::RaiseVersion { to: 13 });
+    let change = |change| Command::ChangeCopies { change: Box::new(change) };
+    let set = |state: &State| Group::of_one(state.volumes().next().expect("its task has a volume")).set();
+    let earlier = set(&state);
+    accept(&mut state, &change(CopyChange::Replace { set: earlier.clone(), is_from_backups: false }));
+    // What an operator has said of the replaced content does not count.
+    accept(&mut state, &change(CopyChange::ConfirmContent { set: earlier }));
+    let restored = change(CopyChange::RestoredFrom { set: set(&state), snapshot: "7f07730a".to_owned() });
+    accept(&mut state, &restored);
+    assert!(state.volumes().all(|volume| volume.is_unconfirmed && !volume.restored_from.is_empty()));
+    let (confirm, mut confirmed) = (change(CopyChange::ConfirmContent { set: set(&state) }), state.clone());
+    accept(&mut confirmed, &confirm);
+    assert!(confirmed.volumes().all(|volume| !volume.is_unconfirmed));
+    (vec![("restored-from-13", restored), ("confirm-content-13", confirm)], state)
+}
+
 /// A move that keeps the content, and a State in which a task has completed on a volume.
 pub(super) fn with_completion() -> (Vec<(&'static str, Command)>, State) {
     let (_, mut state) = history();

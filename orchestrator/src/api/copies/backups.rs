@@ -5,6 +5,7 @@ use proto::convert::parsed;
 use proto::id::ProjectName;
 use proto::syntax::is_docker_name;
 use proto::v1;
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tonic::Status;
 
@@ -67,7 +68,10 @@ pub(super) async fn list(
     let mut response = v1::ListBackupsResponse::default();
     for (v1::ListBackupsRequest { target: name, .. }, answer) in asked.iter().zip(answers) {
         match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
-            Ok(listed) => {
+            Ok(mut listed) => {
+                if call.is_restricted() {
+                    hide_namesakes(&state, &mut listed);
+                }
                 response.backups.extend(listed.backups);
                 response.omitted += listed.omitted;
             }
@@ -81,6 +85,18 @@ pub(super) async fn list(
     response.awaits_adoption =
         state.recovery().is_some_and(|recovery| !recovery.has_adopted_snapshots && !recovery.is_rehearsal);
     Ok(response)
+}
+
+/// A role is for a project's name, but gives no access to what another project of that name has left.
+fn hide_namesakes(state: &State, listed: &mut v1::ListBackupsResponse) {
+    let exists = |name: &str| name.parse::<ProjectName>().is_ok_and(|name| state.project(&name).is_some());
+    // What was cut off is older than all that is listed.
+    if listed.backups.iter().any(|backup| backup.of_earlier_project || !exists(&backup.project)) {
+        listed.omitted = 0;
+    }
+    listed.backups.retain(|backup| backup.is_of_this_project() && exists(&backup.project));
+    let shown = BTreeSet::from_iter(listed.backups.iter().map(|backup| format!("{:.8}", backup.id)));
+    listed.backups.iter_mut().for_each(|backup| backup.before_empty_start.retain(|_, id| shown.contains(id)));
 }
 
 pub(super) async fn verify(api: &Api, call: &CallContext, request: v1::VerifyBackupsRequest) -> Answer<Progressing> {

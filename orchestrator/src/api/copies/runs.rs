@@ -27,14 +27,21 @@ pub(super) async fn back_up(api: &Api, call: &CallContext, request: v1::RunBacku
         for (group, policy) in groups {
             let what = format!("{} to {}", group.title(), policy.target);
             progress.say(format!("saving {what}"));
-            outcomes.push((what, progress.cancellable(api.copier.back_up_now(&group, policy, &progress)).await));
+            let saved = async {
+                // Who backs up the whole cluster has not looked at the data of each project.
+                if !project.is_empty() {
+                    api.copier.confirm(&group).await?;
+                }
+                api.copier.back_up_now(&group, policy, &progress).await
+            };
+            outcomes.push((what, progress.cancellable(saved).await));
         }
         for target in targets {
             let what = format!("the cluster's state to {target}");
             progress.say(format!("saving {what}"));
             outcomes.push((what, progress.cancellable(api.copier.save_state(&target, &progress)).await));
         }
-        conclude(&outcomes, ["saved", "could not save"], &progress)
+        conclude(&outcomes, ["saved", "saved", "could not save"], &progress)
     })
 }
 
@@ -54,7 +61,12 @@ pub(super) async fn test(api: &Api, call: &CallContext, request: v1::TestBackups
             progress.say(format!("testing the restore of {what}"));
             outcomes.push((what, progress.cancellable(api.copier.test_restore_now(&group, &target, &progress)).await));
         }
-        conclude(&outcomes, ["the restore test passed for", "the restore test failed for"], &progress)
+        let words = [
+            "the restore test passed for",
+            "the restore test found an empty snapshot of",
+            "the restore test failed for",
+        ];
+        conclude(&outcomes, words, &progress)
     })
 }
 
@@ -93,10 +105,15 @@ async fn audit(api: &Api, call: &CallContext, project: &str, volume: &str) -> Re
 }
 
 /// Passes the warnings on, and fails unless all have succeeded.
-fn conclude(outcomes: &[(String, Copied)], [good, bad]: [&str; 2], progress: &Progress) -> Result<String, Status> {
+fn conclude(
+    outcomes: &[(String, Copied)],
+    [good, empty, bad]: [&str; 3],
+    progress: &Progress,
+) -> Result<String, Status> {
     let warnings = outcomes.iter().flat_map(|(_, outcome)| outcome).flat_map(|(_, warnings)| warnings);
     warnings.for_each(|warning| progress.warn(warning.clone()));
     let sentences = outcomes.iter().map(|(what, outcome)| match outcome {
+        Ok((copy, _)) if copy.is_empty_snapshot() => format!("{empty} {what}"),
         Ok(_) => format!("{good} {what}"),
         Err(status) => format!("{bad} {what}: {}", status.message()),
     });

@@ -24,7 +24,8 @@ pub(super) async fn snapshots(session: &mut Session, args: &BackupListArgs) -> R
         json!({
             "name": b.id, "target": b.target, "taken_at": rfc3339(b.at_unix_ms), "project": b.project,
             "volumes": b.volumes, "bytes": b.bytes, "cluster": b.cluster, "before_empty_start": b.before_empty_start,
-            "origin": origin(b), "provenance": provenance(b), "contents": b.contents,
+            "origin": origin(b), "provenance": provenance(b), "contents": b.contents, "empty": b.bytes == 0,
+            "of_earlier_project": b.of_earlier_project, "unconfirmed": b.unconfirmed,
         })
     };
     let list = List { kind: "BackupList", revision, items: listed.backups.iter().map(item).collect() };
@@ -73,6 +74,9 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
         let own = if backup.provenance() == BackupProvenance::Own { " (this one)" } else { "" };
         let mark = |key: &str| if backup.before_empty_start.contains_key(key) { " (started empty)" } else { "" };
         let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}{}", backup.project, mark(key))));
+        let empty = if backup.bytes == 0 { " (empty)" } else { "" };
+        let earlier = if backup.of_earlier_project { " (earlier project)" } else { "" };
+        let content = format!("{}{empty}{earlier}", volumes.join(", "));
         table.row(vec![
             if wide { backup.id.clone() } else { short_id(backup) }.into(),
             backup.target.as_str().into(),
@@ -80,7 +84,7 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
             age_since(now_ms(), backup.at_unix_ms).into(),
             with_unit(backup.bytes).into(),
             if shows_cluster { format!("{}{own}", origin(backup)) } else { String::new() }.into(),
-            if backup.project.is_empty() { "the cluster's state".into() } else { volumes.join(", ").into() },
+            if backup.project.is_empty() { "the cluster's state".into() } else { content.into() },
         ]);
     }
     table

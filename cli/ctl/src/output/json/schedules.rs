@@ -62,6 +62,7 @@ pub struct CopyStatus {
     pause_ms: u64,
     problem: String,
     outdated: bool,
+    empty: bool,
 }
 
 impl From<&v1::Service> for Job {
@@ -114,7 +115,7 @@ impl From<runs::Run<'_>> for Run {
 
 impl From<&v1::CopyStatus> for CopyStatus {
     fn from(status: &v1::CopyStatus) -> CopyStatus {
-        let v1::CopyStatus { place, taken_at_unix_ms, bytes, pause_ms, problem, outdated } = status.clone();
-        CopyStatus { place, taken_at: taken_at_unix_ms.and_then(rfc3339), bytes, pause_ms, problem, outdated }
+        let v1::CopyStatus { place, taken_at_unix_ms, bytes, pause_ms, problem, outdated, empty } = status.clone();
+        CopyStatus { place, taken_at: taken_at_unix_ms.and_then(rfc3339), bytes, pause_ms, problem, outdated, empty }
     }
 }

@@ -124,6 +124,8 @@ function restore(subject) {
 function snapshotChoice(snapshot) {
   const parts = [shortId(snapshot), dateAndTime(Number(snapshot.at_unix_ms)), Object.keys(snapshot.volumes).join(", ")];
   if (snapshot.provenance === "BACKUP_PROVENANCE_FOREIGN") parts.push(`cluster ${snapshot.origin}`);
+  if (snapshot.of_earlier_project) parts.push("earlier project");
+  if (!Number(snapshot.bytes)) parts.push("empty");
   return [shortId(snapshot), parts.join(" · ")];
 }
 

@@ -79,6 +79,7 @@ function lastCopy(copy) {
   const taken = age(copy.taken_at_unix_ms) ?? "none yet";
   return [
     h("span.state", { class: copy.problem && "warn" }, copy.problem && icon("warn"), taken),
+    copy.empty && aside("empty"),
     copy.place && aside(`on ${copy.place}${copy.outdated ? ", outdated" : ""}`),
   ];
 }

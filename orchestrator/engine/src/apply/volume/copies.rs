@@ -1,5 +1,6 @@
 //! Records the copies that the leader has had made, and switches several volumes to one of them at once.
 
+use proto_model::compat::versions::OWN_SNAPSHOTS;
 use proto_model::revision::{Time, Uid};
 use proto_model::states::CopyEvent;
 use std::sync::Arc;
@@ -91,6 +92,12 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::StandbyReported { set, mirror, is_missing } => {
             records(state, set)?.iter().for_each(|volume| note_report(state, volume, mirror, *is_missing));
         }
+        // While a volume is locked, its new content may not have been written yet.
+        CopyChange::ConfirmContent { set } => unreplaced(state, set)?
+            .filter(|volume| volume.locked_until.is_none())
+            .for_each(|volume| update(state, &volume.key, |volume| volume.is_unconfirmed = false)),
+        CopyChange::RestoredFrom { set, snapshot } => unreplaced(state, set)?
+            .for_each(|volume| update(state, &volume.key, |volume| volume.restored_from.clone_from(snapshot))),
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
@@ -115,6 +122,13 @@ fn records(state: &State, set: &VolumeSet) -> Result<Vec<Arc<Volume>>, String> {
         .into_iter()
         .cloned()
         .collect())
+}
+
+/// The records that still have the `contents` of the set.
+fn unreplaced(state: &State, set: &VolumeSet) -> Result<impl Iterator<Item = Arc<Volume>> + use<>, String> {
+    let mut volumes = records(state, set)?;
+    volumes.retain(|volume| volume.content == set.contents.get(&volume.docker_name).copied().unwrap_or_default());
+    Ok(volumes.into_iter())
 }
 
 fn note(log: &mut CopyLog, outcome: &CopyOutcome, content: Uid, at: Time) {
@@ -154,7 +168,8 @@ fn announce(
         Err(_) if kind == CopyKind::Standby && before.failure.is_some() => None,
         Err(cause) => Some((CopyEvent::Failed, cause.clone())),
         Ok(CopyPlace::Target(name)) if kind == CopyKind::RestoreTest => {
-            Some((CopyEvent::Passed, format!("from {name}")))
+            let is_empty = state.version() >= OWN_SNAPSHOTS && outcome.as_ref().is_ok_and(GoodCopy::is_empty_snapshot);
+            Some((if is_empty { CopyEvent::Empty } else { CopyEvent::Passed }, format!("from {name}")))
         }
         Ok(CopyPlace::Target(name)) => Some((CopyEvent::Saved, format!("to {name}"))),
         Ok(CopyPlace::Mirror(to))

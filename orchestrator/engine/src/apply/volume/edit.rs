@@ -2,7 +2,7 @@
 
 use proto_model::assignment::Desired;
 use proto_model::compat::causes::Cause;
-use proto_model::compat::versions::CONTENTS;
+use proto_model::compat::versions::{CONTENTS, OWN_SNAPSHOTS};
 use proto_model::id::NodeId;
 use proto_model::inventory::Found;
 use std::sync::Arc;
@@ -24,8 +24,10 @@ pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
     let directory_id = found.map_or(0, Found::id_with_files);
     let volume = state.new_volume(key, name.to_owned());
     let is_backed_up = state.copy_policy(&volume).is_some_and(|policy| policy.backup.is_some());
-    let has_inherited_data = is_backed_up && found.is_some_and(|found| !found.is_empty);
-    Volume { is_new, labelled, directory_id, has_inherited_data, ..volume }
+    let has_data = found.is_some_and(|found| !found.is_empty);
+    // A snapshot may have been restored into it before its project was applied.
+    let is_unconfirmed = has_data && !volume.is_path() && state.version() >= OWN_SNAPSHOTS;
+    Volume { is_new, labelled, directory_id, has_inherited_data: is_backed_up && has_data, is_unconfirmed, ..volume }
 }
 
 /// From now on the volume's copies are of other data. Earlier failures must not delay the new copies.
@@ -33,6 +35,9 @@ pub(super) fn replace_content(state: &mut State, key: &VolumeKey) {
     let content = state.uid();
     if state.version() >= CONTENTS {
         update(state, key, |volume| (volume.content, volume.standby.failure) = (content, None));
+    }
+    if state.version() >= OWN_SNAPSHOTS {
+        update(state, key, |volume| (volume.is_unconfirmed, volume.restored_from) = (true, String::new()));
     }
 }
 

@@ -6,6 +6,7 @@ mod contents;
 mod faults;
 mod interruptions;
 mod library;
+mod own_snapshots;
 mod postgres;
 mod rehearsals;
 mod restore_tests;

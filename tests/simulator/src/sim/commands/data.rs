@@ -51,7 +51,7 @@ pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let choice = match () {
         () if draw.state.recovery().is_some() && draw.chance(300) => 16,
         () if has_lost && draw.flip() => 13,
-        () => draw.range(0, 18),
+        () => draw.range(0, 20),
     };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
 }
@@ -93,6 +93,8 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
             let announced = set.contents.values().next().copied().unwrap_or_default();
             CopyChange::KeepContent { set: VolumeSet { contents: Default::default(), ..set }, announced }
         }
+        19 => CopyChange::ConfirmContent { set },
+        20 => CopyChange::RestoredFrom { set, snapshot: draw.hex() },
         16 => CopyChange::AdoptSnapshots,
         17 => CopyChange::Switch { set, to: mirror, cause: SwitchCause::Import, previous: warnings },
         15 => {
