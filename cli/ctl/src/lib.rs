@@ -178,11 +178,11 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Token(args) => match &args.command {
             TokenCommand::Create(create) => command::token::create(session, create).await,
             TokenCommand::List(list) => command::token::list(session, list.output).await,
-            TokenCommand::Revoke(revoke) => command::token::revoke(session, &revoke.id).await,
+            TokenCommand::Revoke(revoke) => command::token::revoke(session, revoke).await,
         },
         Command::Operator(args) => match &args.command {
             OperatorCommand::List(list) => command::operator::list(session, list.output).await,
-            OperatorCommand::Revoke(revoke) => command::operator::revoke(session, &revoke.name).await,
+            OperatorCommand::Revoke(revoke) => command::operator::revoke(session, revoke).await,
         },
         Command::Server(args) => match &args.command {
             ServerCommand::Backup(backup) => Box::pin(command::server::backup::run(session, backup)).await,

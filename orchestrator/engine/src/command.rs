@@ -28,9 +28,9 @@ use super::model::{
 use super::plan::Plan;
 use proto_model::compat::versions::{
     ALERTS, BUILD_INPUTS, CLIENT_ERRORS, COMPLETIONS, CONTENTS, DNS_ZONE, EXPORTS, FAILOVER, FIRST_RELEASE,
-    FIRST_VERSION, GATEWAY, IMAGES, INCIDENTS, INVENTORIES, ISOLATION, LIFECYCLE, MULTILINE, NODE_REMOVAL, POOLS,
-    PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES,
-    SOURCES, UNATTENDED, UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
+    FIRST_VERSION, GATEWAY, IMAGES, INCIDENTS, INVENTORIES, ISOLATION, ISSUERS, LIFECYCLE, MULTILINE, NODE_REMOVAL,
+    POOLS, PROGRAM_TOKENS, RECOVERY, RELEASE_SOURCES, SCALING, SCHEDULES, SEVERAL_ROLES, SHIPPING, SHUTDOWNS,
+    SLOT_VOLUMES, SOURCES, UNATTENDED, UNDO_TO_SERVED, UNREADABLE_METRICS, VARIABLES, WIREGUARD,
 };
 
 /// What an apply does with the services that its spec lacks.
@@ -156,13 +156,15 @@ pub enum Command {
     ApplyPlan { plan: Plan },
     /// Stores the cluster's CA, which the leader generates. Accepted only once.
     FoundAuthority { authority: Authority },
-    /// Stores a new join token.
+    /// Stores a new join token or program token.
     PutToken {
-        /// A join token, with only the hash of its secret.
+        /// It has only the hash of its secret.
         token: Token,
     },
-    /// Deletes a join token.
+    /// Deletes a token of any kind, and the console links and sessions that were made with it.
     RevokeToken { id: u64 },
+    /// Records that a program or a console session has shown its token. Since State version 13.
+    NoteTokenUse { id: u64 },
     /// Enrols an agent, operator or server with a join token.
     Enrol {
         token: u64,
@@ -173,7 +175,7 @@ pub enum Command {
         #[serde(with = "as_bytes")]
         key: Vec<u8>,
     },
-    /// Revokes the identity of an agent or operator.
+    /// Revokes the identity of an agent or operator, and the console links and sessions that go back to it.
     RevokeIdentity { subject: Subject },
     /// Only writes an audit record, for a secret access or a denied call.
     NoteAccess { note: AuditNote },
@@ -319,6 +321,8 @@ impl Command {
             Command::RaiseVersion { to } => *to,
             // A new server takes calls once it has an authority, so no call comes before the first raise.
             Command::FoundAuthority { .. } => FIRST_RELEASE,
+            Command::PutToken { token } if !is_default(&token.history) => ISSUERS,
+            Command::NoteTokenUse { .. } => ISSUERS,
             Command::RemoveNode { .. } | Command::PutToken { token: Token { grant: Grant::Node(_), .. } } => {
                 NODE_REMOVAL
             }
@@ -397,6 +401,9 @@ impl Command {
             } => INVENTORIES,
             Command::ReportConditions { conditions, .. } if !conditions.kept_volumes.is_empty() => INVENTORIES,
             Command::ReportConditions { conditions, .. } if conditions.shutting_down => SHUTDOWNS,
+            Command::ChangeSettings { change: SettingsChange::ConfirmVariables, .. } => {
+                proto_model::compat::versions::ADOPTED_REFERENCES
+            }
             Command::ChangeSettings { change: SettingsChange::Limit { .. }, .. } => POOLS,
             Command::ChangeSettings { change: SettingsChange::Variables(_), .. } => VARIABLES,
             Command::ChangeArtifact { .. } | Command::ChangeSettings { .. } => SHIPPING,

@@ -126,6 +126,12 @@ if *tasks == 1 { "1 task".to_owned() } else { format!("{tasks} tasks") },
          `ctl token create`"
     )]
     NoToken(u64),
+    /// Since State version 13.
+    #[error(
+        "there is no token {0:016x}: it was revoked, has expired, or was a console link that has become a session; \
+         list the tokens with `ctl token list`"
+    )]
+    NoTokenToRevoke(u64),
     #[error(
         "the join token is invalid: its secret does not match token {0:016x}; create a new token with `ctl \
          token create`"

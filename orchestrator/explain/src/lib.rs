@@ -48,6 +48,7 @@ pub mod source;
 mod stopped;
 #[cfg(test)]
 mod tests;
+pub mod tokens;
 pub mod undo;
 mod unplaced;
 pub mod warnings;
@@ -412,7 +413,7 @@ fn brief_wait(state: &State, service: &Service) -> Option<String> {
         ))
     };
     let victims = || {
-        let found = preemption::find(state, &free, service, None, &BTreeSet::new())?;
+        let found = preemption::find(state, &free, preemption::Claim::of(service), None)?;
         Some(format!("the task waits for other tasks to stop on {}", state.node_name(found.node)))
     };
     DataRules::of(state, service).brief_wait(state).or_else(beside).or_else(victims)

@@ -127,8 +127,16 @@ mod tests {
         let project = project.map(|p| p.parse().expect("a name"));
         let grant = Grant::Operator { role, project, name: name.parse().expect("a name"), more_roles: Vec::new() };
         let hash = "0".repeat(64);
-        let token =
-            Token { id: 1, hash: hash.clone(), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(u64::MAX) };
+        let token = Token {
+            id: 1,
+            hash: hash.clone(),
+            grant,
+            uses: 1,
+            used: 0,
+            made: Wall(0),
+            expires: Wall(u64::MAX),
+            history: Default::default(),
+        };
         said(&mut state, Command::PutToken { token });
         said(&mut state, Command::Enrol { token: 1, hash, who: Enrolling::Operator, key: vec![7; 32] });
         state

@@ -13,6 +13,7 @@ use tonic::codegen::http::{Request, Response};
 use tower::{Layer, Service};
 
 use super::authenticator::Authenticator;
+use super::token_uses::TokenUses;
 use super::{CallContext, Caller, Refusals, RevocableBody, rights};
 use crate::engine::State;
 use crate::raft::Clock;
@@ -21,6 +22,7 @@ use crate::raft::Clock;
 pub struct Gate {
     authenticator: Arc<Authenticator>,
     refusals: Refusals,
+    uses: Option<TokenUses>,
 }
 
 // === impl Gate ===
@@ -28,7 +30,7 @@ pub struct Gate {
 impl Gate {
     /// For a unix socket that only its owner can open: every caller is local.
     pub fn local(state: watch::Receiver<Arc<State>>, clock: Arc<dyn Clock>, refusals: Refusals) -> Gate {
-        Gate { authenticator: Arc::new(Authenticator::local(state, clock)), refusals }
+        Gate { authenticator: Arc::new(Authenticator::local(state, clock)), refusals, uses: None }
     }
 
     /// For a TLS listener: callers are identified by certificate, or are anonymous without one.
@@ -38,7 +40,11 @@ impl Gate {
         refusals: Refusals,
         joins: Option<ClusterId>,
     ) -> Gate {
-        Gate { authenticator: Arc::new(Authenticator::remote(state, clock, joins)), refusals }
+        Gate { authenticator: Arc::new(Authenticator::remote(state, clock, joins)), refusals, uses: None }
+    }
+
+    pub fn recording(self, uses: TokenUses) -> Gate {
+        Gate { uses: Some(uses), ..self }
     }
 }
 
@@ -70,8 +76,15 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let Gate { authenticator, refusals } = &self.gate;
+        let Gate { authenticator, refusals, uses } = &self.gate;
         let authorized = CallContext::new(authenticator, refusals, &request).and_then(|context| {
+            // A forwarded call was noted by the server that was shown the token.
+            if let (Some(uses), Caller::Program { token, .. } | Caller::Console { token, .. }) =
+                (uses, context.caller())
+                && context.is_direct()
+            {
+                uses.note(*token, &authenticator.state(), authenticator.clock.wall());
+            }
             match rights::allow(context.caller(), request.uri().path()) {
                 Ok(()) => Ok(Arc::new(context)),
                 // Not audited: anonymous callers could fill the Raft log, and an unknown method denies nothing.

@@ -23,6 +23,7 @@ mod revocable_body;
 pub mod rights;
 mod scope;
 mod server_admission;
+pub mod token_uses;
 
 pub use bearer::SINCE_REVISION;
 pub use call_context::{CallContext, ViaGateway};

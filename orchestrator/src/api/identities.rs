@@ -1,5 +1,6 @@
-//! Handlers that create, list and revoke join tokens, and list and revoke enrolled identities.
+//! Handlers that create, list and revoke tokens, and list and revoke enrolled identities.
 
+use proto::compat::versions::ISSUERS;
 use proto::id::ProjectName;
 use proto::identity::{OperatorName, OperatorRole, Subject};
 use proto::join_token::{JoinToken, TokenKind};
@@ -12,11 +13,12 @@ use tonic::Status;
 
 use super::refusal::both;
 use super::{Api, changes, refusal};
-use crate::access::CallContext;
-use crate::engine::Command;
+use crate::access::{CallContext, Caller};
+use crate::engine::model::issuer::{Issuer, Principal, TokenHistory};
 use crate::engine::model::{Grant, Identity, Token};
+use crate::engine::{Command, State};
 use crate::enrolment::draw;
-use crate::errors;
+use crate::{errors, explain};
 
 /// Maximum token lifetime: 30 days. A token is a short-lived bootstrap secret, not a permanent credential.
 const VALID_MAX_MS: u64 = 30 * 86_400_000;
@@ -40,7 +42,16 @@ impl Api {
         let made = self.clock.wall();
         let expires = Wall(made.0.saturating_add(request.valid_ms));
         let hash = proto::digest::sha256_hex(&secret);
-        let token = Token { id, hash, grant, uses: request.uses.max(1), used: 0, made, expires };
+        let token = Token {
+            id,
+            hash,
+            grant,
+            uses: request.uses.max(1),
+            used: 0,
+            made,
+            expires,
+            history: made_by(call, &state)?,
+        };
         self.change(call, None, Command::PutToken { token }).await?;
         let pin = self.authority.now()?.pin();
         let authority = proto::identity::pem(self.authority.now()?.certificate());
@@ -96,6 +107,22 @@ impl Api {
         })?;
         changes::changed(&self.change(call, request.request, Command::RevokeIdentity { subject }).await?)
     }
+}
+
+/// The history of a token that the caller makes. The engine adds who is behind the caller.
+pub(super) fn made_by(call: &CallContext, state: &State) -> Result<TokenHistory, Status> {
+    if state.version() < ISSUERS {
+        return Ok(TokenHistory::default());
+    }
+    let who = match call.caller() {
+        Caller::Local => Some(Principal::Local),
+        Caller::Operator { name, .. } => state.identity(&Subject::Operator(name.clone())).and_then(|it| it.principal()),
+        Caller::Program { token, .. } | Caller::Console { token, .. } => {
+            state.token(*token).and_then(|it| it.principal())
+        }
+        _ => None,
+    };
+    who.map(TokenHistory::made_by).ok_or_else(|| Status::unauthenticated(format!("{} was revoked", call.caller())))
 }
 
 fn wrong(field: &str, message: impl ToString) -> Status {
@@ -231,7 +258,26 @@ fn token_view(token: &Token, now: Wall) -> v1::Token {
         made_at_unix_ms: token.made.0,
         expires_at_unix_ms: token.expires.0,
         state: token.check_usable(now).err().unwrap_or(TokenState::Valid).to_string(),
+        made_by: token.history.issuers.iter().map(issuer_view).collect(),
+        origin_unknown: token.history.is_origin_unknown(),
+        last_used_at_unix_ms: token.history.last_used.map_or(0, |at| at.0),
+        warnings: Vec::from_iter(
+            explain::tokens::warnings(token, now).map(|it| v1::TokenWarning { problem: it.problem, remedy: it.remedy }),
+        ),
     }
+}
+
+fn issuer_view(issuer: &Issuer) -> v1::TokenIssuer {
+    let id = match &issuer.who {
+        Principal::Operator { name, token } => identity_id(*token, name.as_str()),
+        other => other.bearer_token().map(|id| format!("{id:016x}")).unwrap_or_default(),
+    };
+    v1::TokenIssuer { name: issuer.who.to_string(), id, revoked: issuer.is_revoked }
+}
+
+/// Several identities can join with one token, but each under another name.
+fn identity_id(token: u64, name: &str) -> String {
+    format!("{token:016x}/{name}")
 }
 
 fn identity_view(identity: &Identity) -> v1::Identity {
@@ -244,5 +290,7 @@ fn identity_view(identity: &Identity) -> v1::Identity {
         more_roles: more_roles_view(&identity.grant),
         enrolled_at_unix_ms: identity.enrolled.0,
         token: format!("{:016x}", identity.token),
+        id: identity_id(identity.token, &identity.subject.name()),
+        invited_by: identity.issuers.iter().map(issuer_view).collect(),
     }
 }

@@ -20,6 +20,7 @@ pub(super) fn rejected(rejection: &Rejection, call: &str) -> Status {
         | Rejection::NoService(_)
         | Rejection::NoNode(_)
         | Rejection::NoToken(_)
+        | Rejection::NoTokenToRevoke(_)
         | Rejection::NoServer(_)
         | Rejection::NoIdentity(_) => Code::NotFound,
         Rejection::Deleting(_)

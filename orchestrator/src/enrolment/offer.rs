@@ -41,7 +41,8 @@ pub async fn offer(
     let pin = authority.now()?.pin();
     let (id, secret) = draw()?;
     let (hash, expires) = (proto::digest::sha256_hex(&secret), Wall(made.0.saturating_add(VALID_MS)));
-    let token = Token { id, hash, grant: Grant::Node(node), uses: 1, used: 0, made, expires };
+    let token =
+        Token { id, hash, grant: Grant::Node(node), uses: 1, used: 0, made, expires, history: Default::default() };
     leading::propose(raft, Command::PutToken { token }).await?;
     let token = JoinToken { kind: TokenKind::Agent, cluster, pin, id, secret }.reveal();
     Ok(v1::JoinOffer { token, servers })

@@ -295,7 +295,16 @@ mod tests {
         let shown = CertificateName { cluster, subject: subject.clone(), epoch: Epoch(1), until };
         let certificate = authority.issue(&shown, &key, now).expect("issued");
         let grant = Grant::Operator { role: OperatorRole::Admin, project: None, name, more_roles: Vec::new() };
-        let token = Token { id: 1, hash: hash.clone(), grant, uses: 1, used: 0, made: now, expires: until };
+        let token = Token {
+            id: 1,
+            hash: hash.clone(),
+            grant,
+            uses: 1,
+            used: 0,
+            made: now,
+            expires: until,
+            history: Default::default(),
+        };
         let mut states = vec![State::empty()];
         for command in [
             Command::Bootstrap { cluster, ranges: Ranges::default() },

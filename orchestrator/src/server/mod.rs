@@ -308,7 +308,9 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     ];
     let opened = ports.as_ref().map(listeners::Ports::opened);
     if let (Some(ports), Some(tcp)) = (ports, &config.tcp) {
-        let gate = Gate::remote(raft.state(), clock.clone(), refusals, joins);
+        let (uses, used) = access::token_uses::TokenUses::new();
+        tasks.push(tokio::spawn(access::token_uses::keep(used, raft.clone(), clock.clone(), stop.clone())));
+        let gate = Gate::remote(raft.state(), clock.clone(), refusals, joins).recording(uses);
         let enrolment = EnrolmentService::new(raft.clone(), authority, sealer, clock, tcp.life);
         tasks.extend(ports.serve(services, &enrolment, &gate, &stop).await);
     }

@@ -108,7 +108,7 @@ calls! {
         Why                  No  No  Yes Own Own No  Leader      Read   "requesting an explanation"         |r| question(r);
         Logs                 No  No  Yes Own Own No  LeaderWatch Read   "reading logs"                      |r| log_targets(r);
         CreateToken          No  No  Yes No  No  No  Leader      Read   "creating a token"                  |_| Nothing;
-        GetTokens            No  No  Yes No  No  No  Leader      Read   "listing join tokens"               |_| Nothing;
+        GetTokens            No  No  Yes No  No  No  Leader      Read   "listing tokens"                    |_| Nothing;
         RevokeToken          No  No  Yes No  No  No  Leader      Change "revoking the token"                |_| Nothing;
         GetAudit             No  No  Yes No  No  No  Leader      Read   "reading the audit log"             |r| Filter(&mut r.project);
         GetIdentities        No  No  Yes No  No  No  Leader      Read   "listing identities"                |_| Nothing;

@@ -21,13 +21,13 @@ pub enum TokenCommand {
     /// Create a token and print it; the token is shown only once
     #[command(after_help = TOKEN_CREATE_HELP)]
     Create(TokenCreateArgs),
-    /// List tokens, without their secrets
+    /// List tokens with their makers and last uses, without their secrets
     List(ListArgs),
     /// Revoke a token so that it can no longer be used
     Revoke(TokenRevokeArgs),
 }
 
-/// The kinds of join token.
+/// The kinds of token that can be created.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Joining {
     /// A host that runs containers.
@@ -71,6 +71,9 @@ pub struct TokenCreateArgs {
 pub struct TokenRevokeArgs {
     /// The token's id, as shown by `ctl token list`
     pub id: String,
+    /// Also revoke the tokens that were made with this one, without asking
+    #[arg(long)]
+    pub tokens: bool,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -84,7 +87,7 @@ pub struct OperatorArgs {
 pub enum OperatorCommand {
     /// List operators and their roles
     List(ListArgs),
-    /// Revoke an operator's certificate and close its connections
+    /// Revoke an operator's certificate, console links and sessions
     Revoke(OperatorRevokeArgs),
 }
 
@@ -92,6 +95,9 @@ pub enum OperatorCommand {
 pub struct OperatorRevokeArgs {
     /// The operator's name, as shown by `ctl operator list`
     pub name: String,
+    /// Also revoke the tokens that the operator made or joined with, without asking
+    #[arg(long)]
+    pub tokens: bool,
 }
 
 #[derive(Debug, ClapArgs)]
@@ -160,7 +166,8 @@ Keep the token secret until it is used up or has expired.";
 const OPERATOR_HELP: &str = "\
 EXAMPLES
   ctl operator list
-  ctl operator revoke alice";
+  ctl operator revoke alice
+  ctl operator revoke alice --tokens    also revoke the tokens that she made";
 
 const CONTEXT_HELP: &str = "\
 EXAMPLES

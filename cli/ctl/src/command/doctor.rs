@@ -108,6 +108,8 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     let v1::CheckHostsResponse { hosts: checks, findings } =
         client.call_if_supported(v1::CheckHostsRequest {}).await?.unwrap_or_default();
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
+    // Only an admin gets this far, so no refusal is added to the audit log.
+    report.cluster.extend(super::token::findings(&client).await);
     // An older server has no zone.
     if let Ok(gateway) = client.gateway("", "").await {
         report.cluster.extend(Box::pin(super::gateway::zone::probe(&gateway, &snapshot.nodes)).await);

@@ -38,6 +38,7 @@ pub mod preview;
 pub mod pull;
 pub mod quota;
 pub mod registry;
+mod revocation;
 mod roles;
 pub mod rollout;
 pub mod run;

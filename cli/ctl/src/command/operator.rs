@@ -4,20 +4,35 @@ use proto::states::TokenKind;
 use proto::v1;
 use serde::Serialize;
 
+use super::revocation::{self, Access, Revoked, issuers_cell};
 use super::roles;
-use crate::args::Output;
+use super::token::Issuer;
+use crate::args::{OperatorRevokeArgs, Output};
 use crate::exit::{Exit, Failure};
 use crate::output::json::List;
 use crate::output::table::{Cell, Table};
 use crate::session::Session;
 use crate::time::{age_since, rfc3339};
 
-pub async fn revoke(session: &mut Session, name: &str) -> Result<Exit, Failure> {
+pub async fn revoke(session: &mut Session, args: &OperatorRevokeArgs) -> Result<Exit, Failure> {
+    let (client, name) = (session.client().await?, &args.name);
+    // If this fails, so does the revocation, with the better message.
+    let before = Access::read(&client).await;
     let request =
         v1::RevokeIdentityRequest { request: None, kind: TokenKind::Operator.to_string(), name: name.to_owned() };
-    session.client().await?.call(request).await?;
-    session.terminal.say(&format!("operator {name} can no longer access the cluster"));
-    Ok(Exit::Done)
+    client.call(request).await?;
+    let title = format!("operator {name}");
+    session.terminal.say(&format!("{title} is revoked: its certificate is no longer accepted"));
+    let before = before.map_err(|error| revocation::unchecked(error, &title))?;
+    let known = before.identities.iter().find(|one| one.kind() == Some(TokenKind::Operator) && one.name == *name);
+    let (id, token) = known.map(|one| (one.id.clone(), one.token.clone())).unwrap_or_default();
+    Box::pin(revocation::follow(
+        session,
+        &client,
+        Revoked { id: &id, title: &title, joined_with: &token, with_tokens: args.tokens },
+        before,
+    ))
+    .await
 }
 
 #[derive(Debug, Serialize)]
@@ -31,6 +46,7 @@ struct Operator {
     more_roles: Vec<String>,
     joined: Option<String>,
     token: String,
+    invited_by: Vec<Issuer>,
 }
 
 pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure> {
@@ -44,6 +60,7 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
         more_roles: o.more_roles.clone(),
         joined: rfc3339(o.enrolled_at_unix_ms),
         token: o.token.clone(),
+        invited_by: o.invited_by.iter().map(Issuer::from).collect(),
     };
     let items: Vec<Operator> = answer.identities.iter().map(operator).collect();
     if items.is_empty() {
@@ -60,7 +77,7 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
 }
 
 fn table(answer: &v1::GetIdentitiesResponse, width: Option<usize>) -> String {
-    let mut table = Table::new(&["NAME", "ROLE", "PROJECT", "TOKEN", "AGE"]);
+    let mut table = Table::new(&["NAME", "ROLE", "PROJECT", "TOKEN", "AGE", "INVITED BY"]);
     for o in &answer.identities {
         let [role, project] = roles::cells(&o.role, &o.project, &o.more_roles);
         table.row(vec![
@@ -69,6 +86,7 @@ fn table(answer: &v1::GetIdentitiesResponse, width: Option<usize>) -> String {
             Cell::from(project),
             Cell::from(o.token.as_str()),
             Cell::from(age_since(answer.at_unix_ms, o.enrolled_at_unix_ms)),
+            Cell::from(issuers_cell(&o.invited_by)),
         ]);
     }
     if table.is_empty() { String::new() } else { table.render(width) }

@@ -1,13 +1,16 @@
-//! `ctl token`: join tokens. Only the token itself goes to stdout, so that it can be piped.
+//! `ctl token`: join tokens, and those of programs and of the console. Only the token itself goes to stdout, so that it can be piped.
 
 use std::time::Duration;
 
-use proto::states::{ConsoleTokenKind, TokenKind};
+use proto::finding::{Finding, Level};
+use proto::states::TokenKind;
 use proto::{command, v1};
 use serde::Serialize;
 
+use super::revocation::{self, Access, Revoked, issuers_cell};
 use super::roles::{self, RoleFields};
-use crate::args::{Joining, Output, TokenCreateArgs};
+use crate::args::{Joining, Output, TokenCreateArgs, TokenRevokeArgs};
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::founder;
 use crate::output::json::List;
@@ -94,18 +97,54 @@ pub async fn create(session: &mut Session, args: &TokenCreateArgs) -> Result<Exi
     Ok(Exit::Done)
 }
 
-pub async fn revoke(session: &mut Session, id: &str) -> Result<Exit, Failure> {
+pub async fn revoke(session: &mut Session, args: &TokenRevokeArgs) -> Result<Exit, Failure> {
+    // The servers accept any spelling of the number, but list only this one.
+    let id = u64::from_str_radix(&args.id, 16).map_or_else(|_| args.id.clone(), |id| format!("{id:016x}"));
     let client = session.client().await?;
-    let is_bearer = |t: &v1::Token| t.kind() == Some(TokenKind::Program) || ConsoleTokenKind::parse(&t.kind).is_some();
-    let is_bearer = client.tokens().await.is_ok_and(|all| all.tokens.iter().any(|t| t.id == id && is_bearer(t)));
-    client.call(v1::RevokeTokenRequest { request: None, id: id.to_owned() }).await?;
-    let effect = if is_bearer {
-        "it is no longer accepted"
-    } else {
-        "hosts and operators that already joined with it keep their access"
-    };
-    session.terminal.say(&format!("token {id} revoked: {effect}"));
-    Ok(Exit::Done)
+    // If this fails, so does the revocation, with the better message.
+    let before = Access::read(&client).await;
+    client.call(v1::RevokeTokenRequest { request: None, id: id.clone() }).await?;
+    let title = format!("token {id}");
+    let before = before.map_err(|error| revocation::unchecked(error, &title))?;
+    if before.tokens.iter().any(|token| token.id == id && is_join_token(token)) {
+        session
+            .terminal
+            .say(&format!("{title} revoked: hosts and operators that already joined with it keep their access"));
+        return Ok(Exit::Done);
+    }
+    session.terminal.say(&format!("{title} revoked: it is no longer accepted"));
+    Box::pin(revocation::follow(
+        session,
+        &client,
+        Revoked { id: &id, title: &title, joined_with: "", with_tokens: args.tokens },
+        before,
+    ))
+    .await
+}
+
+fn is_join_token(token: &v1::Token) -> bool {
+    token.kind().is_some_and(|kind| kind != TokenKind::Program)
+}
+
+/// For `ctl doctor`.
+pub(super) async fn findings(client: &Client) -> Vec<Finding> {
+    let tokens = client.tokens().await.map(|answer| answer.tokens).unwrap_or_default();
+    let warnings = tokens.into_iter().flat_map(|token| token.warnings);
+    warnings.map(|it| Finding::new("tokens", Level::Warning, it.problem).remedy(it.remedy)).collect()
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct Issuer {
+    name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    id: String,
+    revoked: bool,
+}
+
+impl From<&v1::TokenIssuer> for Issuer {
+    fn from(issuer: &v1::TokenIssuer) -> Issuer {
+        Issuer { name: issuer.name.clone(), id: issuer.id.clone(), revoked: issuer.revoked }
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -125,6 +164,10 @@ struct Token {
     used: u32,
     made: Option<String>,
     expires: Option<String>,
+    made_by: Vec<Issuer>,
+    last_used: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl From<&v1::Token> for Token {
@@ -141,6 +184,9 @@ impl From<&v1::Token> for Token {
             used: t.used,
             made: rfc3339(t.made_at_unix_ms),
             expires: rfc3339(t.expires_at_unix_ms),
+            made_by: t.made_by.iter().map(Issuer::from).collect(),
+            last_used: rfc3339(t.last_used_at_unix_ms),
+            warnings: t.warnings.iter().map(|it| format!("{}; {}", it.problem, it.remedy)).collect(),
         }
     }
 }
@@ -155,11 +201,24 @@ pub async fn list(session: &mut Session, output: Output) -> Result<Exit, Failure
     let names = list.items.iter().map(|item| &item.name);
     let text = output.format.render(&list, names, || table(&answer, session.terminal.width));
     session.terminal.print(&text)?;
+    list.items.iter().flat_map(|item| &item.warnings).for_each(|warning| revocation::warn(session, warning));
     Ok(Exit::Done)
 }
 
 fn table(answer: &v1::GetTokensResponse, width: Option<usize>) -> String {
-    let mut table = Table::new(&["ID", "FOR", "STATE", "ROLE", "PROJECT", "NAME", "USED", "EXPIRES", "AGE"]);
+    let mut table = Table::new(&[
+        "ID",
+        "FOR",
+        "STATE",
+        "ROLE",
+        "PROJECT",
+        "NAME",
+        "USED",
+        "EXPIRES",
+        "AGE",
+        "LAST USED",
+        "MADE BY",
+    ]);
     for t in &answer.tokens {
         let left = t.expires_at_unix_ms.saturating_sub(answer.at_unix_ms);
         let [role, project] = roles::cells(&t.role, &t.project, &t.more_roles);
@@ -170,9 +229,14 @@ fn table(answer: &v1::GetTokensResponse, width: Option<usize>) -> String {
             Cell::from(role),
             Cell::from(project),
             Cell::from(t.name.as_str()),
-            Cell::from(format!("{}/{}", t.used, t.uses)),
+            Cell::from(if is_join_token(t) { format!("{}/{}", t.used, t.uses) } else { String::new() }),
             Cell::from(if left == 0 { String::new() } else { format!("in {}", age(left)) }),
             Cell::from(age_since(answer.at_unix_ms, t.made_at_unix_ms)),
+            Cell::from(match t.last_used_at_unix_ms {
+                0 => String::new(),
+                at => format!("{} ago", age_since(answer.at_unix_ms, at)),
+            }),
+            Cell::from(issuers_cell(&t.made_by)),
         ]);
     }
     if table.is_empty() { String::new() } else { table.render(width) }

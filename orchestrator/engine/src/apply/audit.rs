@@ -240,6 +240,7 @@ fn what(command: &Command) -> Option<What> {
         Command::RenewLeases { .. }
         | Command::NoteMismatch { .. }
         | Command::NoteLeader { .. }
+        | Command::NoteTokenUse { .. }
         | Command::ChangeGateway { .. }
         | Command::UseNewKey { .. }
         | Command::Reseal { .. }

@@ -1,13 +1,15 @@
 //! Publishes the console, and keeps its links and sessions. A link is used up here, so that no race uses it twice.
 
+use proto_model::compat::versions::ISSUERS;
 use proto_model::gateway::CONSOLE_SERVICE;
 use proto_model::id::ServiceKey;
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
 use proto_model::route::Route;
 use std::sync::Arc;
 
-use super::done;
+use super::{done, issuers};
 use crate::model::console::{ConsoleChange, OpenIdProvider, PublishedConsole, SignInProof};
+use crate::model::issuer::{Principal, TokenHistory};
 use crate::model::{Grant, Token};
 use crate::networking::routes::{Obstacles, routes};
 use crate::outcome::{Outcome, Rejection};
@@ -25,7 +27,7 @@ pub(super) fn change(state: &mut State, change: &ConsoleChange) -> Outcome {
             remove_tokens(state, |_| true);
             Ok(Arc::make_mut(&mut state.gateway).console.take().is_some())
         }
-        ConsoleChange::CreateLink(link) => add_token(state, link),
+        ConsoleChange::CreateLink(link) => issuers::with_chain(state, link).and_then(|link| add_token(state, &link)),
         ConsoleChange::SignIn { session, proof } => sign_in(state, session, *proof),
         ConsoleChange::SignOut { session } => Ok(state.tokens.remove(session).is_some()),
     };
@@ -99,22 +101,25 @@ fn check_publishable(state: &State, host: &str, service: &ServiceKey) -> Result<
 }
 
 fn sign_in(state: &mut State, session: &Token, proof: SignInProof) -> Result<bool, String> {
-    match proof {
+    let issuers = match proof {
         SignInProof::Link(id) => {
             let link = state.token(id).filter(|link| matches!(link.grant, Grant::ConsoleLink(_)));
-            link.filter(|link| state.wall < link.expires).ok_or(crate::projection::console::LINK_IS_OVER)?;
+            let link = link.filter(|link| state.wall < link.expires).ok_or(crate::projection::console::LINK_IS_OVER)?;
+            let of_link = link.history.issuers.clone();
             state.tokens.remove(&id);
+            of_link
         }
         SignInProof::Provider(revision) => {
             let current = state.gateway.console.as_ref().filter(|console| console.modified == revision);
             current.ok_or("the console's settings have just changed; sign in again")?;
+            if state.version >= ISSUERS { TokenHistory::made_by(Principal::Provider).issuers } else { Vec::new() }
         }
-    }
+    };
     let own = Vec::from_iter(state.tokens().filter(|token| token.grant == session.grant).map(|t| (t.made, t.id)));
     if let Some((_, oldest)) = own.iter().min().filter(|_| own.len() >= SESSIONS_PER_USER_MAX) {
         state.tokens.remove(oldest);
     }
-    add_token(state, session)
+    add_token(state, &Token { history: TokenHistory { issuers, ..Default::default() }, ..session.clone() })
 }
 
 fn add_token(state: &mut State, token: &Token) -> Result<bool, String> {
@@ -127,7 +132,7 @@ fn add_token(state: &mut State, token: &Token) -> Result<bool, String> {
              some with `ctl token revoke`"
         ));
     }
-    super::identity::put_token(state, token);
+    super::identity::store_token(state, token);
     Ok(true)
 }
 

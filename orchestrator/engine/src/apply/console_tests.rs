@@ -38,7 +38,16 @@ fn token(id: u64, grant: impl Fn(ConsoleUser) -> Grant) -> Token {
         project: None,
         more_roles: Vec::new(),
     });
-    Token { id, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(1_000) }
+    Token {
+        id,
+        hash: "0".repeat(64),
+        grant,
+        uses: 1,
+        used: 0,
+        made: Wall(0),
+        expires: Wall(1_000),
+        history: Default::default(),
+    }
 }
 
 fn link(id: u64) -> Command {

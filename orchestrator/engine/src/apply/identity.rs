@@ -1,13 +1,14 @@
 //! Commands for the CA, join tokens and identities. Tokens are validated here, so that a race cannot overuse one.
 
 use proto_model::command;
+use proto_model::compat::versions::ISSUERS;
 use proto_model::digest::same;
 use proto_model::identity::{OperatorName, Subject};
 use proto_model::revision::Wall;
 use proto_model::states::TokenState;
 use std::sync::Arc;
 
-use super::done;
+use super::{done, issuers};
 use crate::command::Enrolling;
 use crate::model::{Authority, EventKind, EventSubject, Grant, Identity, Token};
 use crate::outcome::{Outcome, Rejection};
@@ -26,6 +27,13 @@ pub(super) fn create_authority(state: &mut State, authority: &Authority) -> Outc
 }
 
 pub(super) fn put_token(state: &mut State, token: &Token) -> Outcome {
+    match issuers::with_chain(state, token) {
+        Ok(token) => store_token(state, &token),
+        Err(why) => Outcome::Rejected(Rejection::WrongState(why)),
+    }
+}
+
+pub(super) fn store_token(state: &mut State, token: &Token) -> Outcome {
     let now = state.wall;
     // Re-date the token on the leader's clock, which is the one that checks its expiry.
     let dated = (state.version >= PRESENT_WALL).then(|| {
@@ -48,7 +56,11 @@ pub(super) fn put_token(state: &mut State, token: &Token) -> Outcome {
 
 pub(super) fn revoke_token(state: &mut State, id: u64) -> Outcome {
     match state.tokens.remove(&id) {
-        Some(_) => done(state, true),
+        Some(token) => {
+            token.principal().iter().for_each(|revoked| issuers::follow_revocation(state, revoked));
+            done(state, true)
+        }
+        None if state.version >= ISSUERS => Outcome::Rejected(Rejection::NoTokenToRevoke(id)),
         None => Outcome::Rejected(Rejection::NoToken(id)),
     }
 }
@@ -103,8 +115,11 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
         token: id,
         enrolled: state.wall,
         modified: state.revision,
+        issuers: token.history.issuers.clone(),
     };
-    state.tokens.insert(id, Arc::new(Token { used: token.used + 1, ..(*token).clone() }));
+    let mut used = Token { used: token.used + 1, ..(*token).clone() };
+    used.history.last_used = (state.version >= ISSUERS).then_some(state.wall);
+    state.tokens.insert(id, Arc::new(used));
     state.identities.insert(subject.clone(), Arc::new(identity));
     if let Enrolling::Agent(node) = who {
         state.revoked_nodes.remove(&node);
@@ -185,6 +200,7 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
         _ if known.is_none() => return Outcome::Rejected(Rejection::NoIdentity(subject.clone())),
         _ => {}
     }
+    known.and_then(|known| known.principal()).iter().for_each(|revoked| issuers::follow_revocation(state, revoked));
     state.record(
         EventSubject::cluster(subject.to_string()),
         EventKind::Revoked,

@@ -19,7 +19,16 @@ fn world() -> World {
 
 impl World {
     fn token(&mut self, id: u64, grant: Grant, uses: u32) {
-        let token = Token { id, hash: format!("h{id}"), grant, uses, used: 0, made: Wall(0), expires: Wall(1_000) };
+        let token = Token {
+            id,
+            hash: format!("h{id}"),
+            grant,
+            uses,
+            used: 0,
+            made: Wall(0),
+            expires: Wall(1_000),
+            history: Default::default(),
+        };
         assert!(matches!(self.at(0, Command::PutToken { token }), Outcome::Done { .. }));
     }
 
@@ -126,7 +135,8 @@ fn a_clock_that_was_ahead_once_ends_no_token() {
         world.at(9_000_000, Command::RevokeToken { id: 1 });
         // Made by a server whose clock is behind the leader's: it lives as long as it was to.
         let (hash, made, expires) = ("h1".to_owned(), Wall(100), Wall(1_100));
-        let token = Token { id: 1, hash, grant: Grant::Agent, uses: 9, used: 0, made, expires };
+        let token =
+            Token { id: 1, hash, grant: Grant::Agent, uses: 9, used: 0, made, expires, history: Default::default() };
         world.at(5_000, Command::PutToken { token });
         [5_000, 5_999, 6_000].map(|wall| world.enrol(wall, 1, Enrolling::Agent(NodeId(wall)), 1).is_err())
     };

@@ -35,7 +35,16 @@ fn register(id: u64) -> Command {
 }
 
 fn token(id: u64, grant: Grant) -> Command {
-    let token = Token { id, hash: "h".to_owned(), grant, uses: 9, used: 0, made: Wall(0), expires: Wall(1_000) };
+    let token = Token {
+        id,
+        hash: "h".to_owned(),
+        grant,
+        uses: 9,
+        used: 0,
+        made: Wall(0),
+        expires: Wall(1_000),
+        history: Default::default(),
+    };
     Command::PutToken { token }
 }
 

@@ -103,7 +103,16 @@ mod tests {
     fn world(uses: u32) -> World {
         let mut world = World::of_version(FIRST_RELEASE, None);
         let (hash, expires) = ("h".to_owned(), Wall(u64::MAX));
-        let token = Token { id: TOKEN, hash, grant: Grant::Server, uses, used: 0, made: Wall(0), expires };
+        let token = Token {
+            id: TOKEN,
+            hash,
+            grant: Grant::Server,
+            uses,
+            used: 0,
+            made: Wall(0),
+            expires,
+            history: Default::default(),
+        };
         world.done(Command::PutToken { token });
         world
     }

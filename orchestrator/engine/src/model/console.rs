@@ -1,6 +1,6 @@
 //! The console as it is published through the gateway. Its links and sessions are among the tokens.
 
-use proto_model::compat::versions::{CONSOLE, SEVERAL_ROLES};
+use proto_model::compat::versions::{CONSOLE, ISSUERS, SEVERAL_ROLES};
 use proto_model::id::{BlobDigest, ProjectName, ServiceKey};
 use proto_model::identity::OperatorRole;
 use proto_model::revision::Revision;
@@ -83,6 +83,9 @@ impl ConsoleChange {
                     || provider.groups.iter().any(|one| provider.roles_of(&one.group).0.len() > 1)
             }
             ConsoleChange::CreateLink(token) | ConsoleChange::SignIn { session: token, .. } => {
+                if !super::is_default(&token.history) {
+                    return ISSUERS;
+                }
                 token.grant.has_several_roles()
             }
             _ => false,

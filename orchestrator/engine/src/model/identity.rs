@@ -1,4 +1,4 @@
-//! The cluster's CA, join tokens, and enrolled identities.
+//! The cluster's CA, tokens, and enrolled identities.
 
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::identity::{OperatorName, OperatorRole, Subject};
@@ -7,7 +7,8 @@ use proto_model::roles::{Roles, ScopedRole};
 use proto_model::states::TokenState;
 use serde::{Deserialize, Serialize};
 
-use super::{Content, as_bytes};
+use super::issuer::{Issuer, Principal, TokenHistory};
+use super::{Content, as_bytes, is_default};
 
 /// The cluster's certificate authority (CA).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -20,7 +21,7 @@ pub struct Authority {
     pub key: Content,
 }
 
-/// A stored join token. Only the hash of its secret is kept.
+/// A stored token of any kind. Only the hash of its secret is kept.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
@@ -35,6 +36,8 @@ pub struct Token {
     pub used: u32,
     pub made: Wall,
     pub expires: Wall,
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub history: TokenHistory,
 }
 
 /// What an identity may do.
@@ -104,6 +107,16 @@ pub struct Identity {
     pub enrolled: Wall,
     /// The revision of the last change.
     pub modified: Revision,
+    /// Those of its join token. Since State version 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<Issuer>,
+}
+
+impl Identity {
+    pub fn principal(&self) -> Option<Principal> {
+        let Subject::Operator(name) = &self.subject else { return None };
+        Some(Principal::Operator { name: name.clone(), token: self.token })
+    }
 }
 
 impl Grant {
@@ -144,6 +157,15 @@ impl std::fmt::Display for ConsoleUser {
 // === impl Token ===
 
 impl Token {
+    /// `None` unless the token is shown with each request.
+    pub fn principal(&self) -> Option<Principal> {
+        match &self.grant {
+            Grant::Program { name, .. } => Some(Principal::Program { name: name.clone(), token: self.id }),
+            Grant::ConsoleSession { user, .. } => Some(Principal::Session { name: user.name.clone(), token: self.id }),
+            _ => None,
+        }
+    }
+
     /// Checks that the token is still usable. The error says why it is not.
     pub fn check_usable(&self, now: Wall) -> Result<(), TokenState> {
         if now >= self.expires {

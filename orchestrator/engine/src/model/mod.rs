@@ -12,6 +12,7 @@ pub mod export;
 pub mod gateway;
 pub mod identity;
 pub mod incident;
+pub mod issuer;
 pub mod job;
 mod lifecycle;
 pub mod network;
@@ -46,11 +47,14 @@ pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
-pub use project_settings::{ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, VariablesChange};
+pub use project_settings::{
+    ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, UnconfirmedVariables, VariablesChange,
+    fingerprint_of,
+};
 pub use proto_model::event::EventKind;
 pub(crate) use proto_model::spec::is_default;
 pub use queue::Queue;
-pub use recovery::{FoundNode, FoundTask, Recovery, RecoveryStep};
+pub use recovery::{FoundGateway, FoundNode, FoundTask, Loss, Recovery, RecoveryStep};
 pub use rollout::{Back, Earlier, Rollout, RolloutState, SlotFailure};
 pub use scaling::{Canary, CanaryPhase, CanaryStep, LoadStep, ScaleLimit, Scaling};
 pub use sealing::{KeyRotation, RotationPhase, SealedPart, Sealing};

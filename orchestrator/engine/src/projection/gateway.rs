@@ -13,6 +13,7 @@ use super::local_hosts::local_hosts;
 use super::{console, zone};
 use crate::model::{Service, Task};
 use crate::networking::networks::{self, aliases};
+use crate::networking::preview_routes;
 use crate::networking::routes::{Obstacles, hosts_of, publishes, routes, stand_ins};
 use crate::state::State;
 
@@ -54,6 +55,7 @@ pub fn table(state: &State) -> GatewayTable {
     GatewayTable {
         console_servers: console_servers.iter().map(ToString::to_string).collect(),
         console_ca: console_ca.unwrap_or_default(),
+        middleware_fingerprints: super::fingerprints::of_middlewares(state),
         local_hosts: local_hosts(gateway, served.iter().filter(|served| obstacles.to(&served.route).is_none())),
         settings: GatewaySettings {
             http_port: gateway.settings.http_port.filter(|_| obstacles.http.is_none()),
@@ -125,11 +127,11 @@ pub fn is_ambiguous(candidates: &[&ServiceKey]) -> bool {
     candidates.iter().any(|key| key.project != candidates[0].project)
 }
 
-fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
+pub(crate) fn service_route(state: &State, key: &ServiceKey, route: &Route) -> ServiceRoute {
     let resolved = if state.gateway().is_console(key) {
         console::served(route)
     } else {
-        state.gateway().resolve(route).into_owned()
+        preview_routes::resolve(state, &key.project, route).into_owned()
     };
     let service_of = |auth: &ForwardAuth| {
         let service = state.gateway().auth_service(&auth.url).or_else(|| auth_service(state, key, auth));

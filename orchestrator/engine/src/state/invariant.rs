@@ -33,8 +33,14 @@ pub fn violations(state: &State) -> Vec<String> {
     dns_records_have_settings(state, &mut found);
     attempts_are_sound(state, &mut found);
     previews_are_confined(state, &mut found);
+    issuers_are_bounded(state, &mut found);
     found.extend(state.audit.violations());
     found
+}
+
+fn issuers_are_bounded(state: &State, found: &mut Vec<String>) {
+    let long = state.tokens().filter(|token| token.history.issuers.len() > crate::model::issuer::ISSUERS_MAX);
+    found.extend(long.map(|token| format!("token {:016x} has too many issuers", token.id)));
 }
 
 fn attempts_are_sound(state: &State, found: &mut Vec<String>) {

@@ -6,10 +6,12 @@ mod certificates;
 mod exports;
 mod grouping;
 mod hosts;
+mod restore;
 mod schedules;
 mod services;
 mod sources;
 mod timing;
+mod tokens;
 mod zone;
 
 use proto_model::id::{ProjectName, ServerId};
@@ -67,7 +69,9 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     exports::find(state, moment, &mut found);
     sources::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
+    tokens::find(state, moment.wall, &mut found);
     zone::find(state, &mut found);
+    restore::find(state, &mut found);
     found.retain(|_, condition| condition.alert.project.as_ref().is_none_or(|name| state.policy(name).raises_alerts));
     grouping::group(state, moment, &mut found);
     for lines in found.values_mut().flat_map(|condition| condition.alert.affected.values_mut()) {

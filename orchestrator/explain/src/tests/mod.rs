@@ -3,5 +3,6 @@
 mod exports;
 mod gateway_ports;
 mod sources;
+mod tokens;
 mod warnings;
 mod zone;

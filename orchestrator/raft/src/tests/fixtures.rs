@@ -274,6 +274,7 @@ fn fixtures() -> Vec<Fixture> {
     all.push(command("put-project-overlap-12", super::sample_scaling::overlapping_updates()));
     all.extend(of_history("incidents-12", super::sample_scaling::incidents()));
     all.extend(of_history("roles-12", super::sample_console::with_several_roles()));
+    all.extend(of_history("issuers-13", super::sample_console::with_issuers()));
     all.extend(of_history("exports-11", super::sample_exports::history()));
     all.extend(of_history("variables-12", super::sample_variables::history()));
     all.extend(of_history("completions-12", super::sample_schedules::with_completion()));
@@ -284,7 +285,9 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("previews-12", super::sample_previews::history()));
     all.extend(of_history("previews-13", super::sample_previews::with_choices()));
     all.extend(of_history("pools-12", super::sample_pools::history()));
+    all.extend(of_history("own-snapshots-13", super::sample_schedules::with_own_snapshots()));
     all.extend(of_history("commits-13", super::sample_commits::history()));
+    all.extend(of_history("restores-13", super::sample_restores::history()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",

@@ -87,6 +87,7 @@ pub(super) fn commands_of_identities() -> Vec<(&'static str, Command)> {
         used: 0,
         made: Wall(1_000),
         expires: Wall(9_000_000_000_000),
+        history: Default::default(),
     };
     let shop = key().project;
     let name = "alice".parse().expect("a name");
@@ -152,6 +153,7 @@ pub(super) fn commands_of_servers() -> Vec<(&'static str, Command)> {
         used: 0,
         made: Wall(1_000),
         expires: Wall(9_000_000_000_000),
+        history: Default::default(),
     };
     let who = Enrolling::Server(ServerId(0x5e));
     let info = ServerInfo {
@@ -241,7 +243,16 @@ pub(super) fn project_with_networks() -> Command {
 /// Commands about nodes that are removed, known since version 10: under the names of their fixtures.
 pub(super) fn commands_of_node_removal() -> Vec<(&'static str, Command)> {
     let (made, expires) = (Wall(1_000), Wall(301_000));
-    let token = Token { id: 9, hash: "0".repeat(64), grant: Grant::Node(NodeId(2)), uses: 1, used: 0, made, expires };
+    let token = Token {
+        id: 9,
+        hash: "0".repeat(64),
+        grant: Grant::Node(NodeId(2)),
+        uses: 1,
+        used: 0,
+        made,
+        expires,
+        history: Default::default(),
+    };
     vec![
         ("put-token-node-10", Command::PutToken { token }),
         ("remove-node-10", Command::RemoveNode { node: NodeId(1) }),
@@ -253,7 +264,16 @@ pub(super) fn lifecycle() -> Vec<(&'static str, Command)> {
     let service = ServiceKey { project: "shop".parse().unwrap(), service: "web".parse().unwrap() };
     let grant =
         Grant::Program { name: "prometheus".parse().unwrap(), role: None, project: None, more_roles: Vec::new() };
-    let token = Token { id: 10, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(1), expires: Wall(2) };
+    let token = Token {
+        id: 10,
+        hash: "0".repeat(64),
+        grant,
+        uses: 1,
+        used: 0,
+        made: Wall(1),
+        expires: Wall(2),
+        history: Default::default(),
+    };
     let (project, services) = (service.project.clone(), [service.service.clone()].into());
     vec![
         (

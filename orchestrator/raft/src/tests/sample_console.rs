@@ -1,6 +1,8 @@
 //! The commands of the published console, known since version 11, under the names of their fixtures.
 
+use orchestrator_engine::command::Enrolling;
 use orchestrator_engine::model::console::{ConsoleChange, GroupRole, OpenIdProvider, SignInProof};
+use orchestrator_engine::model::issuer::{Principal, TokenHistory};
 use orchestrator_engine::model::{ConsoleUser, Grant, ServerInfo, Token};
 use orchestrator_engine::{Command, Outcome, Stamped, State, apply};
 use proto::id::ServerId;
@@ -82,8 +84,48 @@ pub(super) fn with_several_roles() -> (Vec<(&'static str, Command)>, State) {
     (commands, state)
 }
 
+/// The commands of version 13, and a State with each kind of issuer, one of which is revoked.
+pub(super) fn with_issuers() -> (Vec<(&'static str, Command)>, State) {
+    let (_, mut state) = history();
+    let (name, role) = (|| "bob".parse().expect("a name"), OperatorRole::Admin);
+    let made = |id, grant, by| Token { history: TokenHistory::made_by(by), ..token(id, grant) };
+    let put = |id, grant, by| Command::PutToken { token: made(id, grant, by) };
+    let operator = Grant::Operator { role, project: None, name: name(), more_roles: Vec::new() };
+    let program = Grant::Program { role: Some(role), project: None, name: name(), more_roles: Vec::new() };
+    let user = ConsoleUser { role, project: None, name: "bob".to_owned(), more_roles: Vec::new() };
+    let link = made(7, Grant::ConsoleLink(user), Principal::Session { name: "ada@example.com".to_owned(), token: 2 });
+    let commands = vec![
+        ("token-by-local-13", put(3, operator, Principal::Local)),
+        ("token-by-operator-13", put(4, program, Principal::Operator { name: name(), token: 3 })),
+        ("token-by-program-13", put(5, Grant::Agent, Principal::Program { name: name(), token: 4 })),
+        ("token-by-provider-13", put(6, Grant::Agent, Principal::Provider)),
+        ("link-by-session-13", ConsoleChange::CreateLink(link).into()),
+        ("note-token-use-13", Command::NoteTokenUse { id: 4 }),
+    ];
+    let mut all = vec![server(13), Command::RaiseVersion { to: 13 }];
+    all.extend(commands.iter().map(|(_, command)| command.clone()));
+    all.insert(3, Command::Enrol { token: 3, hash: "0".repeat(64), who: Enrolling::Operator, key: vec![7; 32] });
+    all.push(Command::RevokeToken { id: 4 });
+    all.push(Command::NoteTokenUse { id: 2 });
+    for command in all {
+        let outcome =
+            apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
+        assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+    }
+    (commands, state)
+}
+
 fn token(id: u64, grant: Grant) -> Token {
-    Token { id, hash: "0".repeat(64), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(9_000) }
+    Token {
+        id,
+        hash: "0".repeat(64),
+        grant,
+        uses: 1,
+        used: 0,
+        made: Wall(0),
+        expires: Wall(9_000),
+        history: Default::default(),
+    }
 }
 
 fn server(understands: u32) -> Command {

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::publication::rights;
 use crate::access::{CallContext, SINCE_REVISION};
-use crate::api::identities::admit_more_roles;
+use crate::api::identities::{admit_more_roles, made_by};
 use crate::api::refusal::wrong_field;
 use crate::api::{Api, became, changes};
 use crate::engine::model::console::{ConsoleChange, SignInProof};
@@ -49,6 +49,7 @@ impl Api {
             self.new_token(grant, if request.valid_ms == 0 { LINK_DEFAULT_MS } else { request.valid_ms })?;
         let (id, secret, expires_at_unix_ms) = (format!("{:016x}", link.id), hex(&secret), link.expires.0);
         link.hash = sha256_hex(secret.as_bytes());
+        link.history = made_by(call, &self.present())?;
         self.change(call, None, ConsoleChange::CreateLink(link).into()).await?;
         Ok(v1::CreateLinkResponse { url: format!("{url}#code={id}{secret}"), id, expires_at_unix_ms })
     }
@@ -113,7 +114,16 @@ impl Api {
     fn new_token(&self, grant: Grant, valid_ms: u64) -> Result<(Token, [u8; SECRET_BYTES]), Status> {
         let ((id, secret), made) = (draw()?, self.clock.wall());
         Ok((
-            Token { id, hash: sha256_hex(&secret), grant, uses: 1, used: 0, made, expires: Wall(made.0 + valid_ms) },
+            Token {
+                id,
+                hash: sha256_hex(&secret),
+                grant,
+                uses: 1,
+                used: 0,
+                made,
+                expires: Wall(made.0 + valid_ms),
+                history: Default::default(),
+            },
             secret,
         ))
     }

@@ -4,7 +4,9 @@ mod batches;
 mod histories;
 mod incidents;
 mod jobs;
+mod predecessors;
 mod previews;
+mod restores;
 mod sizes;
 mod sources;
 mod tables;
@@ -66,7 +68,16 @@ fn put_web(spec: ServiceSpec) -> Command {
 }
 
 fn token(id: usize, grant: Grant, life_ms: u64) -> Token {
-    Token { id: id as u64, hash: String::new(), grant, uses: u32::MAX, used: 0, made: Wall(0), expires: Wall(life_ms) }
+    Token {
+        id: id as u64,
+        hash: String::new(),
+        grant,
+        uses: u32::MAX,
+        used: 0,
+        made: Wall(0),
+        expires: Wall(life_ms),
+        history: Default::default(),
+    }
 }
 
 impl Cluster {

@@ -294,7 +294,7 @@ impl control_server::Control for Fake {
             made_at_unix_ms: NOW - 60_000,
             expires_at_unix_ms: NOW + 3_600_000,
             state: "valid".into(),
-            more_roles: Vec::new(),
+            ..Default::default()
         };
         Ok(Response::new(v1::GetTokensResponse { tokens: vec![token], at_unix_ms: NOW, revision: 2 }))
     }
@@ -424,7 +424,7 @@ impl control_server::Control for Fake {
             project: String::new(),
             enrolled_at_unix_ms: NOW - 60_000,
             token: "00000000000000ab".into(),
-            more_roles: Vec::new(),
+            ..Default::default()
         };
         let identities = vec![one("agent", "00000000000000ff", ""), one("operator", "alice", "admin")];
         Ok(Response::new(v1::GetIdentitiesResponse { identities, at_unix_ms: NOW, revision: 2 }))

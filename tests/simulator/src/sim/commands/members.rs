@@ -2,9 +2,11 @@
 
 use orchestrator::engine::command::Enrolling;
 use orchestrator::engine::model::console::{ConsoleChange, GroupRole, OpenIdProvider, SignInProof};
+use orchestrator::engine::model::issuer::{Principal, TokenHistory};
 use orchestrator::engine::model::{AuditNote, Authority, ConsoleUser, Grant, RotationPhase, ServerInfo, Token};
 use orchestrator::engine::placement::rebalance;
 use orchestrator::engine::{Command, STATE_VERSION};
+use proto::compat::versions::ISSUERS;
 use proto::id::{NodeId, ServerId};
 use proto::identity::{OperatorRole, Subject};
 use proto::needs::{Ability, Permission};
@@ -99,6 +101,18 @@ fn token(draw: &Draw<'_>, grant: Grant) -> Token {
         used: 0,
         made: draw.wall,
         expires,
+        history: maker(draw).map(TokenHistory::made_by).unwrap_or_default(),
+    }
+}
+
+fn maker(draw: &Draw<'_>) -> Option<Principal> {
+    let state = draw.state;
+    match draw.range(0, 9) {
+        _ if state.version() < ISSUERS => None,
+        0..3 => draw.known(state.identities().filter_map(|identity| identity.principal())),
+        3..7 => draw.known(state.tokens().filter_map(|token| token.principal())),
+        7 => Some(Principal::Operator { name: name("bob"), token: draw.number(3) }),
+        _ => Some(Principal::Local),
     }
 }
 
@@ -124,6 +138,7 @@ pub(super) fn identity(draw: &Draw<'_>) -> Command {
             let known = draw.known(state.identities().map(|identity| &identity.subject)).cloned();
             Command::RevokeIdentity { subject: known.unwrap_or_else(|| Subject::Agent(draw.node())) }
         }
+        (5, Some(token)) if draw.flip() => Command::NoteTokenUse { id: token.id },
         (5, _) => {
             let (project, call) = (project.map(String::from).unwrap_or_default(), "GetSecret".to_owned());
             Command::NoteAccess {

@@ -64,7 +64,16 @@ pub struct Record {
 /// The commands of a new cluster.
 pub fn first_commands(operators: usize) -> Vec<Command> {
     let token = |id, grant| Command::PutToken {
-        token: Token { id, hash: hash(), grant, uses: 99, used: 0, made: Wall(0), expires: Wall(u64::MAX) },
+        token: Token {
+            id,
+            hash: hash(),
+            grant,
+            uses: 99,
+            used: 0,
+            made: Wall(0),
+            expires: Wall(u64::MAX),
+            history: Default::default(),
+        },
     };
     let mut commands = vec![
         Command::Bootstrap { cluster: ClusterId(7), ranges: Ranges::default() },
@@ -77,7 +86,16 @@ pub fn first_commands(operators: usize) -> Vec<Command> {
             Grant::Operator { role: OperatorRole::Admin, project: None, name: name(operator), more_roles: Vec::new() };
         let id = SERVERS_TOKEN + operator as u64;
         commands.push(Command::PutToken {
-            token: Token { id, hash: hash(), grant, uses: 1, used: 0, made: Wall(0), expires: Wall(u64::MAX) },
+            token: Token {
+                id,
+                hash: hash(),
+                grant,
+                uses: 1,
+                used: 0,
+                made: Wall(0),
+                expires: Wall(u64::MAX),
+                history: Default::default(),
+            },
         });
         let key = vec![operator as u8; 32];
         commands.push(Command::Enrol { token: id, hash: hash(), who: Enrolling::Operator, key });
