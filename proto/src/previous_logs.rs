@@ -51,7 +51,7 @@ mod tests {
 
     fn chosen(since_unix_ms: Option<u64>, bytes: usize) -> (Vec<u64>, bool) {
         let targets = vec![v1::LogTarget { project: "p".into(), ..Default::default() }];
-        let request = v1::GetPreviousLogsRequest { targets, since_unix_ms, until_unix_ms: None };
+        let request = v1::GetPreviousLogsRequest { targets, since_unix_ms, ..Default::default() };
         let mut answer = v1::GetPreviousLogsResponse::default();
         for (project, slot, task) in [("p", 1, 2), ("p", 1, 4), ("p", 1, 3), ("p", 2, 1), ("other", 1, 5)] {
             let mut lines = v1::LogLines::default();

@@ -17,13 +17,19 @@ pub fn mismatches(descriptors: &[&[u8]]) -> Vec<String> {
 }
 
 /// The projects in which a caller may make a call that `allow` has let through. A role in a project also holds in the
-/// group of its previews, and a role in either holds in each preview.
+/// group of its previews, and a role in either holds in each preview. None holds where a deleted project's data waits.
 pub fn projects_for(caller: &Caller, call: &str, state: &State) -> ProjectSet {
     let mut names = match projects_of_roles(caller, call) {
-        // A source deploys one project. Previews have no backups, and each name would cost a run of restic.
-        ProjectSet::Only(names) if !matches!(caller, Caller::Source { .. }) && !call.contains(".Copies/") => names,
+        // A source deploys one project.
+        ProjectSet::Only(names) if !matches!(caller, Caller::Source { .. }) => names,
         all => return all,
     };
+    let who = caller.to_string();
+    names.retain(|name| !name.parse().is_ok_and(|name| state.is_withheld_from(&name, &who)));
+    // Previews have no backups, and each name would cost a run of restic.
+    if call.contains(".Copies/") {
+        return ProjectSet::Only(names);
+    }
     let groups = state.preview_policies().filter(|(parent, _)| names.contains(parent.as_str()));
     let previews =
         state.previews().filter(|(_, it)| [&it.parent, &it.group].iter().any(|p| names.contains(p.as_str())));

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use tonic::{Request, Status};
 
 use super::CallContext;
+use crate::engine::State;
 
 /// Like `admit`, but also returns the call's context, which a change needs for the audit log.
 pub fn admit_change<T: ScopedRequest>(request: Request<T>) -> Result<(Arc<CallContext>, T), Status> {
@@ -80,13 +81,16 @@ fn confine(call: &CallContext, about: About<'_>) -> Result<Option<ProjectName>, 
     };
     match named.iter().find(|project| !allowed.has(project)) {
         Some(other) => Err(call.refused(other, String::new(), denial(call, other))),
-        None => Ok(named.last().filter(|_| own.len() > 1).and_then(|project| project.parse().ok())),
+        None => Ok(named.last().filter(|_| own.len().max(of_roles.len()) > 1).and_then(|project| project.parse().ok())),
     }
 }
 
 fn denial(call: &CallContext, project: &str) -> Status {
     let (caller, name) = (call.caller(), call.name());
     let roles = caller.roles();
+    if let Some(withheld) = project.parse().ok().filter(|_| call.projects_of_roles().has(project)) {
+        return Status::permission_denied(State::why_withheld(&withheld));
+    }
     Status::permission_denied(match (roles.0.as_slice(), roles.in_project(project).map(|role| role.as_str())) {
         ([only], _) => format!("{caller} may only see and change project {}; ask an admin", only.project_name()),
         (_, Some(role)) if !project.is_empty() => format!(

@@ -2,13 +2,15 @@
 //!
 //! Reads the events in State at the client's pace. No event is sent twice; evicted ones are counted as missed.
 
+use proto::revision::Revision;
 use proto::v1;
+use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status};
 
 use super::{Api, Flow};
-use crate::access::ProjectSet;
+use crate::access::{CallContext, ProjectSet};
 use crate::engine::State;
 use crate::engine::model::Event;
 
@@ -22,12 +24,12 @@ const PROGRESS_EVERY: u64 = 1_000;
 impl Api {
     pub(super) fn open_events(
         &self,
-        projects: ProjectSet,
+        call: &CallContext,
         request: v1::WatchEventsRequest,
     ) -> Result<Flow<v1::EventBatch>, Status> {
         super::refusal::check_project_filter(&request.project)?;
-        let filter = Filter { projects, subject: request.subject.clone() };
         let state = self.present();
+        let filter = Filter { subject: request.subject.clone(), ..Filter::of(&state, call, &request.project) };
         if let Some(after) = request.after.filter(|after| *after > state.events_made()) {
             let message =
                 format!("event {after} does not exist; this cluster's latest event is {}", state.events_made());
@@ -41,16 +43,35 @@ impl Api {
     }
 }
 
-struct Filter {
+/// The events that a call gets.
+pub(super) struct Filter {
     projects: ProjectSet,
+    /// For a restricted caller, up to which revision each name belonged to deleted projects when the call began. So a
+    /// watch sees its own project's deletion to the end.
+    hidden_until: BTreeMap<String, Revision>,
     subject: String,
 }
 
 // === impl Filter ===
 
 impl Filter {
+    pub(super) fn of(state: &State, call: &CallContext, project: &str) -> Filter {
+        let hidden_until = if call.is_restricted() { state.ends_of_predecessors(0) } else { BTreeMap::new() };
+        Filter { projects: call.projects(project), hidden_until, subject: String::new() }
+    }
+
+    /// For a snapshot, newest first.
+    pub(super) fn newest(&self, state: &State, count: u32) -> Vec<v1::Event> {
+        let wanted = state.events_after(0).rev().filter(|(_, event)| self.wants(state, event));
+        let newest = Vec::from_iter(wanted.take(count as usize));
+        let ends = newest.last().map(|(oldest, _)| state.ends_of_predecessors(oldest - 1)).unwrap_or_default();
+        newest.into_iter().map(|(number, event)| view(state, &ends, number, event)).collect()
+    }
+
     fn wants(&self, state: &State, event: &Event) -> bool {
-        self.projects.has(state.project_of_event(event).unwrap_or_default())
+        let project = state.project_of_event(event).unwrap_or_default();
+        self.projects.has(project)
+            && self.hidden_until.get(project).is_none_or(|end| event.revision > *end)
             && (self.subject.is_empty() || about(&event.subject, &self.subject))
     }
 }
@@ -128,6 +149,7 @@ impl EventCursor {
         let mut batch = v1::EventBatch::default();
         let mut skip = if self.last_sent == self.request.after { skip } else { 0 };
         let mut last = self.last_sent.unwrap_or(0);
+        let ends = state.ends_of_predecessors(last);
         for (number, event) in state.events_after(last) {
             if batch.events.len() >= BATCH_MAX {
                 self.last_sent = Some(last);
@@ -145,21 +167,26 @@ impl EventCursor {
                 skip -= 1;
                 continue;
             }
-            batch.events.push(view(state, number, event));
+            batch.events.push(view(state, &ends, number, event));
         }
         self.last_sent = Some(last);
         (v1::EventBatch { last, ..batch }, true)
     }
 }
 
-pub(super) fn view(state: &State, number: u64, event: &Event) -> v1::Event {
+/// A deleted project's event says so once another project has that name.
+fn view(state: &State, ends: &BTreeMap<String, Revision>, number: u64, event: &Event) -> v1::Event {
+    let project = state.project_of_event(event).unwrap_or_default();
+    let is_of_predecessor = ends.get(project).is_some_and(|end| event.revision <= *end)
+        && project.parse().is_ok_and(|name| state.project(&name).is_some());
+    let mark = if is_of_predecessor { "(deleted project) " } else { "" };
     v1::Event {
         revision: event.revision.0,
         at_unix_ms: event.at.0,
         subject: event.subject.clone(),
         kind: event.kind.to_string(),
-        message: event.message.clone(),
+        message: format!("{mark}{}", event.message).trim_end().to_owned(),
         number,
-        project: state.project_of_event(event).unwrap_or_default().to_owned(),
+        project: project.to_owned(),
     }
 }

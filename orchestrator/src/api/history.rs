@@ -8,6 +8,8 @@ use proto::streams::{Action, Output};
 use proto::traffic::HISTORY_KEPT_MS;
 use proto::v1;
 use proto::v1::history_server::History;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Request, Response, Status};
@@ -16,7 +18,7 @@ use super::timeline::{ChartSum, PathSum, marks};
 use super::{Answer, Api};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::engine::State;
-use crate::engine::model::Node;
+use crate::engine::model::{Node, Project};
 use crate::explain::host_loss;
 use crate::switchboard::streams::StreamError;
 
@@ -101,13 +103,30 @@ impl History for Api {
         &self,
         request: Request<v1::GetPreviousLogsRequest>,
     ) -> Answer<v1::GetPreviousLogsResponse> {
-        let (request, mut all) = (admit(request)?, v1::GetPreviousLogsResponse::default());
+        let ((call, mut request), mut all) = (admit_change(request)?, v1::GetPreviousLogsResponse::default());
+        if request.deleted && call.is_restricted() {
+            let why = "the logs of deleted projects need a role in all projects; ask an admin";
+            return Err(call.refused("", String::new(), Status::permission_denied(why)));
+        }
+        let state = self.present();
+        let tasks = tasks_asked_for(&state, &request, call.is_restricted());
+        if request.deleted {
+            // With a period, a node does not let a successor's container stand for its replica.
+            let created = |target: &v1::LogTarget| project_named(&state, &target.project).map(|it| it.created_at.0);
+            let end = request.targets.iter().map(|target| created(target).unwrap_or(u64::MAX)).max();
+            request.until_unix_ms = request.until_unix_ms.into_iter().chain(end).min();
+        }
+        let is_asked_for = |log: &v1::PreviousLog| {
+            log.service.as_ref().and_then(|key| tasks.get(&key.project)).is_some_and(|ids| ids.contains(&log.task))
+        };
+        let lowest = tasks.values().map(|ids| ids.start).min().unwrap_or(u64::MAX);
         let mut answers = self.ask_nodes(Action::PreviousLogs(request.clone()));
         while let Some((node, answer)) = answers.next().await {
             let problems = match answer {
                 Ok(Output::PreviousLogs(found)) => {
-                    all.cut |= found.cut;
-                    found.logs.into_iter().for_each(|log| all.offer(&request, log));
+                    // A node leaves out the oldest tasks.
+                    all.cut |= found.cut && found.logs.last().is_none_or(|oldest| oldest.task > lowest);
+                    found.logs.into_iter().filter(is_asked_for).for_each(|log| all.offer(&request, log));
                     found.problems
                 }
                 other => Vec::from_iter(other.err()),
@@ -116,6 +135,25 @@ impl History for Api {
         }
         Ok(Response::new(all))
     }
+}
+
+fn project_named<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Project>> {
+    state.project(&name.parse().ok()?)
+}
+
+/// By project, the ids of the tasks whose logs are returned. Nodes know a project only by its name.
+fn tasks_asked_for(
+    state: &State,
+    request: &v1::GetPreviousLogsRequest,
+    is_restricted: bool,
+) -> BTreeMap<String, Range<u64>> {
+    let ids = |name: &String| match project_named(state, name).map(|project| state.first_task_of(project)) {
+        Some(first) if request.deleted => Some(0..first),
+        Some(first) => Some(first..u64::MAX),
+        None => (!is_restricted).then_some(0..u64::MAX),
+    };
+    let names = BTreeSet::from_iter(request.targets.iter().map(|target| &target.project));
+    names.into_iter().filter_map(|name| Some((name.clone(), ids(name)?))).collect()
 }
 
 fn keep_projects(usage: &mut v1::GetUsageResponse, shown: &ProjectSet) {
@@ -127,7 +165,7 @@ fn keep_projects(usage: &mut v1::GetUsageResponse, shown: &ProjectSet) {
 
 /// Leaves out earlier projects of the same name, and other services, which the agents of version 0.2.0 also send.
 fn retain_requested(usage: &mut v1::GetUsageResponse, request: &v1::GetUsageRequest, state: &State) {
-    let project_of = |key: &v1::ServiceKey| state.project(&key.project.parse().ok()?);
+    let project_of = |key: &v1::ServiceKey| project_named(state, &key.project);
     usage.series.retain(|series| {
         series.service.as_ref().is_none_or(|key| {
             (request.service.is_empty() || key.service == request.service)

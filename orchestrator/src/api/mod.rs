@@ -182,6 +182,22 @@ impl Api {
         Ok(self.present())
     }
 
+    /// Makes the snapshots for a call that begins at `first`.
+    fn snapshots(
+        &self,
+        first: &State,
+        call: &CallContext,
+        request: v1::GetSnapshotRequest,
+    ) -> impl Fn(&State) -> Result<v1::Snapshot, Status> + use<> {
+        let (api, projects) = (self.clone(), call.projects(&request.project));
+        let filter = (request.events > 0).then(|| events::Filter::of(first, call, &request.project));
+        move |state| {
+            let rest = snapshot::snapshot(state, &api.views, api.servers(), &request, &projects, api.clock.wall())?;
+            let events = filter.as_ref().map(|filter| filter.newest(state, request.events)).unwrap_or_default();
+            Ok(v1::Snapshot { events, ..rest })
+        }
+    }
+
     fn logins<'a>(&'a self, call: &'a CallContext, project: &'a proto::id::ProjectName) -> RegistryLogins<'a> {
         RegistryLogins { raft: &self.raft, sealer: &self.sealer, call, project }
     }
@@ -281,28 +297,26 @@ impl Control for Api {
             self.read_barrier().await?;
         }
         let (call, request) = admit_change(request)?;
-        let projects = call.projects(&request.project);
-        snapshot::snapshot(&self.present(), &self.views, self.servers(), &request, &projects, self.clock.wall())
-            .map(Response::new)
+        let state = self.present();
+        self.snapshots(&state, &call, request)(&state).map(Response::new)
     }
 
     type WatchSnapshotStream = Flow<v1::Snapshot>;
 
     async fn watch_snapshot(&self, request: Request<v1::GetSnapshotRequest>) -> Answer<Self::WatchSnapshotStream> {
         let (call, request) = admit_change(request)?;
-        let (api, projects) = (self.clone(), call.projects(&request.project));
+        let (mut states, is_filtered) = (self.state.clone(), request.tasks.is_some());
+        let snapshot_of = self.snapshots(&self.present(), &call, request);
         let (sender, receiver) = mpsc::channel(1);
         tokio::spawn(async move {
-            let mut states = api.state.clone();
             loop {
                 let state = states.borrow_and_update().clone();
-                let answer =
-                    snapshot::snapshot(&state, &api.views, api.servers(), &request, &projects, api.clock.wall());
+                let answer = snapshot_of(&state);
                 let is_over = answer.is_err();
                 if sender.send(answer).await.is_err() || is_over {
                     return;
                 }
-                if request.tasks.is_some() {
+                if is_filtered {
                     tokio::time::sleep(snapshot::FILTERED_EVERY).await;
                 }
                 tokio::select! {
@@ -318,7 +332,7 @@ impl Control for Api {
 
     async fn watch_events(&self, request: Request<v1::WatchEventsRequest>) -> Answer<Self::WatchEventsStream> {
         let (call, request) = admit_change(request)?;
-        self.open_events(call.projects(&request.project), request).map(Response::new)
+        self.open_events(&call, request).map(Response::new)
     }
 
     async fn why(&self, request: Request<v1::WhyRequest>) -> Answer<v1::WhyResponse> {

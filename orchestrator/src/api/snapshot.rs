@@ -21,7 +21,7 @@ use crate::explain::forwards_of;
 /// The least time between two snapshots of a watch with a `TaskFilter`.
 pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
 
-/// The whole cluster, or some projects. `wall` is the current time, from which clients compute ages.
+/// The whole cluster, or some projects, without events. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
     state: &State,
     views: &Views,
@@ -52,7 +52,7 @@ pub(super) fn snapshot(
             .collect(),
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v, wall)).collect(),
         servers,
-        events: events(state, projects, request.events),
+        events: Vec::new(),
     })
 }
 
@@ -197,6 +197,7 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
             exports: Default::default(),
             registrations: Default::default(),
             unlisted_tasks: Vec::new(),
+            removed_volumes: Vec::new(),
             ..(&node.conditions).into()
         }),
         tasks: ledger.tasks(id),
@@ -205,11 +206,4 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
         labels: node.labels.clone(),
         labels_revision: node.labelled.0,
     }
-}
-
-/// Newest first.
-fn events(state: &State, projects: &ProjectSet, count: u32) -> Vec<v1::Event> {
-    let is_about = |event| projects.has(state.project_of_event(event).unwrap_or_default());
-    let newest = state.events_after(0).rev().filter(|(_, e)| is_about(e)).take(count as usize);
-    newest.map(|(number, event)| super::events::view(state, number, event)).collect()
 }

@@ -61,7 +61,8 @@ impl Inner {
         };
         let artifacts = request.artifacts.into_iter().filter(|asked| is_complete && is_unused(asked)).collect();
         let mut source_logs = request.source_logs;
-        source_logs.retain(|name| is_complete && project(name).is_ok_and(|project| state.source(&project).is_none()));
+        source_logs
+            .retain(|name| is_complete && project(name).is_ok_and(|project| state.stored_source(&project).is_none()));
         let mut histories = request.histories;
         histories.retain(|name| is_complete && project(name).is_ok_and(|project| was_preview(&state, &project)));
         Ok(v1::FindUnusedImagesResponse { ids, artifacts, source_logs, histories })

@@ -233,6 +233,9 @@ pub struct LogsArgs {
     /// containers from that period
     #[arg(long, conflicts_with = "follow")]
     pub previous: bool,
+    /// With --previous, show the containers of deleted projects that had this name. This needs a role in all projects
+    #[arg(long, requires = "previous")]
+    pub deleted: bool,
     /// Use `json` to print each log line as a JSON object
     #[arg(long, short, value_name = "FORM", value_parser = ["json"], hide_possible_values = true)]
     pub output: Option<String>,

@@ -3,7 +3,7 @@
 //! Asks for confirmation only on a terminal. Keeps named volumes unless `--volumes` is given.
 
 use proto::command;
-use proto::states::VolumeState;
+use proto::states::{PreviewState, VolumeState};
 
 use proto::v1;
 
@@ -46,8 +46,13 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     } else {
         String::new()
     };
-    let question =
-        format!("Delete project {} with {tasks} container{}{also}?", paint(BOLD, project), plural(tasks as u64));
+    let previews = previews_of(&client, &snapshot, project).await;
+    let with_previews = match previews.len() {
+        0 => String::new(),
+        count => format!(", and its {count} preview{} with all data", plural(count as u64)),
+    };
+    let (name, containers) = (paint(BOLD, project), plural(tasks as u64));
+    let question = format!("Delete project {name} with {tasks} container{containers}{also}{with_previews}?");
     if !args.yes && !confirm(session, &question, "nothing was deleted")? {
         return Ok(Exit::Refused);
     }
@@ -62,6 +67,10 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
     session
         .terminal
         .line(&format!("project {project} {}", if args.waiting.no_wait { "is being deleted" } else { "deleted" }))?;
+    // An older server leaves them running.
+    if !previews.is_empty() && previews_of(&client, &snapshot, project).await.is_empty() {
+        session.terminal.say(&format!("its previews are removed too: {}", previews.join(", ")));
+    }
     if !(args.volumes && args.waiting.no_wait) {
         let left = client.volumes(project, false).await?.map_or(snapshot.volumes, |listed| listed.volumes);
         let is_own = |v: &&v1::Volume| v.project == project && v.state() != Some(VolumeState::Missing);
@@ -78,6 +87,16 @@ async fn project(session: &mut Session, args: &DeleteArgs, project: &str) -> Res
         );
     }
     Ok(Exit::Done)
+}
+
+/// The names of the project's previews that are not being removed.
+async fn previews_of(client: &Client, snapshot: &v1::Snapshot, project: &str) -> Vec<String> {
+    if !snapshot.projects.iter().any(|other| other.name.starts_with(&format!("{project}-"))) {
+        return Vec::new();
+    }
+    let all = client.previews(project).await.unwrap_or_default().previews;
+    let is_live = |one: &v1::PreviewSummary| one.parent == project && one.state() != Some(PreviewState::Removing);
+    all.into_iter().filter(is_live).map(|one| one.name).collect()
 }
 
 async fn service(session: &mut Session, args: &DeleteArgs, name: &str) -> Result<Exit, Failure> {

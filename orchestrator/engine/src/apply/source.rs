@@ -5,8 +5,9 @@
 //! person's apply or undo ends any attempt, and the source then waits for the next commit or for a sync.
 
 use proto_model::command;
+use proto_model::compat::versions::PROJECT_IDENTITY;
 use proto_model::git_refs::DEFAULT_REF;
-use proto_model::id::{NodeId, ProjectName};
+use proto_model::id::{NodeId, ProjectName, ServiceKey};
 use proto_model::release_source::SOURCE_TEXT_MAX_BYTES;
 use proto_model::revision::Revision;
 use proto_model::source::{ATTEMPTS_KEPT, SOURCES_MAX, is_branch};
@@ -46,16 +47,15 @@ fn changed(state: &mut State, project: &ProjectName, change: &SourceChange) -> R
     if let SourceChange::Put { settings, replace } = change {
         add_if_absent(state, project, settings, *replace)?;
     }
-    let mut edit = Edit::of(state, project);
-    let edit = edit.as_mut().ok_or_else(|| format!("project {project} has no source; see `ctl source list`"))?;
+    let source = (**state.stored_source(project).ok_or_else(|| no_source(project))?).clone();
+    let mut edit = Edit { state, project, source };
     match change {
         SourceChange::Put { settings, .. } => edit.configure(settings),
         SourceChange::Remove => return Ok(edit.state.sources.remove(project).is_some()),
         SourceChange::Pause => edit.pause(),
-        SourceChange::Resume => edit.source.is_paused = false,
-        SourceChange::Sync if edit.source.is_paused => {
-            return Err(format!("the source is paused; run `{}` first", command!("ctl source resume {}", project)));
-        }
+        SourceChange::Resume => edit.resume(),
+        SourceChange::Sync if edit.source.is_paused => return Err(paused(project)),
+        SourceChange::Redeploy if edit.source.is_of_deleted_project => return Err(paused(project)),
         SourceChange::Sync => (edit.source.sync, edit.source.redeploy) = (Some(edit.state.revision), None),
         SourceChange::Redeploy => edit.redeploy()?,
         SourceChange::Polled { configured, .. }
@@ -87,6 +87,14 @@ fn changed(state: &mut State, project: &ProjectName, change: &SourceChange) -> R
     Ok(edit.store())
 }
 
+pub(super) fn no_source(project: &ProjectName) -> String {
+    format!("project {project} has no source; see `ctl source list`")
+}
+
+fn paused(project: &ProjectName) -> String {
+    format!("the source is paused; run `{}` first", command!("ctl source resume {}", project))
+}
+
 fn add_if_absent(
     state: &mut State,
     project: &ProjectName,
@@ -96,7 +104,7 @@ fn add_if_absent(
     if settings.blobs().any(|digest| state.blob(digest).is_none()) {
         return Err("the server failed to store the source's credentials; try again".to_owned());
     }
-    match state.source(project) {
+    match state.stored_source(project) {
         Some(_) if replace => Ok(()),
         Some(_) => Err(format!("project {project} already has a source; use --replace to change it")),
         None if state.policy(project).counts_toward_source_limit
@@ -118,6 +126,8 @@ fn add_if_absent(
                 redeploy: None,
                 own_services: Default::default(),
                 leftovers: Default::default(),
+                is_of_deleted_project: false,
+                scaled_to_zero: Default::default(),
             };
             state.sources.insert(project.clone(), Arc::new(source));
             Ok(())
@@ -133,7 +143,7 @@ impl<'a> Edit<'a> {
 
     /// Returns whether the source has changed.
     fn store(&mut self) -> bool {
-        let is_changed = self.state.source(self.project).is_none_or(|known| **known != self.source);
+        let is_changed = self.state.stored_source(self.project).is_none_or(|known| **known != self.source);
         if is_changed {
             self.state.sources.insert(self.project.clone(), Arc::new(self.source.clone()));
         }
@@ -183,6 +193,16 @@ impl<'a> Edit<'a> {
         (self.source.is_paused, self.source.sync) = (true, None);
     }
 
+    /// The source of a deleted project becomes that of the next one, which gets its settings but not its history.
+    fn resume(&mut self) {
+        let source = &mut self.source;
+        source.is_paused = false;
+        if std::mem::take(&mut source.is_of_deleted_project) {
+            (source.attempts, source.poll_problem, source.status_problem) = Default::default();
+            self.override_head("the project was deleted".to_owned());
+        }
+    }
+
     /// The branch's commit stays due.
     fn cancel_build(&mut self, cause: &str) {
         self.source.redeploy = None;
@@ -203,10 +223,8 @@ impl<'a> Edit<'a> {
             return Err(format!("attempt {} is being built; try again when it has ended", attempt.number));
         }
         if let Some(key) = stopped_service(self.state, self.project) {
-            return Err(format!(
-                "{key} is stopped, and an apply would start it; run `{}` first",
-                command!("ctl start {}", key)
-            ));
+            let (why, start) = crate::git::stopped::in_words(self.state, key);
+            return Err(format!("{why}; run `{start}` first"));
         }
         // A rollout may hang because of the very variable that has been corrected.
         self.end(AttemptState::Superseded, "a sync has asked for another attempt");
@@ -381,6 +399,7 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
         Command::ChangeLifecycle { project, action: LifecycleAction::Stop, .. } => (project, "stopped a service of"),
         Command::DeleteProject { project, .. } => (project, "deleted"),
         Command::DeleteService { service } => return forget_removed(state, &service.project),
+        Command::ScaleService { service, replicas } => return follow_scale(state, by, service, *replicas),
         _ => return,
     };
     let Some(mut edit) = Edit::of(state, project) else { return };
@@ -391,10 +410,15 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
         edit.end(AttemptState::Cancelled, &how);
     } else if !by.who.starts_with(CALLER_PREFIX) {
         edit.override_head(how);
+        if let Command::PutProject { spec, .. } | Command::PutRelease { spec, .. } = command {
+            edit.source.scaled_to_zero.retain(|name| !spec.services.contains_key(name));
+        }
         // The next push must not bring it back.
         edit.source.is_paused |= matches!(command, Command::DeleteProject { .. });
     } else if let (Some(attempt), Outcome::Project { release, .. }) = (edit.source.attempts.last_mut(), outcome) {
         (attempt.state, attempt.release) = (AttemptState::RollingOut, Some(*release));
+        // An undo has started them, or this attempt would not have begun.
+        edit.source.scaled_to_zero.clear();
         if let Command::PutRelease { source: Some(source), .. } = command {
             attempt.subject.clone_from(&source.subject);
         }
@@ -405,6 +429,25 @@ pub(super) fn follow(state: &mut State, by: &Asker, command: &Command, outcome: 
     }
 }
 
+/// Scaling to zero stops a service, so it holds the source back as `ctl stop` does. An autoscaled service only sleeps.
+fn follow_scale(state: &mut State, by: &Asker, key: &ServiceKey, replicas: u32) {
+    let releases = state.project(&key.project).map_or(&[][..], |project| &project.releases);
+    let applied = releases.iter().rfind(|release| release.origin == Origin::Applied);
+    let file_has_none = applied.and_then(|it| it.spec.services.get(&key.service)).is_some_and(|it| it.replicas == 0);
+    let is_fixed = state.service(key).is_some_and(|service| service.spec.scale.is_none());
+    let holds = state.version >= PROJECT_IDENTITY && replicas == 0 && is_fixed && !file_has_none;
+    let Some(mut edit) = Edit::of(state, &key.project) else { return };
+    if holds {
+        let how = format!("{} has scaled {key} to zero", by.who);
+        edit.cancel_build(&how);
+        edit.end(AttemptState::Cancelled, &how);
+        edit.source.scaled_to_zero.insert(key.service.clone());
+    } else {
+        edit.source.scaled_to_zero.remove(&key.service);
+    }
+    edit.store();
+}
+
 /// A service that a person has removed is not the source's if it is ever deployed again.
 fn forget_removed(state: &mut State, project: &ProjectName) {
     let spec = state.project(project).filter(|own| own.deletion.is_none()).map(|own| Arc::clone(own.spec()));
@@ -412,6 +455,7 @@ fn forget_removed(state: &mut State, project: &ProjectName) {
     if let Some(mut edit) = Edit::of(state, project) {
         edit.source.own_services.retain(is_deployed);
         edit.source.leftovers.retain(is_deployed);
+        edit.source.scaled_to_zero.retain(is_deployed);
         edit.store();
     }
 }

@@ -37,6 +37,12 @@ pub struct Source {
     /// The services that stayed deployed although its last release lacks them. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leftovers: BTreeSet<ServiceName>,
+    /// Its project was deleted. Until it is resumed, it is paused and no project's source. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_of_deleted_project: bool,
+    /// The services that a person has scaled to zero, against their file. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub scaled_to_zero: BTreeSet<ServiceName>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -61,9 +61,10 @@ impl State {
             of_all(self.backup_targets.iter()),
             // In one item, so that a cluster without sources and previews has the hash that earlier releases compute.
             of_all(self.exports().map(|(name, export)| (name, &export.settings)))
-                + &of_all(self.sources())
+                + &of_all(self.stored_sources())
                 + &of_all(self.preview_policies())
-                + &of_all(self.previews()),
+                + &of_all(self.previews())
+                + &of_all(self.deleted_by.iter()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),
             of_all(self.tokens()),

@@ -14,6 +14,7 @@ pub mod invariant;
 mod ownership;
 mod policy;
 mod pools;
+mod predecessor;
 mod previews;
 pub(crate) mod requests;
 mod schedules;
@@ -48,7 +49,8 @@ use super::model::{
 pub use audit::{Audit, AuditLoss};
 use clients::Clients;
 use history::History;
-pub use policy::ProjectPolicy;
+pub use policy::{ProjectPolicy, Rank};
+pub use predecessor::Kept;
 pub use proto_model::compat::versions::{
     ALERTS, CONTENTS, FAILOVER, FIRST_RELEASE, IMAGES, INVENTORIES, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL,
     P256_KEYS, POOLS, PRESENT_WALL, SCHEDULES, SHIPPING, SHUTDOWNS, SLOT_VOLUMES, STATE_VERSION, WIREGUARD,
@@ -110,6 +112,9 @@ pub struct State {
     pub(crate) preview_policies: OrdMap<ProjectName, Arc<PreviewPolicy>>,
     /// By their own projects.
     pub(crate) previews: OrdMap<ProjectName, Arc<Preview>>,
+    /// Who has deleted a project, for as long as its deletion lasts or `kept_for` finds something of it. `None` once
+    /// another caller has got that caller's name.
+    pub(crate) deleted_by: OrdMap<ProjectName, Option<String>>,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,

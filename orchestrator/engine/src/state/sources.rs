@@ -7,13 +7,22 @@ use super::State;
 use crate::model::source::{Attempt, Source};
 
 impl State {
-    /// In order of project.
+    /// In order of project, without those of deleted projects.
     pub fn sources(&self) -> impl Iterator<Item = (&ProjectName, &Arc<Source>)> {
-        self.sources.iter()
+        self.stored_sources().filter(|(_, source)| !source.is_of_deleted_project)
     }
 
     pub fn source(&self, project: &ProjectName) -> Option<&Arc<Source>> {
-        self.sources.get(project)
+        self.stored_source(project).filter(|source| !source.is_of_deleted_project)
+    }
+
+    /// Including those of deleted projects, which only callers with a role in all projects may see.
+    pub fn stored_sources(&self) -> impl Iterator<Item = (&ProjectName, &Arc<Source>)> {
+        self.sources.iter()
+    }
+
+    pub fn stored_source(&self, name: &ProjectName) -> Option<&Arc<Source>> {
+        self.sources.get(name)
     }
 
     /// The running attempt whose token has this id.

@@ -100,6 +100,9 @@ pub(super) struct StoredState {
     preview_policies: OrdMap<ProjectName, Arc<PreviewPolicy>>,
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     previews: OrdMap<ProjectName, Arc<Preview>>,
+    // Since version 13.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    deleted_by: OrdMap<ProjectName, Option<String>>,
 }
 
 impl StoredState {
@@ -115,7 +118,8 @@ macro_rules! with_shared_fields {
             version, cluster, ranges, epoch, revision, clock, wall, projects, services, tasks, nodes, volumes, blobs,
             address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
             servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
-            artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews)
+            artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews,
+            deleted_by)
     };
     ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
         $to { $($own,)+ $($shared: $from.$shared),+ }

@@ -61,12 +61,10 @@ pub(super) fn action(state: &State, request: &v1::LogsRequest) -> Result<Option<
 fn searched(state: &State, target: &v1::LogTarget) -> Option<v1::SearchedTarget> {
     let project = state.project(&target.project.parse().ok()?)?;
     let services = || state.services().filter(|service| service.key.project == project.name);
-    // Tasks that were adopted after a restore can be older than the project's record.
-    let tasks = services().flat_map(|service| state.tasks_of(&service.key));
     Some(v1::SearchedTarget {
         target: Some(target.clone()),
         with_runs: !services().any(|it| it.key.service.as_str() == target.service && it.spec.job.is_none()),
-        first_task: tasks.map(|task| task.id.0).fold(project.first_task, u64::min),
+        first_task: state.first_task_of(project),
         created_unix_ms: project.created_at.0,
     })
 }

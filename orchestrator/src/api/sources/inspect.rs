@@ -19,7 +19,7 @@ impl Api {
         let v1::InspectSourceRequest { project, options, token, ca, allow_http, for_previews } = request;
         let project: ProjectName = parsed("project", &project).map_err(invalid)?;
         let request = v1::PutSourceRequest { options, token, ca, allow_http, ..Default::default() };
-        let earlier = self.fresh_state().await?.source(&project).map(|source| source.settings.clone());
+        let earlier = self.fresh_state().await?.stored_source(&project).map(|source| source.settings.clone());
         let mut remote = self.remote(&project, &request, earlier.as_deref())?;
         if remote.url.scheme == Scheme::Ssh && remote.git.credential.is_empty() {
             return Err(Status::failed_precondition("SSH needs a deploy key, so add the source first"));

@@ -23,7 +23,7 @@ use super::refusal::{check_project_filter, missing};
 use super::{Answer, Api};
 use crate::access::{CallContext, Caller, admit, admit_change};
 use crate::engine::Command;
-use crate::engine::model::source::SourceChange;
+use crate::engine::model::source::{Source, SourceChange};
 
 #[tonic::async_trait]
 impl Sources for Api {
@@ -31,7 +31,8 @@ impl Sources for Api {
         let (call, request) = admit_change(request)?;
         check_project_filter(&request.project)?;
         let (state, wall, projects) = (self.fresh_state().await?, self.clock.wall(), call.projects(&request.project));
-        let sources = state.sources().filter(|(project, _)| projects.has(project.as_str()));
+        let sources =
+            state.stored_sources().filter(|(project, source)| projects.has(project.as_str()) && may_see(&call, source));
         let mut sources = Vec::from_iter(sources.map(|(project, source)| view::summary(&state, project, source, wall)));
         if !call.caller().is_admin() {
             sources.iter_mut().flat_map(|source| &mut source.options).for_each(view::hide_user);
@@ -84,9 +85,10 @@ impl Sources for Api {
     }
 
     async fn get_source_log(&self, request: Request<v1::GetSourceLogRequest>) -> Answer<v1::GetSourceLogResponse> {
-        let v1::GetSourceLogRequest { project, attempt: number, offset } = admit(request)?;
+        let (call, v1::GetSourceLogRequest { project, attempt: number, offset }) = admit_change(request)?;
         let (project, state): (ProjectName, _) = (parsed("project", &project).map_err(invalid)?, self.present());
-        let attempt = state.source(&project).and_then(|source| source.attempts.iter().find(|one| one.number == number));
+        let source = state.stored_source(&project).filter(|source| may_see(&call, source));
+        let attempt = source.and_then(|source| source.attempts.iter().find(|one| one.number == number));
         let attempt = attempt.ok_or_else(|| {
             Status::not_found(format!("the source of project {project} has no attempt {number}, or no longer keeps it"))
         })?;
@@ -106,7 +108,7 @@ impl Sources for Api {
     async fn notify_source(&self, request: Request<v1::NotifySourceRequest>) -> Answer<v1::NotifySourceResponse> {
         let (request, state) = (admit(request)?, self.present());
         let signed_for = |project: ProjectName| {
-            let secret = self.sources.secret(&state.source(&project)?.settings.webhook_secret).ok()?;
+            let secret = self.sources.secret(&state.stored_source(&project)?.settings.webhook_secret).ok()?;
             is_signed(&request, &secret).then_some(project)
         };
         let project = signed_for(parsed("project", &request.project).map_err(invalid)?).ok_or_else(|| {
@@ -128,6 +130,10 @@ impl Api {
         let project = parsed("project", project).map_err(invalid)?;
         changed(&self.change(call, id, Command::ChangeSource { project, change: Box::new(change) }).await?)
     }
+}
+
+fn may_see(call: &CallContext, source: &Source) -> bool {
+    !(source.is_of_deleted_project && call.is_restricted())
 }
 
 /// GitHub and Gitea sign the body, and GitLab sends the secret itself. Of a form, Gitea signs only the field `payload`.

@@ -55,7 +55,7 @@ impl Api {
         request: v1::PutSourceRequest,
     ) -> Result<v1::PutSourceResponse, Status> {
         let project: ProjectName = parsed("project", &request.project).map_err(invalid)?;
-        let earlier = self.present().source(&project).map(|source| source.settings.clone());
+        let earlier = self.present().stored_source(&project).map(|source| source.settings.clone());
         // Without `replace` the command is refused, unless the request is a repeated one.
         let earlier = earlier.as_deref().filter(|_| request.replace);
         let mut remote = self.remote(&project, &request, earlier)?;
@@ -105,7 +105,7 @@ impl Api {
         let change = SourceChange::Put { settings, replace: request.replace };
         self.change_source(call, request.request, &request.project, change).await?;
         let state = self.fresh_state().await?;
-        let stored = state.source(&project).ok_or_else(|| {
+        let stored = state.stored_source(&project).ok_or_else(|| {
             Status::not_found(
                 "the source was added, but was then removed by another request; add it again if you need it",
             )

@@ -17,7 +17,8 @@ use crate::explain::source::status;
 pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> v1::SourceSummary {
     let (settings, status) = (&source.settings, status(state, project, source, wall));
     let webhook_url = console::url(state).map(|url| format!("{}{WEBHOOK_PATH}{project}", url.trim_end_matches('/')));
-    let can_redeploy = state.version() >= UNATTENDED && state.preview(project).is_none();
+    let can_redeploy =
+        state.version() >= UNATTENDED && state.preview(project).is_none() && !source.is_of_deleted_project;
     v1::SourceSummary {
         project: project.to_string(),
         options: Some(options(settings)),
@@ -31,7 +32,10 @@ pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wal
         webhook_url: webhook_url.unwrap_or_default(),
         posts_statuses: settings.forge.is_some(),
         status_problem: source.status_problem.clone(),
-        warnings: crate::explain::warnings::of_project(state, project),
+        warnings: match source.is_of_deleted_project {
+            true => Vec::new(),
+            false => crate::explain::warnings::of_project(state, project),
+        },
         running_commit: running_commit(state, project, source)
             .ok()
             .filter(|_| can_redeploy)

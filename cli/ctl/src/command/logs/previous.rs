@@ -20,7 +20,8 @@ pub(super) async fn run(
     targets: Vec<v1::LogTarget>,
     printer: Printer,
 ) -> Result<Exit, Failure> {
-    let request = v1::GetPreviousLogsRequest { targets, since_unix_ms: args.since, until_unix_ms: args.until };
+    let (since_unix_ms, until_unix_ms) = (args.since, args.until);
+    let request = v1::GetPreviousLogsRequest { targets, since_unix_ms, until_unix_ms, deleted: args.deleted };
     let answer = client.call(request).await?;
     print(session, args, &answer.logs, &mut printer.for_several(answer.logs.len() > 1))?;
     if !answer.problems.is_empty() {
