@@ -21,7 +21,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsE
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::runtime::sealed::SealedValues;
+use crate::runtime::sealed::{SECRETS_DIR, SealedValues};
 use crate::secret_memory::{self, SecretMemory};
 
 const RESOLV_CONF: &str = "resolv.conf";
@@ -93,7 +93,7 @@ pub struct Files {
 impl Files {
     /// Creates the directories for configs and secrets under `data_dir`, and mounts a tmpfs on the latter.
     pub fn open(data_dir: &Path, source: Arc<dyn BlobSource>) -> Result<Files, FilesError> {
-        let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
+        let (plain, secret) = (data_dir.join("files"), data_dir.join(SECRETS_DIR));
         make_dir(&plain)?;
         make_dir(&secret)?;
         let no_tmpfs = secret_memory::mount(&secret).err().map(|e| e.to_string());
@@ -106,7 +106,7 @@ impl Files {
     /// For tests: mounts no tmpfs, so that none is left behind.
     #[cfg(test)]
     pub(crate) fn without_tmpfs(data_dir: &Path, why: Option<String>, source: Arc<dyn BlobSource>) -> Files {
-        let secret = data_dir.join("secrets");
+        let secret = data_dir.join(SECRETS_DIR);
         Files { plain: data_dir.join("files"), memory: SecretMemory::open(&secret), secret, no_tmpfs: why, source }
     }
 
@@ -222,7 +222,7 @@ impl Files {
 
 /// Unmounts the tmpfs and removes all task files under `data_dir`.
 pub fn teardown(data_dir: &Path) -> Result<(), FilesError> {
-    let (plain, secret) = (data_dir.join("files"), data_dir.join("secrets"));
+    let (plain, secret) = (data_dir.join("files"), data_dir.join(SECRETS_DIR));
     secret_memory::unmount(&secret).map_err(|cause| FilesError::Disk { path: secret.clone(), cause })?;
     for dir in [plain, secret] {
         match fs::remove_dir_all(&dir) {

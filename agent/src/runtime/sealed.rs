@@ -4,11 +4,16 @@
 //! health checks and hooks get them from Docker, also after a reboot with no server in reach.
 
 use proto::label::SEALED;
+use proto::limits::BLOB_MAX_BYTES;
 use proto::spec::ContainerSpec;
-use proto::variable::{fill, sole_reference};
-use std::collections::{BTreeMap, BTreeSet};
+use proto::variable::{FILLED_MAX_BYTES, fill, sole_reference};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::fmt;
+use std::fs;
+use std::path::Path;
 
+/// In the agent's directory. It has a directory with the secret files of each task.
+pub const SECRETS_DIR: &str = "secrets";
 /// Begins the variable that carries a value which the container would otherwise have only inside a longer text.
 const CARRIER: &str = "WHERRY_SECRET_";
 /// So many bytes of a value in a row are hidden, since a message may have cut or escaped it.
@@ -36,6 +41,20 @@ impl SealedValues {
         )
     }
 
+    /// Adds the content of those `mounted` host paths that are secret files of the task. A value that is only in such a
+    /// file is in no variable, and nothing tells which part of the file it is.
+    pub fn with_secret_files<'a>(mut self, task: &str, mounted: impl Iterator<Item = &'a str>) -> SealedValues {
+        let dir = Path::new(SECRETS_DIR).join(task);
+        let is_secret = |path: &&str| Path::new(path).parent().is_some_and(|own| own.ends_with(&dir));
+        let is_bounded =
+            |file: fs::Metadata| file.is_file() && file.len() <= (BLOB_MAX_BYTES + FILLED_MAX_BYTES) as u64;
+        for path in mounted.filter(is_secret).filter(|path| fs::metadata(path).is_ok_and(is_bounded)) {
+            let content = fs::read(path).unwrap_or_default();
+            self.0.insert(path.to_owned(), String::from_utf8_lossy(&content).trim().to_owned());
+        }
+        self
+    }
+
     /// The container as Docker gets it. It must never be saved or reported.
     pub fn filled(&self, spec: &ContainerSpec) -> Result<ContainerSpec, String> {
         let (mut filled, mut carriers) = (spec.clone(), BTreeMap::new());
@@ -61,8 +80,11 @@ impl SealedValues {
         // Docker quotes a command that it cannot start.
         let forms =
             Vec::from_iter(values.flat_map(|value| [value.clone(), value.replace('\\', "\\\\").replace('"', "\\\"")]));
-        let fragments =
-            BTreeSet::from_iter(forms.iter().flat_map(|form| form.as_bytes().windows(form.len().min(FRAGMENT_BYTES))));
+        // A secret file can be much longer than the text.
+        let in_text: HashSet<&[u8]> =
+            (HIDDEN_MIN_BYTES..=FRAGMENT_BYTES).flat_map(|bytes| text.as_bytes().windows(bytes)).collect();
+        let fragments = forms.iter().flat_map(|form| form.as_bytes().windows(form.len().min(FRAGMENT_BYTES)));
+        let fragments = BTreeSet::from_iter(fragments.filter(|fragment| in_text.contains(fragment)));
         let (mut shown, mut hidden_until, mut was_hidden) = (String::new(), 0, false);
         for (at, character) in text.char_indices() {
             let is_fragment =
@@ -100,6 +122,21 @@ mod tests {
         assert_eq!(filled.command.unwrap(), ["-pfirst=1"]);
         assert_eq!(filled.labels[SEALED], r#"{"OWN":"A","WHERRY_SECRET_B":"B"}"#);
         assert_eq!(SealedValues::of_container(&filled.labels[SEALED], &lines), values);
+    }
+
+    #[test]
+    fn the_secret_files_of_a_task_are_hidden_but_not_its_other_files() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = [("secrets/t7", "pass\n"), ("secrets/t7", "url=db://correct-horse@db"), ("files/t7", "greeting")];
+        let paths = Vec::from_iter(files.iter().enumerate().map(|(index, (place, content))| {
+            let path = dir.path().join(place).join(index.to_string());
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(&path, content).unwrap();
+            path.display().to_string()
+        }));
+        let mut text = "pass, correct-horse and greeting".to_owned();
+        SealedValues::default().with_secret_files("t7", paths.iter().map(String::as_str)).hide_in(&mut text);
+        assert_eq!(text, "(sealed), (sealed) and greeting");
     }
 
     #[test]

@@ -20,7 +20,7 @@ pub const VARIABLES_MAX_BYTES: usize = 256 << 10;
 /// The size of a name, and of the path of an `env_file`.
 pub const NAME_MAX_BYTES: usize = 255;
 /// What filling may add to one container, command or file, since a short reference can be repeated.
-const FILLED_MAX_BYTES: usize = 1 << 20;
+pub const FILLED_MAX_BYTES: usize = 1 << 20;
 
 /// They choose the project and its files, so ctl needs them before it can ask for the stored variables.
 pub const SELECTORS: [&str; 4] =

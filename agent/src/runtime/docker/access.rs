@@ -102,7 +102,7 @@ impl ContainerAccess for DockerRuntime {
     }
 
     async fn sealed_values(&self, container: &str) -> Result<SealedValues, RuntimeError> {
-        Ok(self.look_at(container, self.deadlines().look).await?.sealed_values())
+        self.hidden_values(container).await
     }
 
     async fn path_kind(&self, container: &str, path: &str) -> Result<PathKind, RuntimeError> {

@@ -3,6 +3,7 @@
 use bollard::models::ExecConfig;
 use proto::variable::{fill, references};
 
+use super::super::sealed::SealedValues;
 use super::super::{ExecOutcome, RuntimeError};
 use super::DockerRuntime;
 
@@ -34,12 +35,19 @@ impl DockerRuntime {
         }
     }
 
+    /// All that must not appear in what is reported of the container's processes.
+    pub(super) async fn hidden_values(&self, id: &str) -> Result<SealedValues, RuntimeError> {
+        let inspected = self.look_at(id, self.deadlines().look).await?;
+        let mounted = inspected.mounts.iter().map(|mount| mount.source.as_str());
+        Ok(inspected.sealed_values().with_secret_files(inspected.task_label(), mounted))
+    }
+
     async fn hide_sealed(&self, id: &str, text: &mut String) {
         if text.is_empty() {
             return;
         }
-        match self.look_at(id, self.deadlines().look).await {
-            Ok(inspected) => inspected.sealed_values().hide_in(text),
+        match self.hidden_values(id).await {
+            Ok(values) => values.hide_in(text),
             // Without the values, the text cannot be shown safely.
             Err(error) => *text = error.to_string(),
         }

@@ -133,6 +133,11 @@ pub struct ListedHostConfig {
 }
 
 impl Inspected {
+    /// The value of the label `TASK`, or else empty.
+    pub fn task_label(&self) -> &str {
+        self.config.labels.as_ref().and_then(|labels| labels.get(label::TASK)).map_or("", String::as_str)
+    }
+
     pub fn sealed_values(&self) -> SealedValues {
         let names = self.config.labels.as_ref().and_then(|labels| labels.get(label::SEALED));
         names

@@ -116,14 +116,20 @@ fn the_first_stored_variables_change_no_other_value() {
 #[test]
 fn failures_do_not_quote_sealed_values() {
     let host = deployed("", "");
+    let reads = "echo bad $$(busybox cat /run/secrets/s); exit 1";
     let services = [
         service("web", IDLE, "    healthcheck: {test: 'echo bad ${PW}; exit 1', interval: 1s, retries: 1}\n"),
         service("hook", IDLE, "    post_start: [{command: [/bin/sh, -c, 'echo bad ${PW}; exit 1']}]\n"),
+        service(
+            "file",
+            IDLE,
+            &format!("    secrets: [s]\n    healthcheck: {{test: '{reads}', interval: 1s, retries: 1}}\n"),
+        ),
         format!("  start:\n    image: {IMAGE}\n    entrypoint: ['bad ${{PW}}']\n"),
     ];
-    host.write("compose.yaml", &project("other", &services));
+    host.write("compose.yaml", &(project("other", &services) + "secrets: {s: {environment: PW}}\n"));
     host.ok("echo planted-one | ctl env set PW; ctl apply --no-wait");
-    for name in ["web", "hook", "start"] {
+    for name in ["web", "hook", "file", "start"] {
         until_true(name, || host.sh(&format!("ctl why other/{name}")).out.contains("bad (sealed)"));
     }
     assert_nowhere(&host);
