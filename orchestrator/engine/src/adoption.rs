@@ -1,22 +1,52 @@
-//! Around adoption: a node's report as commands, who has not reported, and what adopting would change.
+//! Around adoption: a node's report as commands, who has not reported, what adopting would change, and what it
+//! has left to decide.
 //!
 //! `apply/recovery` does the adopting, and `dry_run::adoption` tries it on a copy of State.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
 use std::sync::Arc;
 
 use proto_model::assignment::{Assignment, AssignmentSet};
+use proto_model::compat::versions::ADOPTED_REFERENCES;
 use proto_model::endpoint::{EndpointTable, ServiceEndpoints};
-use proto_model::id::{NodeId, ServiceKey, Slot, TaskId};
+use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot, TaskId};
 use proto_model::label::{self, LabelsByName};
 use proto_model::node::NodeInfo;
+use proto_model::route::Route;
 use proto_model::task_state::TaskStatus;
+use proto_model::{command, gateway};
 
 use crate::command::Command;
-use crate::model::{FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
+use crate::model::gateway::IMPORT_AGAIN;
+use crate::model::{FoundGateway, FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
 use crate::networking::routes::routes;
 use crate::placement::location::{Location, locate, node_names};
+use crate::projection::gateway::service_route;
 use crate::state::State;
+use crate::words::first_few;
+
+/// Keeps a node's report within one log entry. A route that is left out, and that no task reports, stays as the backup
+/// has it, and so is refused if its middleware is outdated.
+pub const FOUND_ROUTES_MAX_BYTES: usize = 128 << 10;
+/// What a service's name adds to that.
+const ROUTE_LIST_BYTES: usize = 160;
+/// More than a cluster can have named middlewares.
+const FINGERPRINTS_READ: usize = 4_096;
+const NAMES_SHOWN: usize = 10;
+
+/// Something that a restore has left for a person to decide.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Doubt {
+    pub cause: String,
+    pub next: String,
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.cause, self.next)
+    }
+}
 
 /// A service as adoption leaves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,8 +97,40 @@ pub fn report(
         assigned_at: (set.epoch, set.revision),
         peers: table.nodes.iter().map(|peer| (peer.id, peer.name.clone())).collect(),
         peers_at: (table.epoch, table.revision),
+        gateway: found_gateway(state, table).map(Arc::new),
     };
     tasks.chain([RecoveryStep::ReportNode(Box::new(found))]).map(|step| Command::Recover { step }).collect()
+}
+
+/// A login can change without any assignment, and a sleeping service has no task that would report its routes.
+fn found_gateway(state: &State, table: &EndpointTable) -> Option<FoundGateway> {
+    let at = (table.epoch, table.revision);
+    state.recovery().filter(|it| state.version() >= ADOPTED_REFERENCES && it.is_paused() && at > it.base)?;
+    let mut served: BTreeMap<&ServiceKey, Vec<Route>> = table.services.keys().map(|key| (key, Vec::new())).collect();
+    for one in &table.gateway.routes {
+        served.entry(&one.service).or_default().push(one.route.clone());
+    }
+    let (mut routes, mut bytes) = (Vec::new(), 0);
+    for (key, found) in served {
+        let Some(known) = state.service(key) else { continue };
+        let size: usize = found.iter().map(gateway::weight).sum();
+        let is_same = known.spec.routes.iter().map(|route| service_route(state, key, route).route).eq(found.clone());
+        if !is_same && bytes + size + ROUTE_LIST_BYTES <= FOUND_ROUTES_MAX_BYTES {
+            bytes += size + ROUTE_LIST_BYTES;
+            routes.push((key.clone(), found));
+        }
+    }
+    Some(FoundGateway {
+        at,
+        routes,
+        middleware_fingerprints: table
+            .gateway
+            .middleware_fingerprints
+            .iter()
+            .take(FINGERPRINTS_READ)
+            .copied()
+            .collect(),
+    })
 }
 
 /// `None` for a volume with a `name:` of its own, whose key in the Compose file nothing tells. Its node's
@@ -107,10 +169,14 @@ pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
         };
         let differences = [of_service].into_iter().filter(|text| !text.is_empty());
         let differences = differences
+            .chain(as_preview(before, after, &service.key.project))
             .chain(hosts_lost(before, after, service))
             .chain(set_aside(before, after, service))
             .chain(undecided(after, service))
-            .chain(missing_content(after, service));
+            .chain(missing_content(after, service))
+            .chain(losses(after, service).into_iter().map(|doubt| doubt.cause))
+            .chain(outdated_login(after, service))
+            .chain(unconfirmed_values(after, &service.key.project).map(|doubt| doubt.cause));
         AdoptedService {
             service: service.key.clone(),
             nodes: after
@@ -122,6 +188,118 @@ pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
         }
     };
     after.services().map(adopted).collect()
+}
+
+fn as_preview(before: &State, after: &State, project: &ProjectName) -> Option<String> {
+    let new = after.preview(project).filter(|new| before.preview(project).is_none_or(|old| old.id != new.id))?;
+    Some(format!("adopted as a preview of {}, which expires with its data", new.parent))
+}
+
+/// The stored variables and secrets that stop the project's next apply.
+pub fn unconfirmed_values(state: &State, project: &ProjectName) -> Option<Doubt> {
+    // `ctl env confirm` accepts both, so both must be named.
+    let both = unconfirmed_variables(state, project).into_iter().chain(outdated_secrets(state, project));
+    let Doubt { cause, next } = both.reduce(|one, other| Doubt {
+        cause: format!("{} and {}", one.cause, other.cause),
+        next: format!("{}, and {}", one.next, other.next),
+    })?;
+    let confirm = command!("ctl env confirm -p {}", state.settings_owner(project));
+    Some(Doubt {
+        cause: format!("{cause} may have changed after the backup from which the cluster was restored"),
+        next: format!("to keep what runs, {next}; to deploy what is stored now, run `{confirm}`"),
+    })
+}
+
+fn outdated_secrets(state: &State, project: &ProjectName) -> Option<Doubt> {
+    let outdated = &state.settings_of(Some(state.settings_owner(project)))?.outdated_secrets;
+    let mut usable = BTreeMap::new();
+    for scope in state.settings_scopes(project).rev().filter(|_| !outdated.is_empty()) {
+        let secrets = state.settings_of(scope).into_iter().flat_map(|settings| &settings.secrets);
+        usable.extend(secrets.map(|(name, secret)| (name, (scope, &secret.digest))));
+    }
+    usable.retain(|_, (_, digest)| outdated.contains(*digest));
+    let (first, (scope, _)) = usable.first_key_value()?;
+    let scope = scope.map_or_else(|| command!("--all-projects"), |owner| command!("-p {}", owner));
+    Some(Doubt {
+        cause: format!("stored secrets ({})", first_few(usable.keys(), NAMES_SHOWN)),
+        next: format!(
+            "replace each secret, as with `{}`",
+            command!("ctl secret create {} FILE --replace {}", first, scope)
+        ),
+    })
+}
+
+fn unconfirmed_variables(state: &State, project: &ProjectName) -> Option<Doubt> {
+    let owner = state.settings_owner(project);
+    let unconfirmed = &state.settings_of(Some(owner)).filter(|own| !own.unconfirmed.is_empty())?.unconfirmed;
+    let named = (!unconfirmed.names.is_empty()).then(|| first_few(&unconfirmed.names, NAMES_SHOWN));
+    let unnamed = (!unconfirmed.unnamed.is_empty()).then(|| format!("{} of unknown name", unconfirmed.unnamed.len()));
+    let which = Vec::from_iter(named.into_iter().chain(unnamed)).join(", and ");
+    Some(Doubt {
+        cause: format!("stored variables ({which})"),
+        next: format!(
+            "repeat each change with `{}`, `{}` or `{}`",
+            command!("ctl env set KEY -p {}", owner),
+            command!("ctl env set --plain KEY=VALUE -p {}", owner),
+            command!("ctl env unset KEY -p {}", owner)
+        ),
+    })
+}
+
+pub fn outdated_middleware(name: &str) -> Doubt {
+    Doubt {
+        cause: format!(
+            "the middleware `{name}` was changed or removed after the backup from which the cluster was restored"
+        ),
+        next: format!(
+            "an admin must import its current definition with {IMPORT_AGAIN}, or run `{}`",
+            command!("ctl gateway middleware remove {}", name)
+        ),
+    }
+}
+
+fn outdated_login(state: &State, service: &Service) -> Option<String> {
+    let name = service.spec.routes.iter().find_map(|route| state.gateway().outdated_in(route))?;
+    Some(format!("its routes with the outdated middleware `{name}` answer 503 until that is imported again"))
+}
+
+/// The routes of a service that no longer follow their named middlewares.
+pub fn detached_routes(state: &State, service: &Service) -> Option<Doubt> {
+    let routes = state.recovery()?.losses.get(&service.key)?.detached_routes(&service.spec);
+    let names = first_few(routes.map(|route| format!("`{:.128}`", route.name)), NAMES_SHOWN);
+    let import = match state.gateway().outdated_middlewares.is_empty() {
+        true => String::new(),
+        false => format!("have an admin import the current middlewares with {IMPORT_AGAIN}, and then "),
+    };
+    (!names.is_empty()).then(|| Doubt {
+        cause: format!(
+            "routes were detached from their named middlewares in a restore, and keep the steps that they had ({names})"
+        ),
+        next: format!("{import}{}", deploy_again(state, &service.key.project)),
+    })
+}
+
+/// What a service lacks since an adoption.
+pub fn losses(state: &State, service: &Service) -> Vec<Doubt> {
+    let loss = state.recovery().and_then(|recovery| recovery.losses.get(&service.key));
+    let settings = loss.filter(|loss| loss.has_old_settings).map(|_| Doubt {
+        cause: "settings that nodes do not report, such as placement or backups, are as in the backup, but were changed after it"
+            .to_owned(),
+        next: deploy_again(state, &service.key.project),
+    });
+    detached_routes(state, service).into_iter().chain(settings).collect()
+}
+
+fn deploy_again(state: &State, project: &ProjectName) -> String {
+    match state.source(project) {
+        Some(source) if source.is_paused => format!(
+            "deploy again with `{}` and `{}`",
+            command!("ctl source resume {}", project),
+            command!("ctl source sync {}", project)
+        ),
+        Some(_) => format!("deploy again with `{}`", command!("ctl source sync {}", project)),
+        None => "apply the current Compose file".to_owned(),
+    }
 }
 
 /// The hosts for which the service had a route, and which another service has now.

@@ -5,6 +5,7 @@ use proto_model::duplicate_routes::{Duplicate, duplicates};
 use proto_model::id::{ProjectName, ServiceKey};
 
 use super::{Explanation, Next};
+use orchestrator_engine::adoption;
 use orchestrator_engine::git::sources::{running_attempt, running_commit};
 use orchestrator_engine::model::source::Source;
 use orchestrator_engine::state::State;
@@ -16,6 +17,10 @@ pub fn of_project(state: &State, name: &ProjectName) -> Vec<String> {
     let Some(project) = state.project(name).filter(|project| project.deletion.is_none()) else { return Vec::new() };
     let mut all = Vec::from_iter(state.services_of(name).filter_map(|service| leftover(state, &service.key)));
     all.extend(duplicates(project.spec()).iter().take(ROUTES_SHOWN).map(Duplicate::warning));
+    all.extend(adoption::unconfirmed_values(state, name).map(|doubt| doubt.to_string()));
+    for service in state.services_of(name).filter(|service| !service.removing) {
+        all.extend(adoption::losses(state, service).iter().map(|doubt| format!("{}: {doubt}", service.key.service)));
+    }
     all.extend(undeployed_variables(state, name));
     let running = state.source(name).and_then(|source| running_attempt(state, name, source));
     all.extend(running.into_iter().flat_map(|attempt| attempt.warnings.clone()));
@@ -30,8 +35,15 @@ pub(super) fn add_to_project(told: &mut Explanation, state: &State, name: &Proje
     told.detail.extend(warnings.iter().map(|text| format!("warning: {text}")));
 }
 
+/// Those that concern one service.
+pub(super) fn of_service(state: &State, key: &ServiceKey) -> Vec<String> {
+    let losses = state.service(key).map(|service| adoption::losses(state, service)).unwrap_or_default();
+    let doubts = adoption::unconfirmed_values(state, &key.project).into_iter().chain(losses);
+    leftover(state, key).into_iter().chain(doubts.map(|doubt| doubt.to_string())).collect()
+}
+
 /// For a service that stays deployed although the source's commit lacks it.
-pub(super) fn leftover(state: &State, key: &ServiceKey) -> Option<String> {
+fn leftover(state: &State, key: &ServiceKey) -> Option<String> {
     let source = state.source(&key.project).filter(|source| source.leftovers.contains(&key.service))?;
     state.service(key).filter(|service| !service.removing)?;
     // A rollback, or a person, may have gone to a commit that has it.

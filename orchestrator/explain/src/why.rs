@@ -36,7 +36,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     super::incidents::add_to(&mut explained, state, service, wall);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
-    explained.detail.extend(super::warnings::leftover(state, key).map(|text| format!("warning: {text}")));
+    explained.detail.extend(super::warnings::of_service(state, key).iter().map(|text| format!("warning: {text}")));
     super::copies::add_to(&mut explained, state, service, wall);
     super::scaling::add_to(&mut explained, service, wall);
     super::migrations::add_to_service(&mut explained, state, service);

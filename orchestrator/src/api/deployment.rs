@@ -109,6 +109,8 @@ pub(super) fn settings_view(
             .filter(|_| with_variables)
             .map(|it| state.undeployed_variables(it))
             .unwrap_or_default(),
+        unconfirmed_variables: own.into_iter().flat_map(|own| &own.unconfirmed.names).cloned().collect(),
+        unnamed_variables: own.map_or(0, |own| own.unconfirmed.unnamed.len() as u32),
         reads_committed_env: own.is_some_and(|own| own.reads_committed_env)
             || has_none && state.version() >= VARIABLE_CHANGES,
         quota: limited.map(|_| v1::Quota { priority, replicas, cpu_millis, memory_bytes }),

@@ -14,6 +14,7 @@ use super::{Api, zone};
 use crate::access::{CallContext, ProjectSet};
 use crate::certificates::{eab_key, expiry, uncovered_name};
 use crate::engine::State;
+use crate::engine::adoption::detached_routes;
 use crate::engine::networking::routes::{routes, users_of};
 use crate::engine::projection::gateway::port;
 use crate::explain::route::{AllRoutes, RouteVerdict, certificate, ready_tasks, route_verdict};
@@ -57,7 +58,10 @@ impl Api {
             state.gateway().local_authority.as_ref().and_then(|root| self.sealer.unseal(state.blob(&root.chain)?).ok());
         let statuses = Vec::from_iter(statuses);
         let resolved = request.resolved.as_ref().filter(|_| !statuses.is_empty() && host_name(&host).is_ok());
+        let asked = state.services().filter(|service| projects.has(service.key.project.as_str()));
+        let detached = asked.filter(|service| detached_routes(&state, service).is_some());
         v1::GetGatewayResponse {
+            detached: detached.map(|service| (&service.key).into()).collect(),
             routes: statuses,
             zone: zone::status(&state),
             dns: resolved.map(|resolved| zone::dns_status(&state, &host, resolved)),
@@ -137,6 +141,7 @@ fn named_middlewares(state: &State, projects: &ProjectSet) -> Vec<v1::NamedMiddl
         v1::NamedMiddleware {
             name: name.clone(),
             steps: kinds(expanded.steps.iter().map(|(step, _)| *step)),
+            outdated: state.gateway().outdated_middlewares.contains(name),
             auth_services: logins.map(Into::into).collect(),
             used_by: users.get(name.as_str()).into_iter().flatten().filter(is_asked).map(|key| (*key).into()).collect(),
         }

@@ -16,6 +16,7 @@ use super::changes::applied;
 use super::field_paths::APPLY;
 use super::{Api, difference, refusal, spec};
 use crate::engine::admission::isolation::unknown_blobs;
+use crate::engine::adoption::unconfirmed_values;
 use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
 use crate::engine::outcome::ServiceChange;
@@ -45,7 +46,7 @@ impl Api {
         let (take_over, grant) = (request.take_over, super::projects::grants("grant", &request.grant)?);
         let named = request.project.as_ref().and_then(|spec| spec.name.parse().ok());
         request.preview_id = named.and_then(|project| state.preview(&project)).map_or(0, |preview| preview.id.0);
-        let (command, notices) = spec::admit(request, &state, call, self.place.dev)?;
+        let (command, mut notices) = spec::admit(request, &state, call, self.place.dev)?;
         let (Command::PutProject { spec, .. } | Command::PutRelease { spec, .. }) = &command else {
             return Err(errors::unexpected(&"not a project"));
         };
@@ -54,6 +55,12 @@ impl Api {
         if !grant.is_empty() {
             let change = SettingsChange::Permissions { grant, revoke: Default::default() };
             before.push(Command::ChangeSettings { project: Some(project.clone()), change });
+        }
+        // The plan shows what confirming them would deploy.
+        if let Some(doubt) = unconfirmed_values(&state, &project) {
+            let owner = Some(state.settings_owner(&project).clone());
+            before.push(Command::ChangeSettings { project: owner, change: SettingsChange::ConfirmVariables });
+            notices.push(format!("an apply would be refused, because {doubt}"));
         }
         let mut compose_node = String::new();
         if take_over {

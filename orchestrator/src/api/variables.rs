@@ -1,6 +1,6 @@
 //! The calls that store a project's variables. A sealed value becomes a blob before anything reaches the log.
 
-use proto::compat::versions::VARIABLES;
+use proto::compat::versions::{ADOPTED_REFERENCES, VARIABLES};
 use proto::convert::parsed;
 use proto::id::{BlobDigest, ProjectName};
 use proto::spec::BlobKind;
@@ -26,6 +26,15 @@ impl Api {
     ) -> Result<v1::ChangeResponse, Status> {
         let project = self.project_with_variables(&request.project)?;
         check_request(&request)?;
+        if request.confirm {
+            let change = match self.present().version() < ADOPTED_REFERENCES {
+                // Such a cluster has nothing to confirm.
+                true => SettingsChange::Variables(VariablesChange::default()),
+                false => SettingsChange::ConfirmVariables,
+            };
+            let command = Command::ChangeSettings { project: Some(project), change };
+            return changed(&self.change(call, request.request, command).await?);
+        }
         let env_file = Some(request.env_file.trim_start_matches("./").to_owned()).filter(|path| !path.is_empty());
         let mut change = VariablesChange { unset: request.unset.into_iter().collect(), env_file, ..Default::default() };
         for v1::NewVariable { name, value, plain } in request.set {
@@ -78,6 +87,9 @@ impl Api {
 
 /// The engine checks the sums again, but by then the values are in the log.
 fn check_request(request: &v1::ChangeVariablesRequest) -> Result<(), Status> {
+    if request.confirm && !(request.set.is_empty() && request.unset.is_empty()) {
+        return Err(wrong_field("confirm", "cannot be combined with `set` or `unset`", "send two requests"));
+    }
     request.set.iter().try_for_each(|variable| check_variable(&variable.name, &variable.value))?;
     request.unset.iter().try_for_each(|name| check_variable(name, ""))?;
     let bytes: usize = request.set.iter().map(|variable| variable.name.len() + variable.value.len()).sum();

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use crate::fingerprint::Fingerprints;
 use crate::id::{ClusterId, NodeId, ServiceKey, ServiceName, SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use crate::needs::Permission;
@@ -155,6 +156,9 @@ pub struct Assignment {
     pub depends_on: BTreeSet<ServiceName>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub data_checks: Vec<DataCheck>,
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub fingerprints: Fingerprints,
 }
 
 impl Assignment {

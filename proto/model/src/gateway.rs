@@ -37,6 +37,9 @@ pub struct GatewayTable {
     /// Not in `settings`, like `health_port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<PublicZone>,
+    /// `fingerprint::of_entry` for each named middleware. Since State version 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub middleware_fingerprints: Vec<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -16,6 +16,7 @@ pub mod endpoint;
 pub mod event;
 pub mod export;
 pub mod finding;
+pub mod fingerprint;
 pub mod gateway;
 pub mod git_refs;
 pub mod hint;

@@ -10,9 +10,10 @@ use super::{
     required, texts,
 };
 use crate::assignment::{Assignment, AssignmentSet, Desired, Forward, NodeNetwork, Verdict};
+use crate::fingerprint::Fingerprints;
 use crate::id::{SessionId, Slot, TaskId};
 use crate::limits::UPDATE_DEADLINE_DEFAULT_MS;
-use crate::revision::{Epoch, Revision};
+use crate::revision::{Epoch, Revision, Uid};
 use crate::v1;
 
 enumeration!(Desired { Prepare, Run, Stop });
@@ -110,6 +111,12 @@ impl From<&Assignment> for v1::Assignment {
             drain_max_ms: a.drain_max_ms,
             slot_volumes: a.slot_volumes.clone().into_iter().collect(),
             kept_paths: texts(&a.kept_paths),
+            settings_fingerprint: a.fingerprints.settings,
+            variable_fingerprints: a.fingerprints.variables.clone(),
+            project_epoch: a.fingerprints.project.epoch.0,
+            project_revision: a.fingerprints.project.created.0,
+            preview_parent: a.fingerprints.preview.as_ref().map(|(parent, _)| parent.to_string()).unwrap_or_default(),
+            preview_id: a.fingerprints.preview.as_ref().map_or(0, |(_, id)| id.0),
             ready_within_ms: Some(a.ready_within_ms),
             fenced: a.fenced,
             depends_on: texts(&a.depends_on),
@@ -141,6 +148,12 @@ impl TryFrom<v1::Assignment> for Assignment {
             drain_max_ms: w.drain_max_ms,
             slot_volumes: w.slot_volumes.into_iter().collect(),
             kept_paths: w.kept_paths.into_iter().collect(),
+            fingerprints: Fingerprints {
+                settings: w.settings_fingerprint,
+                variables: w.variable_fingerprints,
+                project: Uid { epoch: Epoch(w.project_epoch), created: Revision(w.project_revision) },
+                preview: w.preview_parent.parse().ok().map(|parent| (parent, Revision(w.preview_id))),
+            },
             ready_within_ms: w.ready_within_ms.unwrap_or(UPDATE_DEADLINE_DEFAULT_MS),
             fenced: w.fenced,
             depends_on: parsed_list("depends_on", &w.depends_on)?.into_iter().collect(),

@@ -58,6 +58,7 @@ mirror!(GatewayTable {
     local_hosts: same,
     console_servers: same,
     console_ca: same,
+    middleware_fingerprints: same,
     zone: message_if
 });
 mirror!(PublicZone { name: same, name_servers: same, entries: list, delegated: list, challenges: list });

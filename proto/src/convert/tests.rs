@@ -82,6 +82,12 @@ fn set() -> AssignmentSet {
         fenced: true,
         depends_on: ["db".parse().expect("name")].into(),
         kept_paths: ["/data".to_owned()].into(),
+        fingerprints: crate::fingerprint::Fingerprints {
+            settings: 13,
+            variables: vec![14, u64::MAX],
+            project: crate::revision::Uid { epoch: Epoch(15), created: Revision(16) },
+            preview: Some((key().project, Revision(17))),
+        },
         data_checks: Vec::new(),
         granted: Default::default(),
         node_name: Default::default(),

@@ -26,6 +26,8 @@ pub enum EnvCommand {
     /// Remove variables; existing releases keep their values
     #[command(aliases = ["rm", "remove"])]
     Unset(EnvUnsetArgs),
+    /// Accept the stored variables and secrets as they are after a restore of the cluster
+    Confirm(EnvProject),
 }
 
 #[derive(Debug, ClapArgs)]

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::finding::{Finding, Level};
-use proto::states::{NodeState, ServerState};
+use proto::states::{AlertKind, NodeState, ServerState};
 use proto::{command, v1};
 use serde::Serialize;
 
@@ -110,6 +110,11 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
     // Only an admin gets this far, so no refusal is added to the audit log.
     report.cluster.extend(super::token::findings(&client).await);
+    let alerts = client.call(v1::GetAlertsRequest::default()).await.map(|answer| answer.alerts).unwrap_or_default();
+    for alert in alerts.into_iter().filter(|alert| alert.kind == AlertKind::RestoreIncomplete.as_str()) {
+        let text = format!("since the cluster was restored, {}", alert.summary);
+        report.cluster.push(Finding::new("restore", Level::Warning, text).remedy(alert.next));
+    }
     // An older server has no zone.
     if let Ok(gateway) = client.gateway("", "").await {
         report.cluster.extend(Box::pin(super::gateway::zone::probe(&gateway, &snapshot.nodes)).await);

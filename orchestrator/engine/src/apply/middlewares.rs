@@ -1,7 +1,9 @@
 //! Defines and removes the cluster's named middlewares.
 
 use proto_model::command;
+use proto_model::compat::versions::ADOPTED_REFERENCES;
 use proto_model::id::{ProjectName, ServiceKey};
+use proto_model::revision::Revision;
 use proto_model::route::{Middleware, check_named};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +25,10 @@ pub(super) fn put(state: &mut State, wanted: &BTreeMap<String, Vec<Middleware>>,
     let (mut gateway, mut problems) = ((*state.gateway).clone(), Vec::new());
     for (name, steps) in wanted.iter().take(NAMED_MAX + 1) {
         match define(state, name, steps, replace) {
-            Ok(defined) => _ = gateway.middlewares.insert(name.clone(), defined),
+            Ok(defined) => {
+                gateway.middlewares.insert(name.clone(), defined);
+                gateway.outdated_middlewares.remove(name);
+            }
             Err(problem) => problems.push(problem),
         }
     }
@@ -92,7 +97,9 @@ fn define(
         };
         auth_services.insert(auth.url.clone(), service);
     }
-    Ok(Arc::new(NamedMiddleware { steps: steps.to_vec(), auth_services }))
+    let same = present.filter(|present| present.steps == steps && present.auth_services == auth_services);
+    let changed = if state.version >= ADOPTED_REFERENCES { state.revision } else { Revision::default() };
+    Ok(same.cloned().unwrap_or_else(|| Arc::new(NamedMiddleware { steps: steps.to_vec(), auth_services, changed })))
 }
 
 fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) -> Result<ServiceKey, FieldProblem> {
@@ -140,6 +147,7 @@ fn auth_service(state: &State, name: &str, host: &str, named: &[&ServiceKey]) ->
 pub(super) fn remove(state: &mut State, names: &BTreeSet<String>) -> Outcome {
     let (mut gateway, users) = ((*state.gateway).clone(), users_of(state));
     for name in names {
+        gateway.outdated_middlewares.remove(name);
         let policy = state.preview_policies().find(|(_, policy)| policy.settings.login.as_ref() == Some(name));
         let fault = match (gateway.middlewares.remove(name), policy, users.get(name.as_str()).and_then(BTreeSet::first))
         {

@@ -18,6 +18,7 @@ mod console;
 #[cfg(test)]
 mod console_tests;
 mod copy_policies;
+mod doubts;
 #[cfg(test)]
 mod event_tests;
 #[cfg(test)]
@@ -34,6 +35,9 @@ mod image;
 #[cfg(test)]
 mod image_tests;
 mod incidents;
+#[cfg(test)]
+mod issuer_tests;
+mod issuers;
 mod jobs;
 #[cfg(test)]
 mod label_tests;
@@ -49,6 +53,7 @@ mod partial;
 mod plan;
 #[cfg(test)]
 mod pool_tests;
+mod predecessor;
 mod preview;
 mod project;
 mod project_settings;
@@ -115,12 +120,13 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
-    let services = state.services.clone();
+    let (services, before) = (state.services.clone(), predecessor::Before::of(state));
     let release = author::release_of(state, &stamped.command);
     let refusal = refuse_upload(state, stamped).or_else(|| source::refuse_outdated(state, stamped));
+    let refusal = refusal.or_else(|| predecessor::refuse(state, stamped));
     let confined = author::project_of(&stamped.command).filter(|project| state.policy(project).restricts_admins);
     let within = confined.or(stamped.by.as_ref().and_then(|by| by.project.as_ref()));
-    let outcome = refusal.unwrap_or_else(|| match within {
+    let mut outcome = refusal.unwrap_or_else(|| match within {
         Some(project) => restricted::within(state, project, &stamped.command, dispatch),
         None => dispatch(state, &stamped.command),
     });
@@ -130,6 +136,7 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
         source::follow(state, by, &stamped.command, &outcome);
         audit::record(state, by, &stamped.command, &outcome);
     }
+    predecessor::follow(state, &before, stamped, &mut outcome);
     if let Some(request) = request {
         state.clients.remember(request, &outcome, by_caller);
     }
@@ -231,6 +238,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::FoundAuthority { authority } => identity::create_authority(state, authority),
         Command::PutToken { token } => identity::put_token(state, token),
         Command::RevokeToken { id } => identity::revoke_token(state, *id),
+        Command::NoteTokenUse { id } => issuers::note_use(state, *id),
         Command::Enrol { token, hash, who, key } => identity::enrol(state, *token, hash, *who, key),
         Command::RevokeIdentity { subject } => identity::revoke(state, subject),
         Command::NoteAccess { note } => audit::note(state, note),

@@ -31,7 +31,9 @@ pub(super) fn put(
     context: &ApplyContext,
 ) -> Outcome {
     let present = state.projects.get(&spec.name).cloned();
-    if let Some(refusal) = refuse_put(present.as_deref(), spec, expected) {
+    if let Some(refusal) =
+        refuse_put(present.as_deref(), spec, expected).or_else(|| super::doubts::refuse_put(state, spec))
+    {
         return Outcome::Rejected(refusal);
     }
     if let Some(taken) =
@@ -67,6 +69,7 @@ pub(super) fn put(
         *state = before;
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
+    super::doubts::note_applied(state, spec);
     release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
     project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
     if omitted != Omitted::Untouched {

@@ -38,6 +38,7 @@ fn changed(state: &State, mut settings: ProjectSettings, change: &SettingsChange
         SettingsChange::Permissions { grant, revoke } => settings.granted = &(&settings.granted | grant) - revoke,
         SettingsChange::Quota(quota) => settings.quota = *quota,
         SettingsChange::Variables(change) => variables::change(state, &mut settings, change)?,
+        SettingsChange::ConfirmVariables => variables::confirm(state, &mut settings),
         SettingsChange::Limit { pool, bytes: Some(bytes) } => _ = settings.limits.insert(*pool, *bytes),
         SettingsChange::Limit { pool, bytes: None } => _ = settings.limits.remove(pool),
         SettingsChange::PutLogin { registry, login } => _ = settings.logins.insert(registry.clone(), login.clone()),
@@ -132,6 +133,7 @@ pub(super) fn describe(change: &SettingsChange) -> (&'static str, String, String
             ("SetPoolLimit", format!("pool/{pool}"), detail)
         }
         SettingsChange::Variables(change) => ("ChangeVariables", "variables".to_owned(), variables::describe(change)),
+        SettingsChange::ConfirmVariables => ("ChangeVariables", "variables".to_owned(), "confirm".to_owned()),
         SettingsChange::PutSecret { name, .. } => ("PutSecret", format!("secret/{name}"), String::new()),
         SettingsChange::RemoveSecret { name } => ("RemoveSecret", format!("secret/{name}"), String::new()),
         SettingsChange::Pulled { image, digest } => ("PullImage", format!("image/{image}"), digest.clone()),

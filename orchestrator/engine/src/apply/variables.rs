@@ -3,6 +3,7 @@
 //! Also keeps track of which changes a release has.
 
 use proto_model::compat::versions::VARIABLE_CHANGES;
+use proto_model::fingerprint;
 use proto_model::id::ProjectName;
 use proto_model::revision::Revision;
 use proto_model::variable::{StoredValue, StoredVariable, VARIABLES_MAX, VARIABLES_MAX_BYTES};
@@ -18,7 +19,9 @@ pub const REMOVED_VARIABLES_KEPT: usize = 50;
 pub(super) fn change(state: &State, settings: &mut ProjectSettings, change: &VariablesChange) -> Result<(), String> {
     let before = settings.variables.clone();
     for name in &change.unset {
-        settings.variables.remove(name).ok_or_else(|| format!("there is no variable `{name}`; see `ctl env list`"))?;
+        if settings.variables.remove(name).is_none() && !settings.unconfirmed.names.contains(name) {
+            return Err(format!("there is no variable `{name}`; see `ctl env list`"));
+        }
     }
     for (name, value) in &change.set {
         let new = || StoredVariable { value: value.clone(), env_files: BTreeSet::new(), changed_at: state.wall };
@@ -43,10 +46,30 @@ pub(super) fn change(state: &State, settings: &mut ProjectSettings, change: &Var
              remove some with `ctl env unset KEY`"
         ));
     }
+    for name in change.set.keys().chain(&change.unset) {
+        settle(settings, name, state.revision);
+    }
     if state.version >= VARIABLE_CHANGES {
         note_changes(settings, &before, state.revision);
     }
     Ok(())
+}
+
+/// Accepts the variables and secrets as a restore has left them.
+pub(super) fn confirm(state: &State, settings: &mut ProjectSettings) {
+    for name in settings.unconfirmed.names.clone() {
+        settle(settings, &name, state.revision);
+    }
+    settings.unconfirmed.unnamed.clear();
+    settings.outdated_secrets.clear();
+}
+
+/// Whatever was decided, the value may not be the one that runs.
+fn settle(settings: &mut ProjectSettings, name: &str, revision: Revision) {
+    settings.unconfirmed.unnamed.remove(&fingerprint::of_name(name));
+    if settings.unconfirmed.names.remove(name) && settings.variables.contains_key(name) {
+        settings.variable_changes.insert(name.to_owned(), revision);
+    }
 }
 
 fn note_changes(settings: &mut ProjectSettings, before: &BTreeMap<String, StoredVariable>, revision: Revision) {

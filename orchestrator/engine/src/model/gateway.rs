@@ -2,8 +2,9 @@
 
 use imbl::{OrdMap, OrdSet};
 use proto_model::command;
+use proto_model::fingerprint;
 use proto_model::id::{BlobDigest, ServiceKey};
-use proto_model::revision::Wall;
+use proto_model::revision::{Revision, Wall};
 use proto_model::route::{
     AcmeChallenge, Expansion, GatewaySettings, IMPORT_MIDDLEWARES, Middleware, Route, SETTINGS_SINCE_STATE_12, unmarked,
 };
@@ -16,6 +17,8 @@ use std::sync::Arc;
 
 use super::console::PublishedConsole;
 
+/// How an admin settles an outdated middleware.
+pub const IMPORT_AGAIN: &str = "`ctl gateway middleware import FILE --replace`";
 /// Of a delegation. Registries allow 13.
 pub const NAME_SERVERS_MAX: usize = 16;
 /// Of one name server.
@@ -47,6 +50,10 @@ pub struct GatewayState {
     /// The challenge records that may exist at Cloudflare. They outlast their orders. Since State version 12.
     #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
     pub cloudflare_records: OrdSet<TxtRecord>,
+    /// The middlewares that were changed or removed after the backup from which the cluster was restored. They could let
+    /// a removed user in, so no route is served with them. Since State version 13.
+    #[serde(default, skip_serializing_if = "OrdSet::is_empty")]
+    pub outdated_middlewares: OrdSet<String>,
 }
 
 /// An NS record in the parent zone, with the addresses of its name.
@@ -65,6 +72,9 @@ pub struct NamedMiddleware {
     pub steps: Vec<Middleware>,
     /// The service that each forward-auth URL meant when it was defined. No later service can take its place.
     pub auth_services: BTreeMap<String, ServiceKey>,
+    /// When it got this definition. 0 before State version 13.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub changed: Revision,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,6 +216,10 @@ impl GatewayState {
 
     /// The route as nodes get it.
     pub fn resolve<'a>(&self, route: &'a Route) -> Cow<'a, Route> {
+        if let Some(name) = self.outdated_in(route) {
+            let why = format!("the middleware `{name}` is outdated, because the cluster was restored");
+            return Cow::Owned(route.on_ports(&self.settings.entrypoints).refusing(why));
+        }
         match route.on_ports(&self.settings.entrypoints) {
             Cow::Borrowed(route) => self.with_middlewares(route),
             Cow::Owned(route) => Cow::Owned(self.with_middlewares(&route).into_owned()),
@@ -221,12 +235,29 @@ impl GatewayState {
         Expansion::of(steps, &|name| self.steps_of(name))
     }
 
+    /// An outdated middleware that the route refers to, directly or through a chain.
+    pub fn outdated_in(&self, route: &Route) -> Option<String> {
+        let outdated = Some(&self.outdated_middlewares).filter(|names| !names.is_empty())?;
+        self.expand(&route.middlewares).names.into_iter().find(|name| outdated.contains(*name)).cloned()
+    }
+
+    /// What nodes keep of a named middleware. A doubt is passed on, so that it outlasts another restore.
+    pub fn fingerprint_of(&self, name: &str) -> u64 {
+        match self.outdated_middlewares.contains(name) {
+            true => fingerprint::without_value(fingerprint::of_name(name)),
+            false => fingerprint::of_entry(name, &self.middlewares.get(name).map(|own| own.changed)),
+        }
+    }
+
     fn steps_of(&self, name: &str) -> Option<&[Middleware]> {
         Some(&self.middlewares.get(name)?.steps)
     }
 
     /// What an admin can run if `resolve` refuses the route.
     pub fn remedy(&self, route: &Route) -> String {
+        if self.outdated_in(route).is_some() {
+            return IMPORT_AGAIN.to_owned();
+        }
         let known = &self.settings.entrypoints;
         let Err(name) = known.scheme(&route.entrypoints) else { return IMPORT_MIDDLEWARES.to_owned() };
         let [https, http] = known.settings_with(name);

@@ -49,7 +49,6 @@ pub use node::{Brake, Node, Reachability};
 pub use project::{Deletion, Origin, Project, Release};
 pub use project_settings::{
     ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, UnconfirmedVariables, VariablesChange,
-    fingerprint_of,
 };
 pub use proto_model::event::EventKind;
 pub(crate) use proto_model::spec::is_default;

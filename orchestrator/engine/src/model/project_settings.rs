@@ -1,10 +1,11 @@
 //! What a project has besides its releases. None of it is part of a spec, so changing it replaces no container.
 
+use proto_model::fingerprint;
 use proto_model::id::BlobDigest;
 use proto_model::needs::Grants;
 use proto_model::pool::Pool;
 use proto_model::revision::{Revision, Wall};
-use proto_model::variable::{StoredValue, StoredVariable};
+use proto_model::variable::{StoredValue, StoredVariable, VARIABLES_MAX};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,6 +37,29 @@ pub struct ProjectSettings {
     /// The first of the variables was stored at State version 13 or later, so a committed `.env` counts below them.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub reads_committed_env: bool,
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub unconfirmed: UnconfirmedVariables,
+    /// Contents of stored secrets, its own or shared ones, that may have been replaced after a restored backup. They stop
+    /// every apply for as long as a stored secret has them. Since State version 13.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub outdated_secrets: BTreeSet<BlobDigest>,
+}
+
+/// The variables that may have changed after the backup from which the cluster was restored. They stop every apply.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UnconfirmedVariables {
+    /// Those that are not stored were created after the backup.
+    pub names: BTreeSet<String>,
+    /// Further ones that were created after it, by `fingerprint::of_name`.
+    pub unnamed: BTreeSet<u32>,
+}
+
+impl UnconfirmedVariables {
+    pub fn is_empty(&self) -> bool {
+        self.names.is_empty() && self.unnamed.is_empty()
+    }
 }
 
 /// How much of the cluster a project may have.
@@ -92,6 +116,8 @@ pub enum SettingsChange {
     },
     Quota(Quota),
     Variables(VariablesChange),
+    /// Accepts the unconfirmed variables and outdated secrets as they are.
+    ConfirmVariables,
     /// `None` returns to the default.
     Limit {
         pool: Pool,
@@ -121,6 +147,19 @@ impl ProjectSettings {
 
     pub fn variables_revision(&self) -> Revision {
         self.variable_changes.values().max().copied().unwrap_or_default()
+    }
+
+    pub fn fingerprint_of(&self, name: &str, variable: &StoredVariable) -> u64 {
+        fingerprint::of_entry(name, &(variable.changed_at, self.variable_changes.get(name), &variable.env_files))
+    }
+
+    /// What nodes keep of the variables. A doubt is passed on, so that it outlasts another restore.
+    pub fn variable_fingerprints(&self) -> Vec<u64> {
+        let UnconfirmedVariables { names, unnamed } = &self.unconfirmed;
+        let confirmed = self.variables.iter().filter(|(name, _)| !names.contains(*name));
+        let confirmed = confirmed.map(|(name, variable)| self.fingerprint_of(name, variable));
+        let others = names.iter().map(|name| fingerprint::of_name(name)).chain(unnamed.iter().copied());
+        confirmed.chain(others.map(fingerprint::without_value)).take(VARIABLES_MAX).collect()
     }
 
     /// The size of the variables, without their blobs.

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use proto_model::assignment::{Assignment, NodeNetwork};
+use proto_model::digest::hash_u64;
 use proto_model::endpoint::ServiceEndpoints;
-use proto_model::id::{NodeId, ServerId, TaskId};
+use proto_model::id::{NodeId, ServerId, ServiceKey, TaskId};
 use proto_model::node::NodeInfo;
 use proto_model::revision::{Epoch, Revision};
 use proto_model::route::Route;
-use proto_model::spec::PortSpec;
+use proto_model::spec::{PortSpec, ServiceSpec};
 use proto_model::task_state::TaskStatus;
 use serde::{Deserialize, Serialize};
 
@@ -45,6 +46,45 @@ pub struct Recovery {
     /// The cluster that was restored still runs, so nothing happens here on a schedule.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub is_rehearsal: bool,
+    /// From the newest endpoint table that is newer than `base`, until the first adoption. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Arc<FoundGateway>>,
+    /// What adoptions could not bring back. Since State version 13.
+    #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
+    pub losses: OrdMap<ServiceKey, Loss>,
+}
+
+/// What a service lacks until its Compose file is applied again.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Loss {
+    /// Settings that nodes do not report were changed after the backup.
+    pub has_old_settings: bool,
+    /// `Loss::mark` for the routes that have copies of steps in place of a named middleware. It outlasts an apply, since
+    /// a rollback brings those routes back.
+    pub detached: BTreeSet<u64>,
+}
+
+impl Loss {
+    pub fn mark(route: &Route) -> u64 {
+        hash_u64(&(&route.name, &route.middlewares))
+    }
+
+    pub fn detached_routes<'a>(&'a self, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a Route> {
+        spec.routes.iter().filter(|route| self.detached.contains(&Loss::mark(route)))
+    }
+}
+
+/// What a node's gateway serves, where its tasks do not tell.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct FoundGateway {
+    /// The version of the State that it comes from.
+    pub at: (Epoch, Revision),
+    /// The routes of the services for which the restored State would serve others.
+    pub routes: Vec<(ServiceKey, Vec<Route>)>,
+    /// As in `GatewayTable`. Empty if the agent is too old to keep them.
+    pub middleware_fingerprints: Vec<u64>,
 }
 
 /// What a node knows of one task and its service.
@@ -73,6 +113,9 @@ pub struct FoundNode {
     pub assigned_at: (Epoch, Revision),
     pub peers: BTreeMap<NodeId, String>,
     pub peers_at: (Epoch, Revision),
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gateway: Option<Arc<FoundGateway>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -32,7 +32,9 @@ impl AffectedNodes {
 
 /// The nodes whose assignment sets may differ in more than their revision.
 pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
-    let moved = before.cluster() != after.cluster() || before.epoch() != after.epoch();
+    // An adoption can turn a project into a preview, or back.
+    let moved =
+        before.cluster() != after.cluster() || before.epoch() != after.epoch() || before.recovery != after.recovery;
     let is_regranted = before.project_settings != after.project_settings;
     if moved || is_regranted || before.version() != after.version() || before.volume_grants != after.volume_grants {
         return AffectedNodes::All;
@@ -62,7 +64,9 @@ pub fn affected_nodes(before: &State, after: &State) -> AffectedNodes {
         // A new task's kept paths depend on who has made its release.
         let services = new.into_iter().flat_map(|project| after.services_of(&project.name));
         let tasks = services.flat_map(|service| after.tasks_of(&service.key));
-        nodes.extend(tasks.filter(|task| !task.has_container()).map(|task| task.node));
+        // Its fingerprints depend on the project's id, and on the copies of its volumes.
+        let [was, is] = [old, new].map(|project| project.map(|project| (project.uid, &project.spec().copies)));
+        nodes.extend(tasks.filter(|task| was != is || !task.has_container()).map(|task| task.node));
         // Volumes are held only for as long as their project exists.
         if old.map(|project| project.deletion) != new.map(|project| project.deletion) {
             let volumes = old.or(new).into_iter().flat_map(|project| after.volumes_in(&project.name));

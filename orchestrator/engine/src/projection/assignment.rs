@@ -1,6 +1,7 @@
 //! Projection: what one node should run.
 
 use proto_model::assignment::{Assignment, AssignmentSet, Desired, Forward};
+use proto_model::fingerprint::Fingerprints;
 use proto_model::id::{ClusterId, NodeId, SessionId};
 use proto_model::limits::UPDATE_DEADLINE_DEFAULT_MS;
 use proto_model::needs::{Grants, Permission};
@@ -9,6 +10,7 @@ use std::sync::Arc;
 
 use super::affected_nodes::{AffectedNodes, affected_nodes};
 use super::data_assignment::{self, DataProjection};
+use super::fingerprints::TaskFingerprints;
 use super::kept_paths::kept_paths;
 use crate::model::Task;
 use crate::networking::routes::{shared_port, stand_ins};
@@ -54,6 +56,7 @@ impl AssignmentProjection {
 
     pub fn of(&self, node: NodeId, session: SessionId) -> Option<AssignmentSet> {
         let (state, host) = (&self.state, self.state.node(node)?);
+        let mut fingerprints = TaskFingerprints::default();
         Some(AssignmentSet {
             cluster: state.cluster().unwrap_or(ClusterId(0)),
             epoch: state.epoch(),
@@ -61,7 +64,10 @@ impl AssignmentProjection {
             session,
             revision: state.revision(),
             network: host.network,
-            tasks: state.tasks_on(node).map(|t| (t.id, assignment(state, t))).collect(),
+            tasks: state
+                .tasks_on(node)
+                .map(|t| (t.id, assignment(state, t, fingerprints.of(state, &t.service))))
+                .collect(),
             forwards: self.forwards.to_vec(),
             verdicts: host.verdicts.clone(),
             remove_volumes: self.data.to_remove(node),
@@ -71,7 +77,7 @@ impl AssignmentProjection {
     }
 }
 
-fn assignment(state: &State, task: &Task) -> Assignment {
+fn assignment(state: &State, task: &Task, fingerprints: Fingerprints) -> Assignment {
     let service = state.service(&task.service);
     let delegates = state.node(task.node).is_some_and(|n| n.info.features.contains(Permission::Cluster.feature()));
     Assignment {
@@ -98,6 +104,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         fenced: task.lease_ms.is_some(),
         depends_on: service.map(|s| s.spec.depends_on.keys().cloned().collect()).unwrap_or_default(),
         data_checks: data_assignment::checks(state, task),
+        fingerprints,
     }
 }
 

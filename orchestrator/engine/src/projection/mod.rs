@@ -11,7 +11,7 @@ mod data_assignment;
 pub(crate) mod discovery;
 pub mod endpoint;
 pub mod exports;
-mod fingerprints;
+pub(crate) mod fingerprints;
 pub mod gateway;
 mod kept_paths;
 mod local_hosts;

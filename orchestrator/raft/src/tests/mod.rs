@@ -19,6 +19,7 @@ mod sample_hosts;
 mod sample_isolation;
 mod sample_pools;
 mod sample_previews;
+mod sample_restores;
 mod sample_scaling;
 mod sample_schedules;
 mod sample_shipping;

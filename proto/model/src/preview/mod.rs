@@ -19,7 +19,7 @@ use crate::spec::{ProjectSpec, ServiceSpec};
 pub use adapt::{Adaptation, adapt};
 pub use hosts::RenamedHosts;
 pub use link::{PreviewLink, how_to_choose_link};
-pub use rules::{Violation, is_adapted, violations};
+pub use rules::{Violation, is_adapted, login_place, violations};
 
 /// The default of `--expire-after`: a week.
 pub const EXPIRE_AFTER_DEFAULT_MS: u64 = 7 * 86_400_000;

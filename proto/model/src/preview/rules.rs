@@ -84,6 +84,6 @@ pub(super) fn is_proxy_label(key: &str) -> bool {
 }
 
 /// Only a redirect to HTTPS comes before the login, so that no password is sent in the clear for it.
-pub(super) fn login_place(route: &Route) -> usize {
+pub fn login_place(route: &Route) -> usize {
     usize::from(matches!(route.middlewares.first(), Some(Middleware::RedirectToHttps(_))))
 }

@@ -71,16 +71,37 @@ pub(super) async fn with(
             adoption.missing.join(", ")
         ));
     }
+    if adoption.paused {
+        session.terminal.say(&format!(
+            "next: operators, tokens, hosts and permissions that were revoked after the backup work again. Check `{ctl} \
+             operator list`, `{ctl} token list`, `{ctl} get nodes` and `{ctl} permission list`, and revoke them again"
+        ));
+    }
+    name_outdated_middlewares(session, client, ctl).await;
     let differing = adoption.services.iter().filter(|service| !service.difference.is_empty());
     let projects: BTreeSet<&str> =
         differing.flat_map(|service| &service.service).map(|key| key.project.as_str()).collect();
     if !projects.is_empty() {
         let names = Vec::from_iter(projects).join(", ");
         session.terminal.say(&format!(
-            "next: apply the current Compose files of {names} again, to restore their placement and secrets"
+            "next: apply the current Compose files of {names} again, to restore their placement and secrets. If one of \
+             them was deleted after the backup, delete it again instead"
         ));
     }
     Ok(Exit::Done)
+}
+
+/// The adoption has succeeded, so a call that fails here is no error. Alerts say the same.
+async fn name_outdated_middlewares(session: &mut Session, client: &Client, ctl: &CommandLine) {
+    let middlewares = client.gateway("", "").await.map(|answer| answer.middlewares).unwrap_or_default();
+    let outdated = Vec::from_iter(middlewares.into_iter().filter(|one| one.outdated).map(|one| one.name));
+    if !outdated.is_empty() {
+        session.terminal.say(&format!(
+            "next: these middlewares were changed or removed after the backup, and no route can use them: {}. Import \
+             the current ones with `{ctl} gateway middleware import FILE --replace`",
+            outdated.join(", ")
+        ));
+    }
 }
 
 /// Waits until all nodes have reported, at most so long.

@@ -1,6 +1,6 @@
 //! `ctl env list`.
 
-use proto::v1;
+use proto::{command, v1};
 use serde::Serialize;
 
 use super::next_deploy;
@@ -16,7 +16,7 @@ use crate::time::rfc3339;
 #[derive(Debug, Serialize)]
 struct Item {
     name: String,
-    /// `plain`, `sealed` or `lost`.
+    /// `plain`, `sealed` or `lost`. One that was created after a restored backup is lost too.
     state: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
@@ -24,9 +24,11 @@ struct Item {
     changed: Option<String>,
     /// The present release was made before its last change.
     undeployed: bool,
+    /// It may have changed after the backup from which the cluster was restored.
+    unconfirmed: bool,
 }
 
-fn item((name, variable): (String, v1::StoredVariable), undeployed: &[String]) -> Item {
+fn item((name, variable): (String, v1::StoredVariable), undeployed: &[String], unconfirmed: &[String]) -> Item {
     let (state, value) = match variable.sealed {
         false => ("plain", Some(variable.value)),
         true if variable.digest.is_empty() => ("lost", None),
@@ -34,6 +36,7 @@ fn item((name, variable): (String, v1::StoredVariable), undeployed: &[String]) -
     };
     let undeployed = undeployed.contains(&name);
     Item {
+        unconfirmed: unconfirmed.contains(&name),
         name,
         state,
         value,
@@ -50,9 +53,17 @@ pub(super) async fn run(
     format: Format,
 ) -> Result<Exit, Failure> {
     let answer = client.project_settings(project).await?;
-    let v1::ProjectSettings { variables, undeployed_variables: undeployed, .. } =
-        answer.settings.into_iter().next().unwrap_or_default();
-    let items = Vec::from_iter(variables.into_iter().map(|one| item(one, &undeployed)));
+    let v1::ProjectSettings {
+        mut variables,
+        undeployed_variables: undeployed,
+        unconfirmed_variables: unconfirmed,
+        unnamed_variables,
+        ..
+    } = answer.settings.into_iter().next().unwrap_or_default();
+    for name in &unconfirmed {
+        variables.entry(name.clone()).or_insert(v1::StoredVariable { sealed: true, ..Default::default() });
+    }
+    let items = Vec::from_iter(variables.into_iter().map(|one| item(one, &undeployed, &unconfirmed)));
     let list = List { kind: "VariableList", revision: answer.revision, items };
     let text = match format {
         Format::Json => to_json(&list),
@@ -72,6 +83,7 @@ pub(super) async fn run(
             let mut table = Table::new(&["NAME", "VALUE", "ENV_FILE", "CHANGED"]);
             for item in list.items {
                 let value = item.value.map_or_else(|| format!("({})", item.state), |text| one_line(&text));
+                let value = if item.unconfirmed { format!("{value} (unconfirmed)") } else { value };
                 let cells = [item.name, value, item.env_files.join(", "), item.changed.unwrap_or_default()];
                 table.row(cells.map(Cell::from).into());
             }
@@ -82,6 +94,18 @@ pub(super) async fn run(
     if matches!(format, Format::Table | Format::Wide) && !undeployed.is_empty() {
         let when = next_deploy(client, project).await;
         session.terminal.notes([format!("not deployed yet: {}; that takes effect {when}", undeployed.join(", "))]);
+    }
+    if unnamed_variables > 0 {
+        let note = format!("a restore of the cluster has lost variables whose names are unknown ({unnamed_variables})");
+        session.terminal.notes([note]);
+    }
+    if unnamed_variables > 0 || !unconfirmed.is_empty() {
+        let ctl = session.ctl();
+        session.terminal.notes([format!(
+            "an apply is refused until you repeat the changes that were made after the restored backup, or accept the \
+             variables as they are with `{}`",
+            command!("{} env confirm -p {}", ctl, project)
+        )]);
     }
     Ok(Exit::Done)
 }

@@ -1,4 +1,4 @@
-//! `ctl env`: sets, imports, lists and removes a project's stored variables.
+//! `ctl env`: sets, imports, lists, removes and confirms a project's stored variables.
 
 mod import;
 mod list;
@@ -25,6 +25,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
         EnvCommand::Import(args) => &args.of,
         EnvCommand::List(args) => &args.of,
         EnvCommand::Unset(args) => &args.of,
+        EnvCommand::Confirm(of) => of,
     };
     let manifest = ManifestArgs { file: of.file.clone(), project: of.project.clone(), ..Default::default() };
     let (project, client) = (project(session, of, &manifest)?, session.client().await?);
@@ -46,6 +47,7 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
             details.extend(import::replacements(&client, &before, &request).await?);
         }
         EnvCommand::Unset(args) => request.unset.clone_from(&args.keys),
+        EnvCommand::Confirm(_) => request.confirm = true,
         EnvCommand::List(_) => {}
     }
     side_effects::check(session, &client, &manifest, &before, &request).await?;
@@ -53,7 +55,9 @@ pub async fn run(session: &mut Session, command: &EnvCommand) -> Result<Exit, Fa
     session.terminal.say(&summary(&request, is_changed));
     details.iter().for_each(|line| session.terminal.say(line));
     if is_changed {
-        session.terminal.notes(consequences(&before, &request));
+        if !request.confirm {
+            session.terminal.notes(consequences(&before, &request));
+        }
         let when = next_deploy(&client, before.project.as_str()).await;
         session.terminal.notes([format!("the change takes effect {when}")]);
     }
@@ -109,6 +113,8 @@ fn value_of(bytes: &[u8]) -> Result<String, Failure> {
 fn summary(request: &v1::ChangeVariablesRequest, is_changed: bool) -> String {
     let (verb, whom) = (if is_changed { "stored" } else { "no change to" }, for_whom(&request.project));
     match &request.set[..] {
+        [] if request.confirm && is_changed => format!("confirmed the stored variables and secrets, {whom}"),
+        [] if request.confirm => format!("there is nothing to confirm, {whom}"),
         [] => format!("removed {}, {whom}", request.unset.join(", ")),
         [one] => format!("{verb} {} ({}), {whom}", one.name, if one.plain { "plain" } else { "sealed" }),
         all => {

@@ -43,7 +43,12 @@ async fn import(session: &mut Session, args: &MiddlewareImportArgs) -> Result<()
     let left_out = format!("only middlewares are imported; these sections were skipped: {:.200}", others.join(", "));
     session.terminal.notes((!others.is_empty()).then_some(left_out));
     session.terminal.say(if has_changed { "imported" } else { "no change" });
-    let mut all = client.gateway("", "").await?.middlewares;
+    let v1::GetGatewayResponse { middlewares: mut all, detached, .. } = client.gateway("", "").await?;
+    let detached = detached.iter().map(|key| format!("{}/{}", key.project, key.service)).collect();
+    let detached = Some(manifest_loader::first_names(&detached)).filter(|names| !names.is_empty());
+    session.terminal.notes(detached.map(|names| {
+        format!("since a restore, routes of {names} keep their earlier middlewares; apply those projects again")
+    }));
     all.retain(|middleware| names.binary_search(&middleware.name).is_ok());
     show(session, &all, DataOutput::default())
 }
@@ -92,7 +97,7 @@ fn show(session: &mut Session, all: &[v1::NamedMiddleware], output: DataOutput) 
         |keys: &[v1::ServiceKey]| Vec::from_iter(keys.iter().map(|key| format!("{}/{}", key.project, key.service)));
     if let Some(format) = output.format {
         let items = all.iter().map(|one| {
-            json!({"name": one.name, "steps": one.steps, "auth_services": names(&one.auth_services), "used_by": names(&one.used_by)})
+            json!({"name": one.name, "steps": one.steps, "auth_services": names(&one.auth_services), "used_by": names(&one.used_by), "outdated": one.outdated})
         });
         return Ok(session
             .terminal
@@ -104,7 +109,8 @@ fn show(session: &mut Session, all: &[v1::NamedMiddleware], output: DataOutput) 
     let mut table = Table::new(&["NAME", "STEPS", "AUTH SERVICE", "USED BY"]);
     for one in all {
         let lists = [one.steps.clone(), names(&one.auth_services), names(&one.used_by)].map(|list| list.join(","));
-        table.row([one.name.clone()].into_iter().chain(lists).map(Into::into).collect());
+        let name = if one.outdated { format!("{} (outdated)", one.name) } else { one.name.clone() };
+        table.row([name].into_iter().chain(lists).map(Into::into).collect());
     }
     Ok(session.terminal.print(&table.render(None))?)
 }

@@ -6,6 +6,7 @@
 //! - A preview's record outlasts its project and all its volumes. A removal deletes only volumes that are recorded for
 //!   the preview, or have both its label and its id in their name.
 
+mod adopt;
 mod guard;
 mod life;
 mod pull_requests;
@@ -13,6 +14,7 @@ mod pull_requests;
 use proto_model::command;
 use proto_model::id::ProjectName;
 use proto_model::preview::{POLICIES_MAX, group_of, name_of};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{done, project};
@@ -21,6 +23,7 @@ use crate::model::EventKind;
 use crate::model::preview::{PreviewChange, PreviewPolicy, PreviewSettings};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
+pub(super) use adopt::adopt;
 pub(super) use guard::refuse;
 pub(super) use life::{after_release, stop_on};
 pub(super) use pull_requests::follow_source;
@@ -167,8 +170,10 @@ pub(super) fn extend_after_restore(state: &mut State) {
 
 /// For an adoption. Since the backup, a preview may have been removed, and its name given to an ordinary project. That
 /// project must not expire.
-pub(super) fn drop_outdated_records(state: &mut State) {
-    let outdated = state.previews().filter(|(project, preview)| is_other_project(state, project, preview));
+pub(super) fn drop_outdated_records(state: &mut State, is_preview: &BTreeMap<ProjectName, bool>) {
+    let outdated = state.previews().filter(|(project, preview)| {
+        is_preview.get(*project).map_or_else(|| is_other_project(state, project, preview), |is_preview| !is_preview)
+    });
     for name in Vec::from_iter(outdated.map(|(project, _)| project.clone())) {
         state.previews.remove(&name);
         state.sources.remove(&name);

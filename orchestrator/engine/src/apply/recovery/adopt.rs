@@ -5,18 +5,20 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use proto_model::assignment::Desired;
+use proto_model::fingerprint::Fingerprints;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, TaskId};
 use proto_model::limits::FENCE_LEASE_DEFAULT_MS;
+use proto_model::revision::Uid;
 use proto_model::spec::ProjectSpec;
 
-use super::super::{plan, release};
-use super::{routes, service, take_statuses};
+use super::super::{doubts, plan, release};
+use super::{references, routes, secrets, service, take_statuses, variables};
 use crate::adoption;
 use crate::model::{
     EventKind, EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey,
 };
 use crate::state::State;
-use proto_model::compat::versions::ROUTE_CLASHES;
+use proto_model::compat::versions::{ADOPTED_REFERENCES, ROUTE_CLASHES};
 
 /// Task ids that an adoption skips: missing nodes may have them.
 const TASK_GAP: u64 = 1_000_000;
@@ -36,6 +38,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     ahead.sort_by_key(|(_, assigned_at)| *assigned_at);
     // For each service, the newest knowledge comes last.
     let mut found: BTreeMap<ServiceKey, Vec<Arc<FoundTask>>> = BTreeMap::new();
+    let mut in_order = Vec::new();
     for (node, _) in ahead.into_iter().filter(|(node, _)| before.node(*node).is_some()) {
         for gone in before.tasks_on(node).filter(|task| !recovery.found.contains_key(&(node, task.id))) {
             state.remove_task(gone.id);
@@ -44,6 +47,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         for task in recovery.found_on(node) {
             adopt_task(state, node, task);
             found.entry(task.assignment.service.clone()).or_default().push(task.clone());
+            in_order.push(task.clone());
         }
         take_statuses(state, &mut recovery, node);
     }
@@ -51,29 +55,67 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         service::follow_tasks(state, &before, key, tasks);
         follow_volumes(state, key);
     }
-    if state.version >= ROUTE_CLASHES {
-        routes::drop_superseded(
-            state,
-            &before,
-            &found.iter().filter(|(_, tasks)| !tasks.is_empty()).map(|(key, _)| key).collect(),
-        );
-    }
     adopt_idle_volumes(state, &std::mem::take(&mut recovery.volumes), &listed);
+    let mut adopted = BTreeSet::from_iter(found.iter().filter(|(_, tasks)| !tasks.is_empty()).map(|(key, _)| key));
+    let gateway = recovery.gateway.clone();
+    adopted.extend(gateway.iter().flat_map(|found| &found.routes).map(|(key, _)| key));
+    let (mut identities, mut is_preview) = (BTreeMap::new(), BTreeMap::new());
+    if state.version >= ADOPTED_REFERENCES {
+        identities = reported_identities(&before, &in_order);
+        is_preview = crate::apply::preview::adopt(state, &before, &identities);
+        references::restore(state, &before, &mut recovery);
+        let idle = idle_projects(state, &recovery);
+        variables::mark_unconfirmed(state, &before, &in_order, &idle);
+        secrets::mark_outdated(state, &before);
+    }
+    if state.version >= ROUTE_CLASHES {
+        routes::drop_superseded(state, &before, &adopted);
+    }
     let changed = State::services_changed(&before, state).flatten().flatten().map(|s| s.key.project.clone());
     for name in changed.collect::<BTreeSet<_>>() {
         record_release(state, name);
     }
-    crate::apply::preview::drop_outdated_records(state);
+    for (name, reported) in identities {
+        if let Some(project) = state.projects.get_mut(name).filter(|own| own.uid != reported.project) {
+            Arc::make_mut(project).uid = reported.project;
+        }
+    }
+    let resumed = recovery.resumed;
+    let is_restored =
+        |key: &ServiceKey| before.service(key).is_some_and(|own| resumed.is_none_or(|at| own.modified <= at));
+    let restored = found.iter().filter(|(key, _)| state.version >= ADOPTED_REFERENCES && is_restored(key));
+    for newest in restored.filter_map(|(_, tasks)| tasks.last()) {
+        doubts::note_old_settings(state, &mut recovery, newest);
+    }
+    crate::apply::preview::drop_outdated_records(state, &is_preview);
     adoption::waiting(&before).for_each(|node| mark_up(state, node));
     if recovery.is_paused() {
         crate::apply::jobs::resume_after_restore(state);
         state.next_task += TASK_GAP;
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
-    for finding in adoption::compare(&before, state).into_iter().filter(|finding| !finding.difference.is_empty()) {
+    let mut after = state.clone();
+    after.recovery.iter_mut().for_each(|own| Arc::make_mut(own).losses.clone_from(&recovery.losses));
+    for finding in adoption::compare(&before, &after).into_iter().filter(|finding| !finding.difference.is_empty()) {
         state.record(&finding.service, EventKind::ServiceAdopted, finding.difference);
     }
     Ok(recovery)
+}
+
+/// The newest report of what each project is. A late node knows better only of a project that State lacks.
+fn reported_identities<'a>(before: &State, found: &'a [Arc<FoundTask>]) -> BTreeMap<&'a ProjectName, &'a Fingerprints> {
+    let all = found.iter().map(|task| (&task.assignment.service.project, &task.assignment.fingerprints));
+    let known = all.filter(|(_, reported)| reported.project != Uid::default());
+    known.filter(|(name, _)| before.is_paused() || before.project(name).is_none()).collect()
+}
+
+/// The projects that are stopped, asleep or have only jobs, so that no node can tell whether they have changed. A
+/// preview's data is disposable, and its values are those of its group.
+fn idle_projects(state: &State, recovery: &Recovery) -> BTreeSet<ProjectName> {
+    let has_tasks = |name: &ProjectName| state.services_of(name).any(|own| state.tasks_of(&own.key).next().is_some());
+    let names = state.projects().filter(|project| project.deletion.is_none()).map(|project| &project.name);
+    let is_first = recovery.is_paused() && !recovery.reported.is_empty();
+    names.filter(|name| is_first && state.preview(name).is_none() && !has_tasks(name)).cloned().collect()
 }
 
 /// The leader gives a node that is up time to connect.

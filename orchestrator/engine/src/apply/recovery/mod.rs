@@ -5,8 +5,11 @@
 //! changes no service until an admin adopts it.
 
 mod adopt;
+mod references;
 mod routes;
+mod secrets;
 mod service;
+mod variables;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -18,13 +21,14 @@ use proto_model::id::{NodeId, ServerId, TaskId};
 use proto_model::identity::Subject;
 use proto_model::revision::{Epoch, Revision};
 
-use super::{done, node, server, status};
+use super::{done, doubts, node, server, status};
 use crate::command::Command;
 use crate::copies::origin::{self, EPOCHS_KEPT};
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
 use crate::model::{
-    Brake, EventKind, EventSubject, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep, ServerInfo,
+    Brake, EventKind, EventSubject, FoundGateway, FoundNode, FoundTask, Grant, Reachability, Recovery, RecoveryStep,
+    ServerInfo,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
@@ -123,6 +127,8 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
         earlier,
         has_adopted_snapshots: false,
         is_rehearsal: false,
+        gateway: None,
+        losses: doubts::lasting_losses(state),
     }
 }
 
@@ -206,6 +212,12 @@ fn report_node(state: &mut State, mut recovery: Recovery, found: &FoundNode) -> 
     }
     if found.peers_at > recovery.expected_at && !found.peers.is_empty() {
         (recovery.expected, recovery.expected_at) = (found.peers.clone(), found.peers_at);
+    }
+    // Of two agents with the same table, an old one has no fingerprints.
+    let rank = |found: &FoundGateway| (found.at, found.middleware_fingerprints.len());
+    let is_newer = |new: &&Arc<FoundGateway>| recovery.gateway.as_ref().is_none_or(|known| rank(new) > rank(known));
+    if let Some(gateway) = found.gateway.as_ref().filter(is_newer).filter(|_| recovery.is_paused()) {
+        recovery.gateway = Some(gateway.clone());
     }
     recovery.reported.insert(id);
     if found.assigned_at > recovery.base {

@@ -1,7 +1,8 @@
 //! Rebuilds a service from what its nodes know, so that reconciling it starts and stops nothing.
 //!
 //! Nodes do not know placement, reservations, update settings, dependencies or service labels. These stay as the backup
-//! has them. A service that it lacks is held to the nodes that it is on, until its Compose file is applied again.
+//! has them, and `doubts` notes whether they have changed since. A service that it lacks is held to the nodes that it
+//! is on, until its Compose file is applied again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use proto_model::assignment::Assignment;
 use proto_model::endpoint::{OPEN_NETWORK, ServiceEndpoints};
 use proto_model::id::{NodeId, ServiceKey};
 use proto_model::limits::REPLICAS_MAX;
+use proto_model::route::Route;
 use proto_model::spec::{
     Connectivity, Constraint, Failover, NetworkAttachment, OnLost, PortMode, PortSpec, ServiceMode, ServiceSpec,
 };
@@ -139,9 +141,7 @@ fn take_settings(state: &State, service: &mut Service, found: &FoundTask) {
     let spec = Arc::make_mut(&mut service.spec);
     (spec.restart, spec.expose) = (found.assignment.restart, found.assignment.expose.clone());
     take_ports(spec, PortMode::Ingress, &found.ingress);
-    // An older route may lack a login that was added since. Nodes do not know of routes that are not served.
-    spec.routes.retain(|route| found.routes.is_empty() && Obstacles::of(state).to(route).is_some());
-    spec.routes.extend_from_slice(&found.routes);
+    take_routes(state, &mut spec.routes, &found.routes);
     let Some(discovery) = &found.discovery else { return };
     spec.links.clone_from(&discovery.links);
     spec.discovery = discovery.network.discovery.as_ref().map(|known| known.apis.clone()).unwrap_or_default();
@@ -151,6 +151,12 @@ fn take_settings(state: &State, service: &mut Service, found: &FoundTask) {
     if differs && service.spec.container.isolation.is_on_bridge() {
         take_networks(service, discovery);
     }
+}
+
+/// An older route may lack a login that was added since. Nodes do not know of routes that are not served.
+pub(super) fn take_routes(state: &State, routes: &mut Vec<Route>, served: &[Route]) {
+    routes.retain(|route| served.is_empty() && Obstacles::of(state).to(route).is_some());
+    routes.extend_from_slice(served);
 }
 
 fn take_networks(service: &mut Service, ServiceEndpoints { network, .. }: &ServiceEndpoints) {

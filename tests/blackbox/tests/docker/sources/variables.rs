@@ -1,5 +1,6 @@
 //! A committed `.env` counts below the stored variables, and a changed variable is rolled out on the commit that runs.
 
+use rustix::process::Signal;
 use serde_json::json;
 use tests_blackbox::docker::engine_kind::EngineKind;
 use tests_blackbox::docker::host::Host;
@@ -65,4 +66,25 @@ fn a_changed_variable_is_rolled_out_on_the_commit_that_runs() {
     shop.call("POST", &format!("/statuses/{waiting}"), &json!({"context": "test", "state": "success"}));
     until_attempt(host, "shop", &waiting, "deployed");
     assert_eq!(seen(host), "v3 development four");
+}
+
+#[test]
+fn a_restored_variable_stops_a_source_until_it_is_confirmed() {
+    let (cluster, gitea) = one_host(EngineKind::Classic, &[]);
+    let (host, shop) = (&cluster.hosts[0], gitea.create("shop"));
+    host.ok("printf one | ctl env set -p shop KEY");
+    let first = shop.push(&[("compose.yaml", &file("v1"))]);
+    add(host, &gitea, &shop, "");
+    until_attempt(host, "shop", &first, "deployed");
+    host.ok("ctl server backup backup; printf two | ctl env set -p shop KEY; ctl source sync shop --keep-commit");
+
+    host.end("orchestrator", Signal::KILL);
+    host.ctl(&["server", "restore", "backup", "--dir", &host.path(""), "--yes", "--keep-flags"]).expect(0);
+    let second = shop.push(&[("compose.yaml", &file("v2"))]);
+    host.ok("ctl source resume shop");
+    until_attempt(host, "shop", &second, "failed");
+    assert_eq!(seen(host), "v1 development two");
+    host.ok(&hinted(&host.ok("ctl source logs shop 2>&1"), "ctl env confirm"));
+    host.ok("ctl source sync shop");
+    assert_eq!(seen(host), "v2 development one");
 }

@@ -1,6 +1,6 @@
 //! Makes up commands about what is configured beside the projects: their settings, the gateway, alerts and exports.
 
-use orchestrator::engine::Command;
+use orchestrator::engine::adoption::unconfirmed_values;
 use orchestrator::engine::model::export::{EventProgress, ExportChange};
 use orchestrator::engine::model::gateway::{
     AcmeOrder, ChallengeRecord, DelegatedServer, GatewayChange, ImagePort, KeyAndChain, ManagedCertificate,
@@ -9,6 +9,7 @@ use orchestrator::engine::model::{
     Alert, AlertChange, AlertChannel, AlertStep, Quota, SettingsChange, StoredLogin, VariablesChange,
 };
 use orchestrator::engine::networking::certificates;
+use orchestrator::engine::{Command, State};
 use proto::export::{Export, ExportStatus, Signal};
 use proto::id::{BlobDigest, ProjectName};
 use proto::needs::Permission;
@@ -236,4 +237,18 @@ pub(super) fn export(draw: &Draw<'_>) -> Command {
         }
     };
     Command::ChangeExport { name, change: Box::new(change) }
+}
+
+/// A variable that the backup lacks, for a project that runs.
+pub(super) fn late_variable(state: &State) -> Vec<Command> {
+    let set = [("LATE".to_owned(), StoredValue::Plain(state.revision().to_string()))].into();
+    let change = SettingsChange::Variables(VariablesChange { set, ..VariablesChange::default() });
+    let project = state.tasks().next().map(|task| task.service.project.clone());
+    Vec::from_iter(project.map(|project| Command::ChangeSettings { project: Some(project), change }))
+}
+
+pub(super) fn confirmations(state: &State) -> Vec<Command> {
+    let unconfirmed = state.projects().filter(|project| unconfirmed_values(state, &project.name).is_some());
+    let owners = unconfirmed.map(|project| Some(state.settings_owner(&project.name).clone()));
+    owners.map(|project| Command::ChangeSettings { project, change: SettingsChange::ConfirmVariables }).collect()
 }

@@ -3,7 +3,8 @@
 //! # Flow
 //! A seed gives a `case`: hosts, a `project`, faults and updates. `play` runs it on a `cluster`, and checks three
 //! `promises`: the project becomes ready if the `oracle` finds a placement, an update keeps replicas spread, and
-//! `ctl why` names what a service waits for. A case that fails is reduced before it is reported.
+//! `ctl why` names what a service waits for. At the end, it tries a `restore` of an earlier State. A case that fails is
+//! reduced before it is reported.
 //!
 //! `docs/internals/features.md` lists what is not promised.
 
@@ -14,6 +15,7 @@ mod oracle;
 mod play;
 pub(super) mod project;
 mod promises;
+mod restore;
 
 use super::many::Simulated;
 use super::seen::{Kind, Seen};
@@ -22,6 +24,7 @@ pub use case::Case;
 use case::{ACTS, Act};
 use play::{End, Play};
 use project::{FEATURES, Feature};
+use restore::{LATE_CHANGES, LateChange};
 
 /// Kinds of events which show that a feature was not only declared, but at work.
 const EVENTS: [&str; 7] = [
@@ -45,6 +48,7 @@ pub enum Occurrence {
     NoPlacement,
     SpreadCompared,
     AnswerChecked,
+    Restored(LateChange),
 }
 
 fn uses(features: &[Feature]) -> Vec<Occurrence> {
@@ -56,7 +60,7 @@ impl Kind for Occurrence {
     fn all() -> impl Iterator<Item = Self> {
         use Occurrence::*;
         let uses = uses(&Vec::from_iter(FEATURES.iter().map(|(feature, _)| *feature))).into_iter();
-        uses.chain(ACTS.map(Did)).chain(EVENTS.map(Event)).chain([
+        uses.chain(ACTS.map(Did)).chain(EVENTS.map(Event)).chain(LATE_CHANGES.map(Restored)).chain([
             StandbyPromoted,
             NoPlacement,
             SpreadCompared,
@@ -106,6 +110,7 @@ impl Simulated for FeatureWorld {
         seen.extend((0..play.cluster.promotions).map(|_| Occurrence::StandbyPromoted));
         seen.extend((0..play.spreads).map(|_| Occurrence::SpreadCompared));
         seen.extend((0..play.answers).map(|_| Occurrence::AnswerChecked));
+        seen.extend(play.restored.map(Occurrence::Restored));
         seen.into_iter().for_each(|occurrence| self.seen.count(occurrence));
         Ok(play.slowest_ms)
     }

@@ -4,7 +4,7 @@ use orchestrator::engine::model::{
     CanaryPhase, EventKind, LifecycleAction, Quota, RolloutState, Service, SettingsChange, Task,
 };
 use orchestrator::engine::placement::{moves, rebalance};
-use orchestrator::engine::{Command, Outcome, Steer, admission};
+use orchestrator::engine::{Command, Outcome, State, Steer, admission};
 use proto::id::ServiceName;
 use proto::revision::Time;
 use proto::spec::ProjectSpec;
@@ -17,6 +17,7 @@ use super::machine::LARGE;
 use super::oracle::{self, Fixed};
 use super::project::{self, CPU_MILLIS, Edit, Feature};
 use super::promises;
+use super::restore::{self, LATE_CHANGES, LateChange};
 use crate::sim::data::host::Condition;
 use crate::sim::trace::Trace;
 
@@ -40,6 +41,7 @@ pub struct Play<'a> {
     pub answers: u64,
     pub spreads: u64,
     pub slowest_ms: u64,
+    pub restored: Option<LateChange>,
     case: &'a Case,
     file: ProjectSpec,
     /// Until the project has been ready or a host was away, the scheduler answers for where it has put data.
@@ -53,7 +55,19 @@ impl<'a> Play<'a> {
     pub fn new(case: &'a Case, trace: &'a mut Trace) -> Play<'a> {
         let (acts, answers, spreads, slowest_ms, is_data_fixed, is_settled, waiting) = Default::default();
         let (cluster, file) = (Cluster::new(case, trace), case.project().expect("the edits apply"));
-        Play { cluster, acts, answers, spreads, slowest_ms, case, file, is_data_fixed, is_settled, waiting }
+        Play {
+            cluster,
+            acts,
+            answers,
+            spreads,
+            slowest_ms,
+            restored: None,
+            case,
+            file,
+            is_data_fixed,
+            is_settled,
+            waiting,
+        }
     }
 
     pub fn run(&mut self) -> Result<(), End> {
@@ -62,6 +76,7 @@ impl<'a> Play<'a> {
                 host.docker.ensure(project::PATH, Default::default()).has_data = true;
             }
         }
+        restore::prepare(&mut self.cluster.state, &self.file.name);
         self.deploy_neighbour()?;
         self.apply(self.file.clone())?;
         if self.case.has(Feature::Quota) {
@@ -72,8 +87,23 @@ impl<'a> Play<'a> {
         if !self.case.is_hasty {
             self.settle()?;
         }
-        self.case.steps.iter().try_for_each(|step| self.take(*step))?;
-        self.settle()
+        let mut backups = vec![self.cluster.state.clone()];
+        for step in &self.case.steps {
+            self.take(*step)?;
+            backups.push(self.cluster.state.clone());
+        }
+        self.settle()?;
+        self.restore(&backups)
+    }
+
+    /// Chooses by the last revision, so that a seed draws what it always has.
+    fn restore(&mut self, backups: &[State]) -> Result<(), End> {
+        let choice = self.cluster.state.revision().0 as usize;
+        let change = LATE_CHANGES[choice % LATE_CHANGES.len()];
+        let backup = &backups[choice / LATE_CHANGES.len() % backups.len()];
+        self.restored = Some(change);
+        restore::check(backup, &self.cluster.state, &self.file.name, change)
+            .map_err(|how| End::Broken("survives_restore", how))
     }
 
     /// Another project on the shared network. If this one has a priority, the other reserves all large hosts.
