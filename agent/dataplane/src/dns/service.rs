@@ -46,6 +46,8 @@ pub struct Service {
     unready: [Vec<IpAddr>; 2],
     /// Tasks on nodes whose agent is silent: the last resort for clients, since they may still run.
     lost: Vec<IpAddr>,
+    /// Draining tasks that still get connections through a route or a published port, if no task is ready.
+    pub(super) last_to_leave: Vec<IpAddr>,
 }
 
 /// A subset of a service's tasks.
@@ -234,7 +236,8 @@ impl Service {
 
     /// One address of each ready endpoint, to connect to: those on this node, and those on others.
     pub fn targets(&self) -> [&[IpAddr]; 2] {
-        [&self.near, if self.near.is_empty() && self.far.is_empty() { &self.lost } else { &self.far }]
+        let last_resort = if self.last_to_leave.is_empty() { &self.lost } else { &self.last_to_leave };
+        [&self.near, if self.near.is_empty() && self.far.is_empty() { last_resort } else { &self.far }]
     }
 
     /// The state of the endpoint with `address`; `None` when there is none.

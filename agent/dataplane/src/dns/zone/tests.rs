@@ -194,6 +194,23 @@ fn the_newer_view_of_a_nodes_own_task_counts() {
 }
 
 #[test]
+fn a_draining_task_is_a_target_until_both_the_table_and_the_assignments_have_replaced_its_service() {
+    let targets = |in_table: &[(&str, EndpointState)], expects_endpoint, seen| {
+        let mut table = service_of("shop/web", in_table);
+        let entry = table.services.get_mut(&key("shop/web")).expect("it is there");
+        std::sync::Arc::make_mut(entry).network.expects_endpoint = expects_endpoint;
+        let endpoints = [(TaskId(1), OwnEndpoint { state: seen, incarnation: 1, sequence: 10 })].into();
+        let zone = Zone::new(&table, NodeId(1), &OwnView { endpoints, ..OwnView::default() });
+        zone.service(&key("shop/web")).expect("known").targets().concat()
+    };
+    let (old, other) = ("10.210.1.1", "10.210.1.2");
+    assert_eq!(targets(&[(old, Ready)], true, Draining), [ip(old)], "the assignments came first");
+    assert_eq!(targets(&[(old, Draining)], false, Ready), [ip(old)], "the table came first");
+    assert_eq!(targets(&[(old, Ready), (other, Ready)], true, Draining), [ip(other)]);
+    assert!(targets(&[(old, Draining)], true, Draining).is_empty(), "clients wait for the next task");
+}
+
+#[test]
 fn a_task_known_to_be_stopped_has_no_name_at_all() {
     let own = OwnView { stopped: BTreeSet::from([TaskId(1)]), ..OwnView::default() };
     let zone = Zone::new(&table(), NodeId(1), &own);

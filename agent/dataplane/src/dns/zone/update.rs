@@ -96,6 +96,9 @@ impl Zone {
                 self.holders.entry(*address).or_insert_with(|| Vec::with_capacity(1)).push(holder);
             }
             service.add(endpoint, state, name, endpoint.node == node);
+            if state == EndpointState::Draining && may_be_handing_over(from, endpoint) {
+                service.last_to_leave.extend(endpoint.addresses.first());
+            }
         }
         self.services[at] = service;
         self.service_names.extend(from.network.address.map(IpAddr::V4).zip(Some(at).zip(full_name(key, None))));
@@ -177,6 +180,14 @@ pub(crate) fn members<'a>(
     let split = from.network.load.as_ref().and_then(|policy| policy.split.as_ref());
     let withheld = split.map(|split| withhold(&mut members, split)).unwrap_or_default();
     (members, withheld)
+}
+
+/// Whether a route or a published port may be on its way from this draining task to another service.
+///
+/// Routes come with the table and ports with the assignments, and either can arrive first. If the assignments have, the
+/// table still calls the task ready. If the table has, it expects no other task of the service.
+fn may_be_handing_over(from: &ServiceEndpoints, endpoint: &Endpoint) -> bool {
+    endpoint.state == EndpointState::Ready || !from.network.expects_endpoint
 }
 
 /// Only the gateway can split and judge requests. All other clients get one version: the old one until the new one has
