@@ -1,10 +1,12 @@
 //! Forecasts what draining a node does with each of its tasks: where it goes, or why it stays.
 
 use proto_model::id::{NodeId, TaskId};
+use std::collections::BTreeSet;
 
 use orchestrator_engine::model::{Service, Task};
 use orchestrator_engine::placement::Placer;
 use orchestrator_engine::placement::moves::{active_on, obstacle, stops_first};
+use orchestrator_engine::placement::preemption::{self, Claim, Evict};
 use orchestrator_engine::state::State;
 
 /// What a drain does with a task.
@@ -18,7 +20,7 @@ pub struct Forecast {
 
 /// What draining the node would do from now on, whether or not that has begun.
 pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
-    let mut placer = Placer::new(state, state.clock());
+    let (mut placer, mut evicted) = (Placer::new(state, state.clock()), BTreeSet::new());
     let mut tasks: Vec<_> = active_on(state, node).collect();
     tasks.sort_by_key(|(service, task)| (service.is_global(), &task.service, task.slot));
     let mut all: Vec<Forecast> = Vec::new();
@@ -32,7 +34,7 @@ pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
                     .to_owned())
             }
             true => Ok((None, "global service: stops last".to_owned())),
-            false => destination(state, &mut placer, service, task),
+            false => destination(state, &mut placer, &mut evicted, service, task),
         };
         let stays = fate.is_err();
         let (to, note) = fate.unwrap_or_else(|why| (None, why));
@@ -44,6 +46,7 @@ pub fn forecast(state: &State, node: NodeId) -> Vec<Forecast> {
 fn destination(
     state: &State,
     placer: &mut Placer<'_>,
+    evicted: &mut BTreeSet<TaskId>,
     service: &Service,
     task: &Task,
 ) -> Result<(Option<NodeId>, String), String> {
@@ -62,7 +65,20 @@ fn destination(
     if let Some(owner) = &task.container.isolation.network_of {
         return Ok((None, format!("moves with `{owner}`, whose network it uses")));
     }
-    let to = placer.choose(service, Some(task.node)).map_err(|why| why.to_string())?;
+    let mut notes = Vec::from_iter(stops_first(service).then_some("stops before its replacement starts"));
+    let to = match placer.choose(service, Some(task.node)) {
+        Ok(to) => to,
+        Err(why) => {
+            // The drain may not have begun, so the task's own node is not refused yet.
+            let mut free = placer.free_capacity().clone();
+            free.lose(task.node);
+            let claim = Claim { service, evict: Evict::Previews, leaving: evicted };
+            let found = preemption::find(state, &free, claim, None).ok_or_else(|| why.to_string())?;
+            notes.extend((!found.victims.is_empty()).then_some("a preview gives way to it"));
+            evicted.extend(found.victims.iter().map(|victim| victim.id));
+            found.node
+        }
+    };
     placer.take(to, service);
-    Ok((Some(to), if stops_first(service) { "stops before its replacement starts" } else { "" }.to_owned()))
+    Ok((Some(to), notes.join("; ")))
 }

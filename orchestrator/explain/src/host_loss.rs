@@ -2,12 +2,16 @@
 
 use proto_model::finding::{Finding, Level};
 use proto_model::id::NodeId;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use orchestrator_engine::copies::Group;
 use orchestrator_engine::copies::restore::has_backups;
 use orchestrator_engine::model::copies::CopyKind;
 use orchestrator_engine::model::{Service, Tie, Volume};
+use orchestrator_engine::placement::arrivals::Arrivals;
+use orchestrator_engine::placement::holders::Reader;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::first_few;
 
@@ -18,6 +22,7 @@ pub fn findings(state: &State, voters: &[&str]) -> Vec<Finding> {
     let mut found = Vec::from_iter(servers(voters));
     found.extend(replicas(state));
     found.extend(data(state));
+    found.extend(standby_hosts(state));
     found
 }
 
@@ -80,6 +85,36 @@ fn data(state: &State) -> Vec<Finding> {
         warning(format!("losing {host} would lose the only copy of {names}"), remedy)
     };
     only.into_iter().map(finding).collect()
+}
+
+/// The standby copies whose hosts could not run their services.
+pub fn standby_hosts(state: &State) -> Vec<Finding> {
+    let mut unusable: BTreeMap<(NodeId, String), Vec<String>> = BTreeMap::new();
+    let mut volumes =
+        Vec::from_iter(state.volumes().filter(|volume| volume.is_live() && volume.locked_until.is_none()));
+    volumes.sort_by_cached_key(|volume| Reverse(state.rank(&volume.key.project)));
+    // The loss of one host brings all its services to their standby copies at once.
+    let mut arrivals = BTreeMap::new();
+    for volume in volumes {
+        let Some(to) = volume.standby.present_mirror().map(|mirror| mirror.node).filter(|to| state.is_node_up(*to))
+        else {
+            continue;
+        };
+        let there = arrivals.entry((volume.key.node, to)).or_insert_with(|| Arrivals::before(state, volume, to));
+        let alone = Group::of_one(volume).can_follow(state, to, Reader::OfCluster);
+        if let Err(why) = alone.and_then(|()| there.add(state, volume, Reader::OfCluster)) {
+            unusable.entry((volume.key.node, why)).or_default().push(volume.key.title());
+        }
+    }
+    let finding = |((node, why), names): ((NodeId, String), Vec<String>)| {
+        let (host, names) = (state.node_name(node), first_few(names, NAMES_SHOWN));
+        warning(
+            format!("if {host} is lost, the standby copy of {names} cannot take over, because {why}"),
+            "remove that cause, or add a host that can run the service; the copy then moves there. Replicas without \
+             data give way only if their project has a lower priority in `ctl quota list`",
+        )
+    };
+    unusable.into_iter().map(finding).collect()
 }
 
 /// Whether a service would wait for it. The data of a global service is about its host, and a cache can do without.

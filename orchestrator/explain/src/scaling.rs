@@ -4,7 +4,6 @@ use proto_model::command;
 use proto_model::id::Slot;
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
-use std::collections::BTreeSet;
 
 use super::{Explanation, Next, Summary};
 use orchestrator_engine::load::describe_limit;
@@ -37,7 +36,7 @@ fn check_wake(state: &State, service: &Service) -> Result<(), String> {
     state.tasks_of(&service.key).for_each(|task| free.release(task));
     let only = state.volume_node(service, Slot(1));
     match placement::place_slot(state, &free, service, only) {
-        Err(why) if preemption::find(state, &free, service, only, &BTreeSet::new()).is_none() => {
+        Err(why) if preemption::find(state, &free, preemption::Claim::of(service), only).is_none() => {
             Err(format!("the service cannot wake now: {why}"))
         }
         _ => Ok(()),

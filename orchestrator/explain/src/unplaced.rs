@@ -6,6 +6,7 @@ use proto_model::id::{NodeId, Slot};
 
 use super::Explanation;
 use orchestrator_engine::model::{Node, Service};
+use orchestrator_engine::placement::preemption::{self, Claim};
 use orchestrator_engine::placement::{FreeCapacity, Refusal, filter};
 use orchestrator_engine::state::State;
 
@@ -126,7 +127,9 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
             ranges(several)
         ),
     };
+    let is_being_freed = preemption::find(state, &FreeCapacity::of(state), Claim::of(service), None).is_some();
     let next = match none.nodes {
+        _ if is_being_freed => "the task is scheduled as soon as the tasks that make room for it have stopped",
         0 => "the task is scheduled as soon as a node joins",
         _ if none.filters.iter().any(|f| matches!(f.refusal, Refusal::Data(_))) => {
             "the task is scheduled as soon as a node can provide its data; `ctl volume list` shows where the data is"

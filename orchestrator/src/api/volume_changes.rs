@@ -14,6 +14,7 @@ use crate::access::CallContext;
 use crate::engine::Command;
 use crate::engine::command::VolumeAction;
 use crate::engine::model::Grantee;
+use crate::engine::placement::holders::Reader;
 use crate::engine::placement::moves;
 
 /// Bytes of the name of a volume or container, or of a path, as Linux limits them.
@@ -53,7 +54,7 @@ impl Api {
         let source = state.volume(&volume).filter(|source| source.locked_until.is_none());
         if let Some(source) = source.filter(|_| action == VolumeAction::Lock && !request.to_node.is_empty()) {
             let to = super::nodes::named(&state, &request.to_node)?;
-            moves::can_follow(&state, source, to).map_err(Status::failed_precondition)?;
+            moves::can_follow(&state, source, to, Reader::OfCluster).map_err(Status::failed_precondition)?;
         }
         self.check_path_choice(&state, &volume, action).await?;
         changed(&self.change(call, request.request, Command::ChangeVolume { volume, action }).await?)

@@ -15,6 +15,7 @@ use super::streams::{Ending, Inputs, Outputs};
 use crate::access::admit_change;
 use crate::copies::{capture_step, volume_labels};
 use crate::engine::copies::Group;
+use crate::engine::placement::holders::Reader;
 use crate::engine::placement::moves;
 use crate::engine::{Command, State};
 
@@ -95,7 +96,7 @@ fn for_agent(state: &State, copy: v1::CopyVolumeAction) -> Result<(NodeId, v1::C
     let mut node = key.node;
     if copy.write && !copy.to_node.is_empty() {
         node = named(state, &copy.to_node)?;
-        moves::can_follow(state, volume, node).map_err(Status::failed_precondition)?;
+        moves::can_follow(state, volume, node, Reader::OfCluster).map_err(Status::failed_precondition)?;
     }
     let is_old = state.node(node).is_some_and(|node| !node.info.features.contains(proto::node::FEATURE_VOLUMES));
     if copy.write && is_old {

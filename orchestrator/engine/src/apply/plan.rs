@@ -1,7 +1,9 @@
 //! Applies a plan from `reconcile`. Each change is accepted or rejected on its own preconditions.
 
 use proto_model::assignment::{Desired, Verdict};
+use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot, TaskId};
+use proto_model::limits::{DRAIN_DEFAULT_MS, STOP_GRACE_DEFAULT_MS};
 use proto_model::states::ServiceChange;
 use proto_model::task_state::TaskStatus;
 use std::net::IpAddr;
@@ -17,6 +19,9 @@ use crate::reason::Reason;
 use crate::state::FAILOVER;
 use crate::state::State;
 use crate::state::addresses::free_addresses;
+
+/// The longest grace period of a preview's task that is stopped to make room.
+const GIVE_WAY_WITHIN_MS: u64 = 2_000;
 
 pub(super) fn apply_plan(state: &mut State, plan: &Plan) -> Outcome {
     let mut accepted = 0;
@@ -197,12 +202,27 @@ fn stop_task(state: &mut State, id: TaskId, drain_ms: u64, reason: &Reason) -> R
     let mut task = (**task).clone();
     task.desired = Desired::Stop;
     task.drain_ms = drain_ms;
+    if state.version >= GIVING_WAY && state.policy(&task.service.project).always_gives_way {
+        shorten_stop(state, &mut task, reason);
+    }
     task.modified = state.revision;
     state.record(EventSubject::slot(&task.service, task.slot), EventKind::TaskStopping, reason.in_words(state));
     // Its requests go to its successors from the same revision on.
     super::stand_ins::end(state, &task.service);
     state.tasks.insert(id, Arc::new(task));
     Ok(())
+}
+
+/// Whoever can open a pull request chooses how long a preview takes to stop, and production may be waiting for its room.
+fn shorten_stop(state: &State, task: &mut Task, reason: &Reason) {
+    let grace_ms = if matches!(reason, Reason::Preempted { .. }) { GIVE_WAY_WITHIN_MS } else { STOP_GRACE_DEFAULT_MS };
+    if task.container.stop_grace_ms > grace_ms {
+        Arc::make_mut(&mut task.container).stop_grace_ms = grace_ms;
+    }
+    // A drain that is shorter than the spec's does not wait for clients.
+    if state.service(&task.service).is_some_and(|service| service.spec.drain_max_ms() > STOP_GRACE_DEFAULT_MS) {
+        task.drain_ms = task.drain_ms.min(DRAIN_DEFAULT_MS / 2);
+    }
 }
 
 fn latch_gate(state: &mut State, key: &ServiceKey, dependency: &ServiceName, reason: &Reason) -> Result<(), Refused> {

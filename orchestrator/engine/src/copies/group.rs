@@ -12,6 +12,7 @@ use std::sync::Arc;
 use crate::model::copies::{CopyKind, VolumeSet};
 use crate::model::{Node, Service, Tie, Volume};
 use crate::placement::filter::usable;
+use crate::placement::holders::Reader;
 use crate::placement::moves;
 use crate::state::State;
 
@@ -192,11 +193,11 @@ impl Group {
         Ok(())
     }
 
-    pub fn can_follow(&self, state: &State, to: NodeId) -> Result<(), String> {
-        self.0.iter().try_for_each(|volume| moves::can_follow(state, volume, to))
+    pub fn can_follow(&self, state: &State, to: NodeId, reader: Reader) -> Result<(), String> {
+        self.0.iter().try_for_each(|volume| moves::can_follow(state, volume, to, reader))
     }
 
-    /// Everything that can be known to fail before a move stops a task.
+    /// Everything that can be known to fail before a move stops a task. Only an admin moves volumes.
     pub fn check_move(&self, state: &State, to: NodeId) -> Result<(), String> {
         if to == self.node() || !state.is_node_up(to) {
             return Err(format!(
@@ -225,7 +226,7 @@ impl Group {
                 ));
             }
         }
-        self.can_follow(state, to)?;
+        self.can_follow(state, to, Reader::OfCluster)?;
         self.check_readable(state)?;
         self.left_behind(state)
             .map_or(Ok(()), |what| Err(format!("{what}; list both volumes in one `ctl volume move` command")))

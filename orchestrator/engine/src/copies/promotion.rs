@@ -2,12 +2,16 @@
 
 use proto_model::command;
 use proto_model::revision::Time;
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::group::Group;
 use crate::liveness::failover::lease_end;
 use crate::model::copies::{CopyKind, Mirror};
 use crate::model::{Brake, Reachability, Service, Volume};
+use crate::placement::arrivals::Arrivals;
+use crate::placement::holders::Reader;
 use crate::state::State;
 use crate::words::span;
 
@@ -22,6 +26,10 @@ pub struct Promotion {
 }
 
 pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
+    as_told_to(state, volume, Reader::OfProject)
+}
+
+pub fn as_told_to(state: &State, volume: &Volume, reader: Reader) -> Result<Promotion, String> {
     let title = volume.key.title();
     let mirror = volume.standby.mirror().filter(|mirror| state.node(mirror.node).is_some());
     let mirror = mirror.ok_or_else(|| format!("volume {title} has no standby copy"))?;
@@ -41,7 +49,7 @@ pub fn of(state: &State, volume: &Volume) -> Result<Promotion, String> {
         return Err(format!("the standby copy of {title} is on {host}, which cannot be reached"));
     }
     group
-        .can_follow(state, mirror.node)
+        .can_follow(state, mirror.node, reader)
         .map_err(|why| format!("the standby copy cannot be promoted, because {why}"))?;
     Ok(Promotion { group, mirror: mirror.clone() })
 }
@@ -105,5 +113,13 @@ pub(super) fn due(state: &State, now: Time) -> impl Iterator<Item = Promotion> {
         .volumes()
         .filter(is_candidate)
         .filter_map(|volume| of(state, volume).ok().filter(|found| found.group.first().key == volume.key));
-    possible.filter(move |found| automatic_at(state, found).is_ok_and(|at| at <= now))
+    let mut due = Vec::from_iter(possible.filter(move |found| automatic_at(state, found).is_ok_and(|at| at <= now)));
+    due.sort_by_cached_key(|found| Reverse(state.rank(found.group.project())));
+    // Each fits alone, and the first on a node goes ahead. The others do if they fit beside it.
+    let mut arrivals = BTreeMap::new();
+    due.into_iter().filter(move |Promotion { group, mirror }| {
+        let is_first = !arrivals.contains_key(&mirror.node);
+        let there = arrivals.entry(mirror.node).or_insert_with(|| Arrivals::before(state, group.first(), mirror.node));
+        group.volumes().iter().all(|volume| there.add(state, volume, Reader::OfProject).is_ok()) || is_first
+    })
 }

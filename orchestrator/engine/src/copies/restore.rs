@@ -8,6 +8,7 @@ use super::group::{Group, takes_copies};
 use super::standby::would_be_wasted;
 use crate::model::Volume;
 use crate::model::copies::CopyKind;
+use crate::placement::holders::Reader;
 use crate::state::State;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +56,8 @@ pub fn destination(
     }
     replaced.iter().try_for_each(|group| group.check_stoppable(state))?;
     let works = |node: NodeId| state.is_node_up(node) && !state.is_engine_down(node);
+    // Only an admin restores, but a preview shows everybody why its seed has failed.
+    let reader = if state.policy(project).restricts_admins { Reader::OfProject } else { Reader::OfCluster };
     let check = |node: NodeId| {
         let ready = state.node(node).filter(|node| node.is_up());
         check_node(ready.ok_or_else(|| format!("{} cannot be reached", state.node_name(node)))?, location)?;
@@ -64,7 +67,7 @@ pub fn destination(
                 "{what}, so one volume alone cannot be restored to another node. First move both volumes with `ctl \
                  volume move VOLUME VOLUME --to NODE`, and then restore without --to"
             )),
-            None => group.can_follow(state, node),
+            None => group.can_follow(state, node, reader),
         }
     };
     // The volumes of one project may come from several snapshots, and its services may need them together.

@@ -13,6 +13,7 @@ use super::group::{Group, takes_copies};
 use super::promotion::OUTDATED;
 use crate::model::copies::{CopyChange, CopyKind, CopyLog};
 use crate::model::{Node, Volume};
+use crate::placement::holders::Reader;
 use crate::state::State;
 
 /// After the first failure. Later attempts keep to the interval, because each may pause the service.
@@ -68,7 +69,7 @@ pub fn choose_node(state: &State, group: &Group) -> Result<NodeId, String> {
         log.failure.as_ref().filter(|_| log.present_mirror().is_none()).map_or(0, |failure| failure.in_a_row as usize);
     let turn = failures.checked_rem(others.len()).unwrap_or(0);
     others.rotate_left(turn);
-    let best = others.iter().find(|node| group.can_follow(state, **node).is_ok()).or(others.first());
+    let best = others.iter().find(|node| group.can_follow(state, **node, Reader::OfProject).is_ok()).or(others.first());
     best.copied().ok_or_else(|| "no other node is ready to store a standby copy".to_owned())
 }
 

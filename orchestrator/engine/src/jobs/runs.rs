@@ -1,7 +1,7 @@
 //! The next step of one run: it waits, starts, runs and ends, and then its container is removed.
 
 use proto_model::command;
-use proto_model::compat::versions::SLEEP_WITH_JOBS_AND_DATA;
+use proto_model::compat::versions::{GIVING_WAY, SLEEP_WITH_JOBS_AND_DATA};
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::revision::Time;
 use proto_model::spec::{Concurrency, Dependency};
@@ -111,6 +111,12 @@ fn of_task(state: &State, job: &Service, run: &JobRun, task: &Task, now: Time) -
             end(RunState::Lost, format!("{} was lost, so the run's outcome is unknown", state.node_name(task.node)))
         }
         _ if away_since.is_some() => None,
+        _ if !task.is_wanted() && state.version() >= GIVING_WAY && state.policy(&job.key.project).always_gives_way => {
+            end(
+                RunState::Failed,
+                "the run was stopped to make room for another project, or to replace its data".to_owned(),
+            )
+        }
         _ if !task.is_wanted() => {
             end(RunState::Failed, "the run was stopped, because its volume was copied or replaced".to_owned())
         }

@@ -16,7 +16,8 @@ use std::mem::discriminant;
 use super::readings::{Load, Readings, ready};
 use super::sleep::{IdleTimer, reason_to_be_awake};
 use crate::model::{Brake, LoadStep, ScaleLimit, Service};
-use crate::placement::{self, FreeCapacity, preemption};
+use crate::placement::preemption::{self, Claim};
+use crate::placement::{self, FreeCapacity};
 use crate::state::State;
 
 /// The windows, in samples.
@@ -232,7 +233,8 @@ fn fitting(state: &State, service: &Service, more: u32) -> Result<u32, String> {
     let empty = service.replicas().saturating_sub(filled.count() as u32);
     for placed in 0..empty + more {
         let node = placement::place(state, &free, service, None).or_else(|why| {
-            let found = preemption::find(state, &free, service, None, &leaving).ok_or_else(|| why.to_string())?;
+            let claim = Claim { leaving: &leaving, ..Claim::of(service) };
+            let found = preemption::find(state, &free, claim, None).ok_or_else(|| why.to_string())?;
             leaving.extend(found.victims.iter().map(|task| task.id));
             Ok(found.node)
         });

@@ -1,6 +1,7 @@
 //! The scheduler's filters: whether a node can run a task, and if not, why.
 
 use proto_model::artifact::ArtifactOrigin;
+use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{NodeId, ServiceKey, ServiceName};
 use proto_model::needs::{self, Ability, Lack};
 use proto_model::node::FEATURE_FENCE;
@@ -16,6 +17,10 @@ use super::{FreeCapacity, constraint};
 use crate::model::{ArtifactKey, Node, Service, Task};
 use crate::state::State;
 use crate::state::addresses::has_free_address;
+
+/// A node with so many tasks takes none of a preview. An address cannot be handed over at once, as CPU and memory can,
+/// so half of a node's addresses are kept for other projects.
+pub const PREVIEW_TASKS_MAX: u32 = 126;
 
 /// Why a node cannot hold a task.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +73,8 @@ pub enum Refusal {
     Data(DataRefusal),
     Affinity(AffinityRefusal),
     Addresses,
+    /// It has `PREVIEW_TASKS_MAX` tasks, and this one is a preview's.
+    Crowded,
     /// The node lacks a permission or feature that the container needs.
     Lacks(Lack),
     /// The task is being moved away from this node.
@@ -201,6 +208,12 @@ pub fn check_node(
             return Err(Refusal::MaxPerNode(most));
         }
     }
+    if free_capacity.tasks(id) >= PREVIEW_TASKS_MAX
+        && state.version() >= GIVING_WAY
+        && state.policy(&wanted.key.project).always_gives_way
+    {
+        return Err(Refusal::Crowded);
+    }
     let (given, now) = free_capacity.placed(id);
     if !has_free_address(state, node, given, now) {
         return Err(Refusal::Addresses);
@@ -310,7 +323,7 @@ impl Refusal {
             Refusal::Data(refusal) => refusal.kind(),
             Refusal::Affinity(AffinityRefusal::Without(_)) => "beside",
             Refusal::Affinity(AffinityRefusal::With(_)) => "away-from",
-            Refusal::Addresses => "addresses",
+            Refusal::Addresses | Refusal::Crowded => "addresses",
             Refusal::Lacks(Lack::Permission(_) | Lack::Grant(_) | Lack::Denied(_)) => "policy",
             Refusal::Lacks(Lack::Ability(_)) => "feature",
             Refusal::NetworkOwnerElsewhere(_) => "network-mode",
@@ -362,6 +375,12 @@ impl fmt::Display for Refusal {
             Refusal::Data(refusal) => refusal.fmt(f),
             Refusal::Affinity(refusal) => refusal.fmt(f),
             Refusal::Addresses => write!(f, "the node's subnet has no free address"),
+            Refusal::Crowded => {
+                write!(
+                    f,
+                    "the node has {PREVIEW_TASKS_MAX} tasks, and keeps its other addresses for projects that are not previews"
+                )
+            }
             Refusal::NetworkOwnerElsewhere(owner) => {
                 write!(f, "`{owner}`, whose network the service uses, does not run there")
             }

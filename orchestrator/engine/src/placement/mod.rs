@@ -3,6 +3,7 @@
 //! `place` looks at every node and says why each refused; `Placer` makes the same choices for the many tasks of a plan.
 
 pub mod affinity;
+pub mod arrivals;
 mod candidates;
 mod companions;
 pub mod constraint;
@@ -10,6 +11,7 @@ pub mod data;
 pub mod filter;
 pub mod free_capacity;
 mod group;
+pub mod holders;
 pub mod host_paths;
 pub(crate) mod layout;
 pub mod location;

@@ -10,8 +10,11 @@ use proto_model::revision::Time;
 use proto_model::spec::{OnLost, RestartPolicy, UpdateOrder};
 
 use crate::model::{Need, Node, Service, Task, Tie, Volume};
+use crate::placement::arrivals::Arrivals;
 use crate::placement::data::DataRefusal;
-use crate::placement::{FreeCapacity, Refusal, affinity, filter};
+use crate::placement::holders::{self, Reader};
+use crate::placement::preemption::{self, Claim, Evict};
+use crate::placement::{Refusal, affinity, filter};
 use crate::reason::Reason;
 use crate::state::State;
 
@@ -36,6 +39,14 @@ pub fn cause(state: &State, service: &Service, task: &Task) -> Option<Reason> {
         && !service.is_global()
         && obstacle(state, service, task).is_none())
     .then_some(reason)
+}
+
+/// Whose tasks give way to a move. A drain can wait, but a host that shuts down or has no disk space cannot.
+pub fn evicts(cause: &Reason) -> Evict {
+    match cause {
+        Reason::HostShuttingDown { .. } | Reason::DiskFull { .. } => Evict::LowerPriority,
+        _ => Evict::Previews,
+    }
 }
 
 /// When a replacement that has exited for good makes way for another. Without one, its slot's move would never end.
@@ -109,10 +120,12 @@ pub fn is_vacated(state: &State, node: &Node) -> bool {
     node.draining && active_on(state, node.info.id).all(|(service, _)| service.is_global())
 }
 
-/// Checks that the services of a volume could run on `to`. Once it is locked, all their other volumes must be locked
-/// too, since they move together. Those of a lost node are restored one by one.
-pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), String> {
-    let (key, capacity) = (&volume.key, FreeCapacity::of(state));
+/// Checks that the services of a volume could run on `to`, once what gives way to them has stopped. When the volume is
+/// locked, all their other volumes must be locked too, since they move together. Those of a lost node are restored one
+/// by one.
+pub fn can_follow(state: &State, volume: &Volume, to: NodeId, reader: Reader) -> Result<(), String> {
+    let (key, arrivals) = (&volume.key, Arrivals::before(state, volume, to));
+    let capacity = arrivals.free();
     let node = state.node(to).ok_or("there is no such node")?;
     let is_up = state.is_node_up(key.node) && !state.is_engine_down(key.node);
     if volume.is_path() {
@@ -171,10 +184,10 @@ pub fn can_follow(state: &State, volume: &Volume, to: NodeId) -> Result<(), Stri
         }
         let wanted = filter::TaskRequirements::on(state, service, to);
         let wanted = if would_owner_follow(state, service, node) { wanted.without_network_owner() } else { wanted };
-        match filter::check_node(state, &capacity, &wanted, node) {
+        match preemption::fit(state, capacity, Claim::of(service), &wanted, node).verdict {
             Ok(())
             | Err(Refusal::Data(DataRefusal::Elsewhere(..) | DataRefusal::Ambiguous(_) | DataRefusal::Apart(_))) => {}
-            Err(refusal) => return cannot(refusal.to_string()),
+            Err(refusal) => return cannot(holders::describe(state, service, to, capacity, &refusal, reader)),
         }
     }
     Ok(())

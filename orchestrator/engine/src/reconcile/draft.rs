@@ -6,8 +6,9 @@ use proto_model::revision::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::worklist::Worklist;
-use crate::model::Service;
+use crate::model::{Service, Task};
 use crate::placement::layout::{Chosen, Layout, SearchBudget};
+use crate::placement::preemption::{Claim, Evict};
 use crate::placement::slot_set::SlotSet;
 use crate::placement::{self, Placer, preemption};
 use crate::plan::{Change, Plan, Planned, Requires, Unplaceable, Unplaced};
@@ -36,7 +37,7 @@ pub(super) struct Draft<'a> {
     searched: BTreeMap<ProjectName, SearchBudget>,
     preempted: BTreeSet<TaskId>,
     /// The last service for which no node could be freed.
-    without_victims: Option<ServiceKey>,
+    without_victims: Option<(ServiceKey, Evict)>,
     pub(super) plan: Plan,
 }
 
@@ -178,20 +179,35 @@ impl<'a> Draft<'a> {
 
     /// Returns whether a node is being freed.
     pub(super) fn preempt_on(&mut self, service: &Service, required_node: Option<NodeId>) -> bool {
-        let state = self.state;
-        if self.without_victims.as_ref() == Some(&service.key) {
+        self.make_room(service, required_node, Evict::LowerPriority, None)
+    }
+
+    /// The same in general. The room of `succeeds`, a task that stops first, counts as free.
+    pub(super) fn make_room(
+        &mut self,
+        service: &Service,
+        required_node: Option<NodeId>,
+        evict: Evict,
+        succeeds: Option<&Task>,
+    ) -> bool {
+        let (state, asked) = (self.state, Some((service.key.clone(), evict)));
+        if self.without_victims == asked && succeeds.is_none() {
             return false;
         }
-        let Some(found) = preemption::find(state, self.placer.free_capacity(), service, required_node, &self.preempted)
-        else {
-            self.without_victims = required_node.is_none().then(|| service.key.clone());
+        let with_old = succeeds.map(|old| BTreeSet::from_iter(self.preempted.iter().copied().chain([old.id])));
+        let claim = Claim { service, evict, leaving: with_old.as_ref().unwrap_or(&self.preempted) };
+        let Some(found) = preemption::find(state, self.placer.free_capacity(), claim, required_node) else {
+            self.without_victims = asked.filter(|_| required_node.is_none());
             return false;
         };
         self.placer.take(found.node, service);
         for task in found.victims {
             self.preempted.insert(task.id);
-            self.evicting.insert(task.service.clone());
-            let serving = state.service(&task.service).filter(|_| task.status.is_ready());
+            if !self.evicting.insert(task.service.clone()) && self.stops(task.id) {
+                continue;
+            }
+            let drains = task.status.is_ready() && !state.policy(&task.service.project).always_gives_way;
+            let serving = state.service(&task.service).filter(|_| drains);
             let change = Change::StopTask {
                 task: task.id,
                 drain_ms: serving.map_or(0, |own| own.spec.drain_ms.min(DRAIN_DEFAULT_MS)),
@@ -199,6 +215,11 @@ impl<'a> Draft<'a> {
             self.change(change, self.requires_node(service, found.node), Reason::Preempted { by: service.key.clone() });
         }
         true
+    }
+
+    /// Whether this plan stops the task already.
+    fn stops(&self, id: TaskId) -> bool {
+        self.plan.changes.iter().any(|one| matches!(one.change, Change::StopTask { task, .. } if task == id))
     }
 
     pub(super) fn cannot_place(&mut self, service: &Service, slot: Slot, why: Unplaceable) {

@@ -17,6 +17,9 @@ const START_WITHIN_MS: u64 = 3_600_000;
 pub(super) fn pass(draft: &mut Draft<'_>, now: Time) {
     let state = draft.state;
     for service in draft.work.services().filter(|s| !s.removing && !s.is_active()) {
+        if draft.evicting.contains(&service.key) {
+            continue;
+        }
         let requires = || vec![Requires::Service(service.key.clone(), service.modified)];
         let stops = service.is_stopped() && !has_stopping_dependants(state, service);
         for task in state.tasks_of(&service.key).filter(|task| task.is_wanted()) {

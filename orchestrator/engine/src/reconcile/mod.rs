@@ -10,7 +10,7 @@
 //! | set | written by | read by | what it prevents |
 //! |---|---|---|---|
 //! | `liveness_changed` | `liveness` | `fence`, `rollout`, `replicas` | acting on a node's old up or down status |
-//! | `evicting` | `fence`, `volumes` | `rollout`, `replicas`, `removal` | relying on a task that this plan stops |
+//! | `evicting` | `fence`, `volumes` | `rollout`, `replicas`, `lifecycle`, `removal` | relying on a task that this plan stops |
 //! | `dependencies_met` | `dependencies` | `rollout`, `replicas` | waiting one more plan to start a service |
 //! | `rolling_back` | `rollout` | `replicas` | creating tasks from a spec that this plan replaces |
 //!
@@ -24,7 +24,7 @@
 //! - A plan has a size limit, and the changes beyond it wait for the next plan. Lost nodes and expired leases come
 //!   first, and garbage collection comes last.
 //!
-//! `orphans`, `lifecycle`, `moves::refill` and `reap` use neither the sets nor the `Placer`.
+//! `orphans`, `moves::refill` and `reap` use neither the sets nor the `Placer`.
 
 mod blob_references;
 mod dependencies;

@@ -9,7 +9,7 @@ use super::draft::Draft;
 use super::slots::{SlotTasks, Slots, done_at};
 use super::worklist::Worklist;
 use crate::model::{Service, Task};
-use crate::placement::moves::{active_on, cause, retry_at, stops_first};
+use crate::placement::moves::{active_on, cause, evicts, retry_at, stops_first};
 use crate::placement::{self, rebalance};
 use crate::plan::{Change, Requires};
 use crate::reason::Reason;
@@ -59,7 +59,12 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, slots: &Slots<'_>)
             Err(_) if target.is_some() => {
                 draft.change(Change::CancelMove { task: task.id }, Vec::new(), Reason::MoveFailed);
             }
-            Err(why) => draft.cannot_place(service, task.slot, why),
+            Err(why) => {
+                if draft.make_room(service, None, evicts(&reason), None) {
+                    *budget = budget.saturating_sub(1);
+                }
+                draft.cannot_place(service, task.slot, why);
+            }
         }
     }
 }

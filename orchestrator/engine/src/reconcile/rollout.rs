@@ -29,6 +29,7 @@ use crate::liveness::failover;
 use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{Rollout, RolloutState, Service, StopFirst, Task};
 use crate::placement;
+use crate::placement::preemption::Evict;
 use crate::placement::slot_set::SlotSet;
 use crate::plan::{Change, Requires, Unplaceable};
 use crate::reason::Reason;
@@ -424,13 +425,8 @@ fn prepare(
     because: StopFirst,
     budget: &RolloutBudget,
 ) {
-    match placement::place_replacement(
-        draft.state,
-        draft.placer.free_capacity(),
-        service,
-        old,
-        draft.required_node(service, set, slot),
-    ) {
+    let required_node = draft.required_node(service, set, slot);
+    match placement::place_replacement(draft.state, draft.placer.free_capacity(), service, old, required_node) {
         // Older agents cannot prepare a task, so stop the old one right away.
         Ok(node) if !can_prepare(draft.state, node) => {
             stop(draft, service, old, None, Reason::SpecChangedStopFirst);
@@ -443,7 +439,10 @@ fn prepare(
             let reason = Some(Reason::Prepares { because }).filter(|reason| reason.version() <= draft.state.version());
             draft.change(change, requires, reason.unwrap_or(Reason::Prepares { because: StopFirst::Asked }));
         }
-        Err(why) => hold(draft, service, slot, why, budget),
+        Err(why) => {
+            draft.make_room(service, required_node, Evict::LowerPriority, Some(old));
+            hold(draft, service, slot, why, budget);
+        }
     }
 }
 

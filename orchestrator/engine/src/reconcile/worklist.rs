@@ -57,9 +57,9 @@ impl Worklist {
 
     /// The services of each priority of projects, the highest first.
     pub(super) fn by_priority(&self) -> impl Iterator<Item = Vec<&Service>> {
-        let mut tiers = BTreeMap::<i32, Vec<&Service>>::new();
+        let mut tiers = BTreeMap::<_, Vec<&Service>>::new();
         for service in self.services() {
-            tiers.entry(self.state.quota(&service.key.project).priority).or_default().push(service);
+            tiers.entry(self.state.rank(&service.key.project)).or_default().push(service);
         }
         tiers.into_values().rev()
     }

@@ -11,8 +11,10 @@ use crate::model::Quota;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProjectPolicy {
     pub raises_alerts: bool,
-    /// If not, nobody is advised to copy its volumes, and a task that writes to one can be preempted.
+    /// If not, nobody is advised to copy its volumes.
     pub protects_data: bool,
+    /// It ranks below every project that does not, and each of its tasks and builds is stopped to make room.
+    pub always_gives_way: bool,
     /// Whoever changes it is held to a deployer's limits, because its file is the work of anybody who can push.
     pub restricts_admins: bool,
     /// It also gets the settings that are stored for all projects, such as registry logins.
@@ -30,13 +32,25 @@ pub struct ProjectPolicy {
     pub share_divisor: u64,
 }
 
+/// The order in which projects get room on a node, the higher first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank {
+    may_keep_room: bool,
+    priority: i32,
+}
+
 impl State {
+    pub fn rank(&self, project: &ProjectName) -> Rank {
+        Rank { may_keep_room: !self.policy(project).always_gives_way, priority: self.quota(project).priority }
+    }
+
     /// A project that does not exist yet has the ordinary policy.
     pub fn policy(&self, project: &ProjectName) -> ProjectPolicy {
         let is_preview = self.preview(project).is_some();
         ProjectPolicy {
             raises_alerts: !is_preview,
             protects_data: !is_preview,
+            always_gives_way: is_preview,
             restricts_admins: is_preview,
             uses_cluster_settings: !is_preview,
             has_assigned_domain: is_preview,

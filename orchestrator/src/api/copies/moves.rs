@@ -14,6 +14,7 @@ use crate::api::{Answer, Api, refusal};
 use crate::engine::State;
 use crate::engine::copies::{Group, promotion, standby};
 use crate::engine::model::Volume;
+use crate::engine::placement::holders::Reader;
 
 fn unknown(name: &str) -> Status {
     Status::not_found(format!("volume `{name:.200}` does not exist; `ctl volume list` shows the volumes"))
@@ -72,7 +73,8 @@ pub(super) fn find_promotion(
     let copies = state.copies(project, &state.data_called(project, name));
     let volume = copies.into_iter().max_by_key(|volume| (volume.is_live(), volume.standby.last_good.is_some()));
     let volume = volume.ok_or_else(|| unknown(name))?;
-    Ok((Volume::clone(volume), promotion::of(state, volume).map_err(Status::failed_precondition)?))
+    let found = promotion::as_told_to(state, volume, Reader::OfCluster).map_err(Status::failed_precondition)?;
+    Ok((Volume::clone(volume), found))
 }
 
 pub(super) async fn promote(api: &Api, call: &CallContext, request: v1::PromoteVolumeRequest) -> Answer<Progressing> {

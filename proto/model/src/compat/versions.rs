@@ -124,3 +124,14 @@ pub const VARIABLE_CHANGES: u32 = 13;
 pub const PREVIEW_CHOICES: u32 = 13;
 /// A built image records its inputs, and a container can mount one.
 pub const BUILD_INPUTS: u32 = 13;
+/// Previews and replicas of a lower priority give way to promotions, restores and moves, and previews share a part of
+/// their project's pools.
+pub const GIVING_WAY: u32 = 13;
+/// History and Git sources belong to a project's identity, and its previews are deleted with it.
+pub const PROJECT_IDENTITY: u32 = 13;
+/// Seeds and restore tests take only a volume's own snapshots, a test can be empty, and a rollback restores all protection.
+pub const OWN_SNAPSHOTS: u32 = 13;
+/// An adoption keeps references to named middlewares, and marks the variables that differ from what runs.
+pub const ADOPTED_REFERENCES: u32 = 13;
+/// Tokens and console links record who made them, and when they were last used.
+pub const ISSUERS: u32 = 13;

@@ -221,12 +221,12 @@ fn is_on_every_node(spec: &ServiceSpec) -> bool {
 
 /// What other services leave of a node for good.
 fn capacity_left(state: &State, free: &FreeCapacity, members: &[Member<'_>], node: &Node) -> Reservations {
-    let (id, priority) = (node.info.id, state.quota(&members[0].0.key.project).priority);
+    let (id, rank) = (node.info.id, state.rank(&members[0].0.key.project));
     let gives_way = |task: &Task| {
         !task.is_wanted()
             || members.iter().any(|(member, _)| member.key == task.service)
             || state.service(&task.service).is_some_and(|service| service.is_one_off())
-            || state.quota(&task.service.project).priority < priority && preemption::can_yield(state, task)
+            || preemption::gives_way(state, task, rank, preemption::Evict::LowerPriority)
     };
     let held = state.tasks_on(id).filter(|task| task.reservations != Reservations::default() && gives_way(task));
     let planned = members.iter().flat_map(|(s, _)| (0..free.placed_of(id, &s.key)).map(|_| s.spec.reservations));
