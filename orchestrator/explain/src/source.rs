@@ -7,7 +7,7 @@ use proto_model::states::{AttemptState, ServiceState, SourceState};
 
 use super::{Explanation, Next};
 use orchestrator_engine::git::sources::{
-    NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, has_build_slot_for, stopped_service,
+    NO_BUILD_NODE, POLL_EVERY_MS, build_nodes, build_nodes_for, building_on, has_build_slot_for, stopped_service,
 };
 use orchestrator_engine::model::Origin;
 use orchestrator_engine::model::source::{Attempt, BranchHead, DeployStatus, Source};
@@ -53,10 +53,10 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
         ),
         (Some(head @ BranchHead { status: DeployStatus::Due, .. }), _) => {
             let (why, next) = match stopped_service(state, project) {
-                Some(key) => (
-                    format!("{key} is stopped, and an apply would start it"),
-                    format!("it will be deployed after `{}`", command!("ctl start {}", key)),
-                ),
+                Some(key) => {
+                    let (why, start) = orchestrator_engine::git::stopped::in_words(state, key);
+                    (why, format!("it will be deployed after `{start}`"))
+                }
                 None => (delay(state, project, source, head), "it will be deployed as soon as that changes".to_owned()),
             };
             (SourceState::Waiting, format!("commit {:.7} on {branch} is not deployed yet: {why}", head.commit), next)
@@ -77,7 +77,7 @@ fn delay(state: &State, project: &ProjectName, source: &Source, head: &BranchHea
 }
 
 fn wait_for_node(state: &State, project: &ProjectName, source: &Source) -> String {
-    match build_nodes(state, Some(source)).first() {
+    match build_nodes_for(state, project, Some(source)).first() {
         None => NO_BUILD_NODE.to_owned(),
         Some(node) if !has_build_slot_for(state, project, *node) => {
             format!("{} is busy with other builds", state.node_name(*node))
@@ -106,6 +106,12 @@ fn of_attempt(state: &State, project: &ProjectName, attempt: &Attempt) -> (Sourc
         AttemptState::Failed if is_serving(state, project, release) => {
             (SourceState::UpToDate, format!("{commit} runs as release {release}, after early trouble"), polling)
         }
+        AttemptState::Building if shares_node(state, project, attempt) => {
+            let host = state.node_name(attempt.node);
+            let cause =
+                format!("{commit} is being built on {host}, where it waits in turn with another project's build");
+            (SourceState::Building, cause, follow)
+        }
         AttemptState::Building => {
             (SourceState::Building, format!("{commit} is being built on {}", state.node_name(attempt.node)), follow)
         }
@@ -133,6 +139,11 @@ fn of_attempt(state: &State, project: &ProjectName, attempt: &Attempt) -> (Sourc
             format!("the next commit will be deployed; to deploy this one again, run `{sync}`"),
         ),
     }
+}
+
+/// A node builds one image at a time. A preview's build is interrupted instead of being waited for.
+fn shares_node(state: &State, project: &ProjectName, attempt: &Attempt) -> bool {
+    building_on(state, attempt.node).any(|other| other != project && !state.policy(other).always_gives_way)
 }
 
 fn rollback_of<'a>(state: &'a State, project: &ProjectName, release: u64) -> Option<&'a str> {

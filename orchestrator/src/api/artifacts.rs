@@ -20,6 +20,7 @@ use super::{Api, Flow, refusal};
 use crate::access::{CallContext, Caller};
 use crate::artifacts::Delivery;
 use crate::engine::Command;
+use crate::engine::git::sources::giving_way;
 use crate::engine::model::ArtifactKey;
 use crate::engine::shipping::artifacts;
 use crate::switchboard::call::SILENCE_MAX;
@@ -123,6 +124,10 @@ impl Api {
         let host = self.present().node_name(node);
         let note = call.note(project.as_str(), format!("node/{host}"), "build".to_owned());
         self.change(&call, None, Command::NoteAccess { note }).await?;
+        for (project, change) in if build.slot { giving_way(&self.present(), &project, node) } else { Vec::new() } {
+            // A refusal means that the attempt has ended, or has made its release.
+            _ = crate::leading::commit(&self.raft, Command::ChangeSource { project, change: Box::new(change) }).await;
+        }
         let open = v1::StreamOpen { action: Some(Action::Build(build)), ..Default::default() };
         let opened = self.switchboard.open_stream(node, open).await.map_err(|error| error.status(&host))?;
         Ok(self.relay(inputs, opened, host))

@@ -19,7 +19,7 @@ use super::forge::{Awaited, Forge};
 use crate::engine::State;
 use crate::engine::git::previews::{commit_of, poll_of_preview};
 use crate::engine::git::sources::{
-    POLL_EVERY_MS, build_nodes, can_begin, differs_beyond_numbers, is_news, poll_in_ms, retry_in_ms,
+    POLL_EVERY_MS, build_nodes_for, can_begin, differs_beyond_numbers, is_news, poll_in_ms, retry_in_ms,
 };
 use crate::engine::model::source::{Source, SourceChange};
 
@@ -99,7 +99,8 @@ impl Driver {
             return found.map_err(Status::failed_precondition);
         }
         loop {
-            let (nodes, remote) = (build_nodes(&control.state(), Some(source)), control.remote(&source.settings)?);
+            let nodes = build_nodes_for(&control.state(), &self.project, Some(source));
+            let remote = control.remote(&source.settings)?;
             match control.ask_any(&nodes, &self.project, Some(remote), Step::Poll(true)).await {
                 Ok((node, result)) if is_full_commit(&result.commit) => {
                     if source.settings.branch == DEFAULT_REF {
@@ -117,7 +118,7 @@ impl Driver {
 
     /// No poll has to find its commit.
     fn node_to_redeploy(&self, source: &Source) -> Option<NodeId> {
-        build_nodes(&self.control.state(), Some(source)).first().copied()
+        build_nodes_for(&self.control.state(), &self.project, Some(source)).first().copied()
     }
 
     /// Begins an attempt, unless it is too early or the commit's checks have not passed.

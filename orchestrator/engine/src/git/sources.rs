@@ -1,6 +1,7 @@
 //! The rules of Git sources: which nodes poll and build, when to poll, when an attempt may begin, and what to report.
 
 use proto_model::command;
+use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName};
 use proto_model::needs::{NodePolicy, Permission};
 use proto_model::node::{FEATURE_SERVER_HOST, FEATURE_SOURCES};
@@ -8,7 +9,7 @@ use proto_model::revision::Wall;
 use proto_model::states::AttemptState;
 use std::collections::BTreeSet;
 
-use crate::model::source::{Attempt, CALLER_PREFIX, Source};
+use crate::model::source::{Attempt, CALLER_PREFIX, Ending, Source, SourceChange};
 use crate::model::{Node, Release};
 use crate::state::State;
 
@@ -17,6 +18,7 @@ pub const POLL_EVERY_MS: u64 = 60_000;
 const POLL_EAGERLY_EVERY_MS: u64 = 10_000;
 const EAGER_FOR_MS: u64 = 1_800_000;
 /// Attempts on one node that have not made their release. Each has a checkout there, and they take turns to build.
+/// One of a preview may come on top, since it gives way.
 pub const BUILDING_PER_NODE_MAX: usize = 3;
 /// A commit whose attempts are interrupted this often in a row has failed: its build may be what kills the node.
 pub const INTERRUPTIONS_MAX: u32 = 6;
@@ -34,6 +36,24 @@ fn may_build(node: &Node) -> bool {
 /// A node that was set up for builds wins, then the one that has the source's cache, and then one without data or a
 /// server. The node that has just interrupted an attempt comes last.
 pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
+    ranked_nodes(state, source, |node| (building_on(state, node).count() >= BUILDING_PER_NODE_MAX, false))
+}
+
+/// The same for an attempt of `project`, which also avoids a node that builds for a project of a lower priority.
+pub fn build_nodes_for(state: &State, project: &ProjectName, source: Option<&Source>) -> Vec<NodeId> {
+    let holds_back = |other| !state.policy(other).always_gives_way && state.rank(other) < state.rank(project);
+    let mut nodes = ranked_nodes(state, source, |node| {
+        (!has_build_slot_for(state, project, node), building_on(state, node).any(holds_back))
+    });
+    if state.policy(project).always_gives_way {
+        // It waits for a node that was set up for builds, instead of taking CPU time beside production.
+        let is_builder = |node: &Node| node.info.features.contains(Permission::Build.feature());
+        nodes.sort_by_key(|id| !state.node(*id).is_some_and(|node| is_builder(node) && !node.is_shutting_down()));
+    }
+    nodes
+}
+
+fn ranked_nodes(state: &State, source: Option<&Source>, how_busy: impl Fn(NodeId) -> (bool, bool)) -> Vec<NodeId> {
     let last = source.and_then(|source| source.attempts.last());
     let with_data = BTreeSet::from_iter(state.volumes().map(|volume| volume.key.node));
     let mut nodes = Vec::from_iter(state.nodes().filter(|node| node.is_up() && !node.draining && may_build(node)));
@@ -42,7 +62,7 @@ pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
         let last_here = last.filter(|last| last.node == id);
         (
             node.is_shutting_down() || last_here.is_some_and(|last| last.state == AttemptState::Interrupted),
-            !has_build_slot(state, id),
+            how_busy(id),
             !features.contains(Permission::Build.feature()),
             last_here.is_none(),
             with_data.contains(&id),
@@ -52,18 +72,34 @@ pub fn build_nodes(state: &State, source: Option<&Source>) -> Vec<NodeId> {
     nodes.into_iter().map(|node| node.info.id).collect()
 }
 
-fn building_on(state: &State, node: NodeId) -> impl Iterator<Item = &ProjectName> {
+/// The projects whose attempts on the node have not made their release.
+pub fn building_on(state: &State, node: NodeId) -> impl Iterator<Item = &ProjectName> {
     let here = state.sources().filter(move |(_, source)| source.building().is_some_and(|one| one.node == node));
     here.map(|(project, _)| project)
 }
 
-fn has_build_slot(state: &State, node: NodeId) -> bool {
-    building_on(state, node).count() < BUILDING_PER_NODE_MAX
+/// A preview builds only on a node that builds nothing else, and takes no other project's slot.
+pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
+    let shares_slot = |project: &&ProjectName| state.policy(project).shares_build_slot;
+    let others = || building_on(state, node).filter(|other| *other != project);
+    let (all, sharing) = (others().count(), others().filter(shares_slot).count());
+    match (shares_slot(&project), state.version() >= GIVING_WAY) {
+        (true, true) => all == 0,
+        (true, false) => all < BUILDING_PER_NODE_MAX && sharing == 0,
+        (false, true) => all - sharing < BUILDING_PER_NODE_MAX,
+        (false, false) => all < BUILDING_PER_NODE_MAX,
+    }
 }
 
-pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
-    let shares_slot = |project| state.policy(project).shares_build_slot;
-    has_build_slot(state, node) && !(shares_slot(project) && building_on(state, node).any(shares_slot))
+/// Interrupts the attempts that give way when `project` is about to build on the node. They are tried again.
+pub fn giving_way(state: &State, project: &ProjectName, node: NodeId) -> Vec<(ProjectName, SourceChange)> {
+    let gives_way = |project: &&ProjectName| state.policy(project).always_gives_way;
+    let interruption = |other: &ProjectName| {
+        let cause = format!("another project needed {} for a build", state.node_name(node));
+        let attempt = state.source(other)?.building()?.id;
+        Some((other.clone(), SourceChange::End { attempt, ending: Ending::Interrupted, cause, subject: String::new() }))
+    };
+    building_on(state, node).filter(|other| !gives_way(&project) && gives_way(other)).filter_map(interruption).collect()
 }
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
@@ -83,7 +119,7 @@ pub fn stopped_service<'a>(state: &'a State, project: &'a ProjectName) -> Option
         return None;
     }
     let mut services = state.services_of(project).filter(|service| !service.is_one_off() && !service.removing);
-    services.find(|service| service.is_stopped()).map(|service| &service.key)
+    services.find(|service| super::stopped::holds_source_back(state, service)).map(|service| &service.key)
 }
 
 /// How long the due commit must still wait, because its last attempt was interrupted.

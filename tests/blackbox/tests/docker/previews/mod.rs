@@ -2,6 +2,7 @@
 
 mod choices;
 mod from_ci;
+mod giving_way;
 mod pull_requests;
 mod sleeping;
 
