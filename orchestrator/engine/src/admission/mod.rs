@@ -10,6 +10,7 @@ pub(crate) mod forward_auth;
 pub mod isolation;
 pub mod labels;
 pub mod pools;
+mod preview_shares;
 pub mod quota;
 pub(crate) mod recovered_volumes;
 pub mod registrations;
@@ -51,6 +52,7 @@ pub fn admit(state: &State, spec: &ProjectSpec) -> Vec<FieldProblem> {
     problems.extend(scaling_problems(spec).iter().map(|found| problem(&found.field(), &found.message, &found.hint)));
     let of_preview = state.preview_terms(&spec.name).into_iter().flat_map(|terms| violations(spec, &terms));
     problems.extend(of_preview.map(|found| problem(&found.field, &found.message, Violation::HINT)));
+    problems.extend(preview_shares::admit(state, spec));
     scale_with_data(state, spec, &mut problems);
     cycles(spec, &mut problems);
     aliases(spec, &mut problems);

@@ -182,7 +182,7 @@ fn largest_kept(state: &State, project: &ProjectName, measure: Measure) -> u64 {
     kept.map(|release| measure(state, project, Some(&release.spec))).fold(measure(state, project, None), u64::max)
 }
 
-fn files(state: &State, project: &ProjectName, spec: Option<&ProjectSpec>) -> u64 {
+pub(super) fn files(state: &State, project: &ProjectName, spec: Option<&ProjectSpec>) -> u64 {
     size_of(state, spec, state.settings_of(Some(project)))
 }
 
@@ -204,7 +204,7 @@ fn counted(size: usize) -> u64 {
 }
 
 /// Replicas count as they do for the quota.
-fn mounted_secrets(state: &State, _: &ProjectName, spec: Option<&ProjectSpec>) -> u64 {
+pub(super) fn mounted_secrets(state: &State, _: &ProjectName, spec: Option<&ProjectSpec>) -> u64 {
     let claims = spec.into_iter().flat_map(|spec| quota::claims(state, spec));
     claims.map(|(_, service, count)| secrets_of_task(state, service).saturating_mul(count)).fold(0, u64::saturating_add)
 }

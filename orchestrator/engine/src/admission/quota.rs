@@ -1,9 +1,11 @@
 //! Keeps a project within its quota.
 //!
 //! A service counts with the most replicas that it may have, so autoscaling never meets the quota. A project that is
-//! over a lowered quota can still be changed, but cannot grow.
+//! over a lowered quota can still be changed, but cannot grow. Previews that have no quota of their own share one as
+//! large as their parent's.
 
 use proto_model::command;
+use proto_model::compat::versions::GIVING_WAY;
 use proto_model::id::{ProjectName, ServiceName};
 use proto_model::spec::{ProjectSpec, ServiceMode, ServiceSpec};
 
@@ -70,7 +72,9 @@ pub(crate) fn describe(quota: &Quota) -> String {
 fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Claim<'a>>) -> Option<FieldProblem> {
     let quota = state.quota(project);
     RESOURCES.iter().find_map(|resource @ Resource { name, in_words, .. }| {
-        let (allowed, before, after) = ((resource.allowed)(&quota)?, present(state, project), wanted());
+        let own = (resource.allowed)(&quota);
+        let (allowed, of_others) = own.map(|own| (own, 0)).or_else(|| of_all_previews(state, project, resource))?;
+        let (before, after) = (present(state, project), wanted());
         let [had, has] = [&before, &after].map(|claims| claims.iter().filter(|c| (resource.of_replica)(c.1).is_none()));
         if has.clone().map(|claim| claim.2).sum::<u64>() > had.map(|claim| claim.2).sum() {
             let (service, ..) = has.min_by_key(|claim| before.contains(claim))?;
@@ -79,14 +83,28 @@ fn check<'a>(state: &State, project: &ProjectName, wanted: impl Fn() -> Vec<Clai
                 format!("set `deploy.resources.limits.{name}` (in a job, the limit keys are `cpus` and `mem_limit`)");
             return Some(problem(&format!("services.{service}"), &message, &hint));
         }
-        let total = Some(sum(resource, &after)).filter(|total| *total > allowed.max(sum(resource, &before)))?;
-        let message = format!("the project could use {}, but its quota is {}", in_words(total), in_words(allowed));
+        let grown = Some(sum(resource, &after)).filter(|total| *total > sum(resource, &before))?;
+        let total = Some(grown.saturating_add(of_others)).filter(|total| *total > allowed).map(in_words)?;
+        let message = match own {
+            Some(_) => format!("the project could use {total}, but its quota is {}", in_words(allowed)),
+            None => {
+                format!("the previews could use {total} together, but their project's quota is {}", in_words(allowed))
+            }
+        };
         let hint = format!(
             "request fewer resources, or ask an admin to raise the quota with `{}`",
             command!("ctl quota set {} --{} LIMIT", state.settings_owner(project), name)
         );
         Some(problem("services", &message, &hint))
     })
+}
+
+/// The quota of a preview's parent, and how much of it the other previews use.
+fn of_all_previews(state: &State, project: &ProjectName, resource: &Resource) -> Option<(u64, u64)> {
+    let parent = &state.preview(project).filter(|_| state.version() >= GIVING_WAY)?.parent;
+    let allowed = (resource.allowed)(&state.quota(parent))?;
+    let others = state.previews_of(parent).filter(|(other, _)| *other != project);
+    Some((allowed, others.map(|(other, _)| sum(resource, &present(state, other))).fold(0, u64::saturating_add)))
 }
 
 fn present<'a>(state: &'a State, project: &ProjectName) -> Vec<Claim<'a>> {

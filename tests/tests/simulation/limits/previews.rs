@@ -5,7 +5,8 @@ use orchestrator::engine::git::previews::{link, unannounced};
 use orchestrator::engine::git::sources::stopped_service;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings, PullRequestMarks};
 use orchestrator::engine::model::source::SourceChange;
-use orchestrator::engine::model::{LifecycleAction, RecoveryStep};
+use orchestrator::engine::model::{LifecycleAction, Quota, RecoveryStep, SettingsChange};
+use orchestrator::engine::placement::filter::PREVIEW_TASKS_MAX;
 use orchestrator::engine::{Command, Outcome, Rejection, assignments};
 use orchestrator::explain;
 use orchestrator::explain::alerts::{self, Moment};
@@ -14,8 +15,9 @@ use proto::assignment::Desired;
 use proto::id::{NodeId, ServerId, SessionId};
 use proto::inventory::Inventory;
 use proto::node::NodeConditions;
+use proto::pool::Pool;
 use proto::preview::{POLICIES_MAX, PREVIEWS_MAX, PREVIEWS_PER_PROJECT_MAX, PULL_REQUESTS_MAX, adapt};
-use proto::spec::{Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
+use proto::spec::{BlobKind, FileMount, Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
 use proto::task_state::{Phase, TaskStatus};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use super::{Cluster, name, project, put, service};
 
 const DEMO: &str = "shop-demo";
 
-fn of(parent: impl AsRef<str>, change: PreviewChange) -> Command {
+pub(super) fn of(parent: impl AsRef<str>, change: PreviewChange) -> Command {
     Command::ChangePreview { parent: name(parent), change: Box::new(change) }
 }
 
@@ -37,7 +39,7 @@ fn open(project: impl AsRef<str>) -> Command {
     of(project.as_ref().split('-').next().expect("a word"), PreviewChange::Open(name(&project)))
 }
 
-fn with_data(project_name: &str) -> ProjectSpec {
+pub(super) fn with_data(project_name: &str) -> ProjectSpec {
     let (mut db, source) = (service(1), MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None });
     let mount = Mount { source, target: "/data".to_owned(), read_only: false, selinux: None };
     Arc::make_mut(&mut db.container).mounts.push(mount);
@@ -46,7 +48,7 @@ fn with_data(project_name: &str) -> ProjectSpec {
 
 impl Cluster {
     /// One node, on which `shop` runs with its data.
-    fn with_previews(settings: PreviewSettings) -> Cluster {
+    pub(super) fn with_previews(settings: PreviewSettings) -> Cluster {
         let mut cluster = Cluster::with_nodes(1);
         cluster.accept(put(with_data("shop")));
         cluster.accept(enable("shop", settings));
@@ -69,14 +71,14 @@ impl Cluster {
         }
     }
 
-    fn deploy(&mut self, spec: ProjectSpec) {
+    pub(super) fn deploy(&mut self, spec: ProjectSpec) {
         self.accept(open(spec.name.as_str()));
         self.accept(self.release(spec));
         self.run();
     }
 
     /// The leader and the nodes do all that is due.
-    fn run(&mut self) {
+    pub(super) fn run(&mut self) {
         for _ in 0..8 {
             for command in due_for_previews(&self.state, self.wall()) {
                 self.accept(command);
@@ -101,23 +103,23 @@ impl Cluster {
         }
     }
 
-    fn previews(&self) -> Vec<String> {
+    pub(super) fn previews(&self) -> Vec<String> {
         self.state.previews().map(|(project, _)| project.to_string()).collect()
     }
 
     /// The projects with a running task, and those with a volume.
-    fn present(&self) -> [Vec<String>; 2] {
+    pub(super) fn present(&self) -> [Vec<String>; 2] {
         let running = self.state.tasks().filter(|task| task.desired == Desired::Run);
         let volumes = self.state.volumes().map(|volume| volume.key.project.to_string());
         [running.map(|task| task.service.project.to_string()).collect(), volumes.collect()]
     }
 
-    fn follow_forge(&mut self) {
+    pub(super) fn follow_forge(&mut self) {
         let change = Box::new(SourceChange::Put { settings: source_settings(&self.blob()), replace: false });
         self.accept(Command::ChangeSource { project: name("shop"), change });
     }
 
-    fn list(&mut self, open: Result<BTreeMap<u64, String>, String>) {
+    pub(super) fn list(&mut self, open: Result<BTreeMap<u64, String>, String>) {
         self.accept(self.listing(open, PullRequestMarks::default()));
         self.run();
     }
@@ -421,4 +423,94 @@ fn only_an_open_preview_has_the_policy_of_one() {
     assert!(!preview.raises_alerts && !preview.protects_data && preview.restricts_admins);
     assert_eq!((preview.share_divisor, ordinary.share_divisor), (3, 1));
     assert_eq!(cluster.state.policy(&name("shop")), ordinary);
+}
+
+/// One service that mounts so many volumes.
+fn with_volumes(project_name: &str, count: usize) -> ProjectSpec {
+    let mut spec = with_data(project_name);
+    let container = Arc::make_mut(&mut spec.services.values_mut().next().expect("it has one").container);
+    for key in (1..count).map(|number| format!("v{number}")) {
+        let source = MountSource::Volume { name: key.clone(), nocopy: false, subpath: None };
+        container.mounts.push(Mount { source, target: format!("/{key}"), read_only: false, selinux: None });
+        spec.volumes.insert(key, VolumeSpec::default());
+    }
+    spec
+}
+
+#[test]
+fn previews_leave_most_of_the_clusters_volumes_to_other_projects() {
+    let mut cluster = Cluster::with_previews(preview_settings(4));
+    for parent in ["blog", "wiki"] {
+        cluster.accept(enable(parent, preview_settings(4)));
+    }
+    for preview in ["shop-a", "shop-b", "blog-a", "wiki-a"] {
+        cluster.accept(open(preview));
+    }
+    cluster.accept(cluster.release(with_volumes("shop-a", 400)));
+    cluster.accept(cluster.release(with_volumes("shop-a", 1)));
+    cluster.refuse(cluster.release(with_volumes("shop-b", 400)), "previews of shop would have more than a sixth");
+    cluster.accept(cluster.release(with_volumes("shop-b", 2)));
+    cluster.accept(cluster.release(with_volumes("blog-a", 400)));
+    cluster.refuse(cluster.release(with_volumes("wiki-a", 400)), "more than a third of the volumes");
+    cluster.accept(put(with_volumes("bank", 900)));
+}
+
+#[test]
+fn previews_leave_most_of_a_pool_to_other_projects() {
+    let mut cluster = Cluster::with_previews(preview_settings(2));
+    let (digest, mut spec) = (cluster.blob(), with_data(DEMO));
+    let change = SettingsChange::PutSecret { name: "config".to_owned(), digest: digest.clone(), replace: false };
+    cluster.accept(Command::ChangeSettings { project: Some(name("shop-previews")), change });
+    let (key, target) = ("config".to_owned(), "/config".to_owned());
+    let file = FileMount { kind: BlobKind::Config, name: key, digest, target, uid: 0, gid: 0, mode: 0o444 };
+    Arc::make_mut(&mut spec.services.values_mut().next().expect("it has one").container).files.push(file);
+    cluster.accept(open(DEMO));
+    let limit = |bytes| Command::ChangeSettings {
+        project: None,
+        change: SettingsChange::Limit { pool: Pool::Files, bytes: Some(bytes) },
+    };
+    cluster.accept(limit(2_048));
+    cluster.refuse(cluster.release(spec.clone()), "more than a third of the configs and secrets");
+    cluster.accept(limit(4_096));
+    cluster.accept(cluster.release(spec));
+}
+
+#[test]
+fn previews_share_a_quota_as_large_as_their_projects_unless_they_have_their_own() {
+    let mut cluster = Cluster::with_previews(preview_settings(4));
+    let quota = |project: &str, replicas| Command::ChangeSettings {
+        project: Some(name(project)),
+        change: SettingsChange::Quota(Quota { replicas: Some(replicas), ..Quota::default() }),
+    };
+    cluster.accept(quota("shop", 2));
+    cluster.deploy(with_data("shop-a"));
+    cluster.deploy(with_data("shop-b"));
+    cluster.accept(open("shop-c"));
+    cluster.refuse(cluster.release(with_data("shop-c")), "the previews could use 3 replicas together");
+    cluster.accept(quota("shop-previews", 1));
+    cluster.accept(cluster.release(with_data("shop-c")));
+}
+
+#[test]
+fn a_preview_stops_soon_whatever_its_file_says() {
+    let mut cluster = Cluster::with_previews(preview_settings(1));
+    let mut spec = with_data(DEMO);
+    Arc::make_mut(&mut spec.services.values_mut().next().expect("it has one").container).stop_grace_ms = 3_600_000;
+    cluster.deploy(spec);
+    cluster.accept(of("shop", PreviewChange::Remove(name(DEMO))));
+    due_for_previews(&cluster.state, cluster.wall()).into_iter().for_each(|command| _ = cluster.accept(command));
+    cluster.settle();
+    let set = assignments(&cluster.state, NodeId(1), SessionId(1)).expect("the node has joined");
+    let stopping = set.tasks.values().filter(|task| task.desired == Desired::Stop);
+    assert_eq!(Vec::from_iter(stopping.map(|task| task.container.stop_grace_ms)), [10_000]);
+}
+
+#[test]
+fn previews_leave_half_of_a_nodes_addresses_to_other_projects() {
+    let mut cluster = Cluster::with_previews(preview_settings(1));
+    cluster.deploy(project(DEMO, (0..PREVIEW_TASKS_MAX + 9).map(|number| (format!("s{number}"), service(1)))));
+    assert_eq!(cluster.state.tasks().count(), PREVIEW_TASKS_MAX as usize);
+    cluster.accept(put(project("blog", [("web", service(120))])));
+    cluster.settle();
+    assert_eq!(cluster.state.tasks().count(), PREVIEW_TASKS_MAX as usize + 120);
 }
