@@ -1,5 +1,5 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers, of data, of copies and of commits, then all through those of a whole cluster and of features,
+//! servers, of data, of copies, of commits and of priorities, then all through those of a whole cluster and of features,
 //! and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
@@ -14,11 +14,13 @@ use tests::sim::council::Council;
 use tests::sim::data::DataWorld;
 use tests::sim::features::FeatureWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
+use tests::sim::priorities::PriorityWorld;
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --commands] \
+const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --commands] \
     ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
-/// Of so many seeds one is run through the simulators of several servers, of data, of copies and of commits, too.
+/// Of so many seeds one is run through the simulators of several servers, of data, of copies, of commits and of
+/// priorities, too.
 const SHARE: u64 = 5;
 /// The same for that of commands, whose seeds take longer.
 const SHARE_OF_COMMANDS: u64 = 20;
@@ -36,6 +38,7 @@ struct Args {
     copies: bool,
     features: bool,
     commits: bool,
+    priorities: bool,
     commands: bool,
 }
 
@@ -48,6 +51,7 @@ fn main() -> ExitCode {
             Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
             Some(seed) if args.features => one::<FeatureWorld>(seed, args.trace),
             Some(seed) if args.commits => one::<CommitWorld>(seed, args.trace),
+            Some(seed) if args.priorities => one::<PriorityWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
@@ -55,6 +59,7 @@ fn main() -> ExitCode {
             None if args.commands => all::<CommandWorld>(&args, args.seeds),
             None if args.features => all::<FeatureWorld>(&args, args.seeds),
             None if args.commits => all::<CommitWorld>(&args, args.seeds),
+            None if args.priorities => all::<PriorityWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -81,6 +86,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--copies" => args.copies = true,
             "--features" => args.features = true,
             "--commits" => args.commits = true,
+            "--priorities" => args.priorities = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -111,6 +117,7 @@ fn each_simulator(args: &Args) -> ExitCode {
         && all::<DataWorld>(args, share) == ExitCode::SUCCESS
         && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
         && all::<CommitWorld>(args, share) == ExitCode::SUCCESS
+        && all::<PriorityWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS
         && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS;
     if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }

@@ -19,6 +19,7 @@ mod odd_reports;
 mod persistent_maps;
 mod plan_is_apply;
 mod previews;
+mod priorities_sim;
 mod scaling_sim;
 mod scenarios;
 mod sim;

@@ -31,6 +31,7 @@ pub mod log;
 pub mod many;
 pub mod operators;
 pub mod params;
+pub mod priorities;
 pub mod rng;
 pub mod seen;
 pub mod session;
