@@ -3,12 +3,14 @@
 use std::collections::BTreeSet;
 
 use orchestrator::engine::command::Omitted;
+use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::preview::PreviewChange;
 use orchestrator::engine::model::{Grantee, Ranges, SettingsChange};
 use orchestrator::engine::{Command, Outcome, STATE_VERSION, State, endpoints};
 use proto::id::{ClusterId, ProjectName};
 use proto::needs::Permission;
 use proto::preview::adapt;
+use proto::route::{BasicAuth, HeaderChanges, Middleware};
 use proto::spec::MountSource;
 use tests::sim::commands::preview_settings;
 use tests::sim::rng::Rng;
@@ -156,4 +158,55 @@ fn no_sequence_of_files_gets_anything_of_the_parents() {
         assert_apart(&state);
     }
     assert!((80..320).contains(&deployed), "{deployed}");
+}
+
+#[test]
+fn named_middlewares_protect_a_preview_but_give_it_no_header_of_production() {
+    let basic = |user: &str| {
+        Middleware::BasicAuth(BasicAuth {
+            users: vec![format!("{user}:$apr1$sample$DTA942pxBaHzHJqc0Bfy01")],
+            ..BasicAuth::default()
+        })
+    };
+    let marker = |value: &str| {
+        let request = [("X-Marker".to_owned(), value.to_owned())].into();
+        Middleware::Headers(HeaderChanges { request, ..HeaderChanges::default() })
+    };
+    let office = Middleware::Allow(vec!["192.0.2.0/24".to_owned()]);
+    let staff = vec![office.clone(), basic("ada"), marker("planted")];
+    let manifest = "services: {web: {image: a, x-wherry: {http: {host: bank.test, port: 1, middlewares: [staff]}}}}";
+    for (login, expected) in [
+        (None, [office.clone(), basic("ada"), marker("")]),
+        (Some("reviewers".to_owned()), [basic("rita"), office, marker("")]),
+    ] {
+        let mut state = cluster();
+        let middlewares = [("staff".to_owned(), staff.clone()), ("reviewers".to_owned(), vec![basic("rita")])].into();
+        let (mut settings, preview) = (preview_settings(2), name("bank-pr-1"));
+        settings.login = login;
+        let of_bank = |change| Command::ChangePreview { parent: name("bank"), change: Box::new(change) };
+        for command in [
+            Command::ChangeGateway { change: GatewayChange::PutMiddlewares { middlewares, replace: false } },
+            put("bank", manifest, true),
+            of_bank(PreviewChange::Enable { settings, replace: false }),
+            of_bank(PreviewChange::Open(preview.clone())),
+        ] {
+            let outcome = say(&mut state, None, command);
+            assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+        }
+        let Command::PutProject { mut spec, .. } = put(preview.as_str(), manifest, true) else { unreachable!() };
+        let terms = state.preview_terms(&preview).expect("it is open");
+        adapt(&mut spec, &terms);
+        let (omitted, id, context) = (Omitted::Pruned, Some(terms.id), Box::default());
+        say(
+            &mut state,
+            None,
+            Command::PutRelease { spec, expected_release: None, omitted, source: None, preview: id, context },
+        );
+        let table = endpoints(&state);
+        let steps = |project: &str| {
+            let served = table.gateway.routes.iter().find(|served| served.service.project.as_str() == project);
+            served.expect("it is served").route.middlewares[..3].to_vec()
+        };
+        assert_eq!((steps("bank"), steps("bank-pr-1")), (staff.clone(), expected.to_vec()));
+    }
 }

@@ -2,5 +2,6 @@
 
 pub mod certificates;
 pub mod networks;
+pub mod preview_routes;
 pub mod routes;
 pub mod zone;

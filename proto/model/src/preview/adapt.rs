@@ -161,7 +161,10 @@ fn of_route(route: &mut Route, terms: &PreviewTerms, hosts: &RenamedHosts) -> Ve
     }
     let response = [("X-Robots-Tag".to_owned(), "noindex".to_owned())].into();
     let no_index = Middleware::Headers(HeaderChanges { response, ..HeaderChanges::default() });
-    if route.scheme != RouteScheme::Passthrough && !route.middlewares.contains(&no_index) {
+    let is_first_pass = route.scheme != RouteScheme::Passthrough && !route.middlewares.contains(&no_index);
+    // Only the servers know their steps, and leave these out whenever they send the route to the nodes.
+    let has_named = route.named_middlewares().any(|name| terms.login.as_deref() != Some(name));
+    if is_first_pass {
         route.middlewares.push(no_index);
     }
     let (place, login) = (login_place(route), terms.login.clone().map(Middleware::Named));
@@ -169,6 +172,7 @@ fn of_route(route: &mut Route, terms: &PreviewTerms, hosts: &RenamedHosts) -> Ve
     let changes = said([
         (!take(&mut route.certificate).is_empty(), "its own certificate is not used"),
         (login.is_some(), "its routes ask for the previews' login"),
+        (is_first_pass && has_named, "it gets no request headers from named middlewares"),
     ]);
     route.middlewares.splice(place..place, login);
     changes
