@@ -2,11 +2,13 @@
 
 use proto_model::command;
 use proto_model::duration::{age, ago};
+use proto_model::finding::{Finding, Level};
 use proto_model::hint::CommandLine;
 use proto_model::revision::Wall;
 
 use orchestrator_engine::apply::EXPIRED_TOKEN_KEPT_MS;
 use orchestrator_engine::model::{Grant, Token};
+use orchestrator_engine::state::State;
 
 const DAY_MS: u64 = 86_400_000;
 /// But not before the last quarter of the token's life.
@@ -22,6 +24,19 @@ pub struct TokenWarning {
 
 pub fn warnings(token: &Token, now: Wall) -> impl Iterator<Item = TokenWarning> {
     [of_revoked_issuer(token, now), of_revoked_user(token, now), of_expiry(token, now)].into_iter().flatten()
+}
+
+/// For `ctl doctor`: the operators who may be a revoked person under another name.
+pub fn late_operators(state: &State) -> impl Iterator<Item = Finding> {
+    let late = state.identities().filter(|identity| identity.joined_after_revocation && identity.principal().is_some());
+    late.map(|identity| {
+        let name = identity.subject.name();
+        let problem = format!("operator {name} joined with a token that a revoked person or program still knew");
+        Finding::new("operators", Level::Warning, problem).remedy(format!(
+            "run `{}`; if that person should have access, invite them with a new token",
+            command!("ctl operator revoke {}", name)
+        ))
+    })
 }
 
 fn of_revoked_user(token: &Token, now: Wall) -> Option<TokenWarning> {

@@ -95,7 +95,9 @@ impl History for Api {
             v1::HostCheck { node: node.info.id.to_string(), ..check }
         });
         let (hosts, of_zone) = tokio::join!(hosts.collect(), self.zone_findings());
-        let findings = self.host_loss().into_iter().chain(of_zone.iter().map(Into::into)).collect();
+        let of_operators = Vec::from_iter(crate::explain::tokens::late_operators(&self.present()));
+        let findings =
+            self.host_loss().into_iter().chain(of_zone.iter().chain(&of_operators).map(Into::into)).collect();
         Ok(Response::new(v1::CheckHostsResponse { hosts, findings }))
     }
 

@@ -46,6 +46,11 @@ impl Ctl<'_> {
         (out, err)
     }
 
+    /// A follower learns of a new token a moment after the leader.
+    async fn until_accepted(&self) {
+        until("the token is accepted", async || (self.run("ps").await.0 == 0).then_some(())).await;
+    }
+
     async fn token(&self, name: &str) -> serde_json::Value {
         let list: serde_json::Value = serde_json::from_str(&self.ok("token list -o json").await.0).expect("JSON");
         let mut items = list["items"].as_array().expect("a list").iter();
@@ -112,7 +117,6 @@ async fn her_links_and_sessions_end_and_the_rest_stays_visible_until_it_is_revok
     assert!(row(" spare ").ends_with("console/carol@acme.test, from operator/carol"), "{table}");
 
     let (_, said) = ctl.ok("operator revoke carol").await;
-    println!("{table}{said}");
     assert_eq!((said.matches("ended the console-").count(), said.contains("can no longer access")), (2, false));
     assert_eq!(console.sign_in(sign_in(&unused)).await.unwrap_err().code(), Code::FailedPrecondition);
     let end = async {
@@ -147,22 +151,20 @@ async fn a_follower_records_a_use_once_and_a_flag_revokes_the_whole_chain() {
     let ctl = Ctl { socket: &socket, env: BTreeMap::new() };
     let mut maker = ctl.with_token(follower.clone(), &ctl.ok("token create program --name first --role admin").await.0);
     for (name, role) in [("second", "admin"), ("third", "viewer")] {
+        maker.until_accepted().await;
         let (token, _) = maker.ok(&format!("token create program --name {name} --role {role}")).await;
         maker = ctl.with_token(follower.clone(), &token);
     }
     assert!(ctl.token("third").await["last_used"].is_null());
-    maker.ok("ps").await;
+    maker.until_accepted().await;
     let used = until("the use is recorded", async || ctl.token("third").await["last_used"].as_str().map(str::to_owned));
     let used = used.await;
     maker.ok("ps").await;
     // A server records uses in order, so a second use of that token would come before this one.
     let (unrelated, _) = ctl.ok("token create program --name unrelated --role viewer").await;
     let unrelated = ctl.with_token(follower.clone(), &unrelated);
-    until("a later use is recorded", async || {
-        unrelated.run("ps").await;
-        ctl.token("unrelated").await["last_used"].as_str().map(drop)
-    })
-    .await;
+    unrelated.until_accepted().await;
+    until("a later use is recorded", async || ctl.token("unrelated").await["last_used"].as_str().map(drop)).await;
     assert_eq!(ctl.token("third").await["last_used"], used.as_str());
 
     let first = ctl.token("first").await["name"].as_str().expect("an id").to_owned();
@@ -190,6 +192,26 @@ async fn the_token_that_she_joined_with_counts_as_hers() {
     let (_, said) = ctl.ok("operator revoke carol-2 --tokens").await;
     assert!(said.contains("revoked the token") && !said.contains("warning"), "{said}");
     join().await.unwrap_err();
+    site.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn her_tokens_can_be_revoked_later_and_who_has_joined_meanwhile_stays_visible() {
+    let site = Site::new(LONG).await;
+    let socket = site.dir.path().join("api.sock");
+    let ctl = Ctl { socket: &socket, env: BTreeMap::new() };
+    let mut control = ControlClient::new(channel_as(&site.operator("carol", "admin", "").await, site.operators()));
+    control.create_token(admin_token("program", "script")).await.unwrap();
+    let spare = control.create_token(admin_token("operator", "spare")).await.unwrap().into_inner().token;
+    ctl.ok("operator revoke carol").await;
+    site.join(&spare, &proto::peer::PrivateKey::generate().unwrap(), "").await.unwrap();
+
+    ctl.ok("operator revoke carol --tokens").await;
+    assert!(ctl.token("script").await.is_null());
+    assert_eq!(ctl.run("operator revoke nobody --tokens").await.0, 1);
+    assert_eq!(hints(&ctl.run("doctor").await.1, "operator"), ["operator revoke spare"]);
+    ctl.ok("operator revoke spare").await;
+    assert!(hints(&ctl.run("doctor").await.1, "operator").is_empty());
     site.shutdown().await;
 }
 

@@ -18,13 +18,29 @@ pub async fn revoke(session: &mut Session, args: &OperatorRevokeArgs) -> Result<
     let (client, name) = (session.client().await?, &args.name);
     // If this fails, so does the revocation, with the better message.
     let before = Access::read(&client).await;
+    let title = format!("operator {name}");
+    let is_named = |one: &&v1::Identity| one.kind() == Some(TokenKind::Operator) && one.name == *name;
+    if let Ok(before) = &before
+        && args.tokens
+        && !before.identities.iter().any(|one| is_named(&one))
+        && !before.left_by(name).is_empty()
+    {
+        session.terminal.say(&format!("{title} was already revoked"));
+        for (id, joined_with) in &before.left_by(name) {
+            let revoked = Revoked { id, title: &title, joined_with, with_tokens: true };
+            // The links that a kept token has made since then are still valid, and must not be reported as ended.
+            let mut before = before.clone();
+            before.tokens.retain(|token| token.kind().is_some());
+            Box::pin(revocation::follow(session, &client, revoked, before)).await?;
+        }
+        return Ok(Exit::Done);
+    }
     let request =
         v1::RevokeIdentityRequest { request: None, kind: TokenKind::Operator.to_string(), name: name.to_owned() };
     client.call(request).await?;
-    let title = format!("operator {name}");
     session.terminal.say(&format!("{title} is revoked: its certificate is no longer accepted"));
     let before = before.map_err(|error| revocation::unchecked(error, &title))?;
-    let known = before.identities.iter().find(|one| one.kind() == Some(TokenKind::Operator) && one.name == *name);
+    let known = before.identities.iter().find(is_named);
     let (id, token) = known.map(|one| (one.id.clone(), one.token.clone())).unwrap_or_default();
     Box::pin(revocation::follow(
         session,

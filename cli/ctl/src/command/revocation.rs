@@ -3,6 +3,7 @@
 
 use proto::states::{ConsoleTokenKind, TokenKind, TokenState};
 use proto::{command, v1};
+use std::collections::BTreeSet;
 
 use crate::client::{CallError, Client};
 use crate::exit::{Exit, Failure};
@@ -37,6 +38,17 @@ impl Access {
     /// The valid tokens whose secrets the revoked one has seen.
     fn known_to<'a>(&'a self, revoked: &'a Revoked<'_>) -> impl Iterator<Item = &'a v1::Token> {
         self.valid().filter(|token| has(&token.made_by, revoked.id) || token.id == revoked.joined_with)
+    }
+
+    /// The id and the join token of each revoked operator of this name who still knows a valid token. Either may be empty.
+    pub fn left_by(&self, name: &str) -> BTreeSet<(String, String)> {
+        let subject = format!("{}/{name}", TokenKind::Operator);
+        let makers = self.valid().flat_map(|token| &token.made_by).filter(|one| one.revoked && one.name == subject);
+        // A token with several uses gives its name to each operator, with a number.
+        let stem = name.rsplit_once('-').filter(|(_, number)| number.parse::<u32>().is_ok()).map(|(stem, _)| stem);
+        let is_shared = |it: &&v1::Token| it.used > 0 && !it.warnings.is_empty() && Some(it.name.as_str()) == stem;
+        let shared = self.valid().filter(is_shared).map(|token| (String::new(), token.id.clone()));
+        makers.map(|one| (one.id.clone(), String::new())).chain(shared).collect()
     }
 
     /// With those that they have invited in turn.
@@ -193,8 +205,10 @@ fn report(session: &mut Session, access: &Access, revoked: &Revoked<'_>, may_hav
     }
     let of_hosts = (!hosts.is_empty()).then(|| {
         format!(
-            "the hosts that joined with tokens of {title} stay in the cluster; see `{}`",
-            command!("{} get nodes", ctl)
+            "these joined with tokens of {title}, and stay in the cluster: {}; their ids are in `{}` and `{}`",
+            Vec::from_iter(hosts.iter().map(|one| format!("{} {}", one.kind, one.name))).join(", "),
+            command!("{} get nodes -o wide", ctl),
+            command!("{} get servers", ctl)
         )
     });
     let of_console = access.valid().any(is_console).then(|| {

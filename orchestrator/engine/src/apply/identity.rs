@@ -116,6 +116,8 @@ fn enrolled(state: &mut State, id: u64, hash: &str, who: Enrolling, key: &[u8]) 
         enrolled: state.wall,
         modified: state.revision,
         issuers: token.history.issuers.clone(),
+        joined_after_revocation: token.history.revoked_user.is_some()
+            || token.history.issuers.iter().any(|issuer| issuer.is_revoked),
     };
     let mut used = Token { used: token.used + 1, ..(*token).clone() };
     used.history.last_used = (state.version >= ISSUERS).then_some(state.wall);

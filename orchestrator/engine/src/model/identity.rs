@@ -110,6 +110,10 @@ pub struct Identity {
     /// Those of its join token. Since State version 13.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub issuers: Vec<Issuer>,
+    /// Somebody who knew that token was revoked before it joined, so the revocation did not list it.
+    /// Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub joined_after_revocation: bool,
 }
 
 impl Identity {
