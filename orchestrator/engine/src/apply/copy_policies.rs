@@ -4,12 +4,15 @@
 //! - Each volume gets the settings that it has in the release that is restored.
 //! - A setting that a later release has changed, without changing the restored services, keeps its later value.
 //! - A volume that is still mounted loses no kind of copy. One that the rollback leaves keeps only the earlier ones.
+//! - No snapshot is deleted that the last `keep` would have kept.
 
+use proto_model::command;
 use proto_model::compat::versions::{CONTENTS, OWN_SNAPSHOTS};
 use proto_model::id::ServiceName;
 use proto_model::spec::{BackupPolicy, CopyPolicy, ProjectSpec};
 use std::collections::BTreeSet;
 
+use crate::copies::backup::{self, keep_both};
 use crate::model::project::mounted_volumes;
 use crate::model::{Origin, Project, Release};
 use crate::state::State;
@@ -35,6 +38,40 @@ pub(super) fn restore(state: &State, present: &Project, spec: &mut ProjectSpec, 
     }
 }
 
+/// What `restore` will change for an undo, whose operator has asked only for other containers.
+pub(super) fn notices(state: &State, present: &Project, spec: &ProjectSpec, origin: &Origin) -> Vec<String> {
+    let mut restored = spec.clone();
+    if state.version() < OWN_SNAPSHOTS || restored == **present.spec() {
+        return Vec::new();
+    }
+    restore(state, present, &mut restored, origin);
+    let mut notices = Vec::new();
+    for (key, volume) in &restored.volumes {
+        let was = policy_of(present.spec(), &volume.name_in_docker(&spec.name, key)).cloned().unwrap_or_default();
+        let now = restored.copies.get(key).cloned().unwrap_or_default();
+        match &now.backup {
+            _ if now.backup == was.backup => {}
+            None => notices.push(format!("volume `{key}` is no longer backed up")),
+            Some(BackupPolicy { target, schedule, .. }) => {
+                let problem = backup::target(state, &spec.name, target).err().map(|why| {
+                    format!(". Its backups will fail: {why}. To change the setting, run `{}`", command!("ctl apply"))
+                });
+                notices.push(format!(
+                    "volume `{key}` gets its earlier `backup` setting, with the target {target} and the schedule `{}`{}",
+                    schedule.expression,
+                    problem.unwrap_or_default()
+                ));
+            }
+        }
+        match now.standby {
+            _ if now.standby == was.standby => {}
+            None => notices.push(format!("volume `{key}` loses its standby copy")),
+            Some(_) => notices.push(format!("volume `{key}` gets its earlier `standby` setting")),
+        }
+    }
+    notices
+}
+
 /// Without `is_whole`, only the volumes of the services that change go back to release `to`.
 fn follow_release(state: &State, present: &Project, spec: &mut ProjectSpec, to: u64, is_whole: bool) {
     let (was, now) = (&**present.spec(), spec.clone());
@@ -56,7 +93,12 @@ fn follow_release(state: &State, present: &Project, spec: &mut ProjectSpec, to: 
             true => Vec::from_iter(then),
             false => later_wishes(present, earlier, &restored, &name).chain(then).chain(now.copies.get(key)).collect(),
         };
-        match combine(state, &now, &wishes) {
+        let last = present.releases.iter().rev().find_map(|release| policy_of(&release.spec, &name)?.backup.as_ref());
+        let mut policy = combine(state, &now, &wishes);
+        if let Some((backup, last)) = policy.as_mut().and_then(|policy| policy.backup.as_mut()).zip(last) {
+            backup.keep = keep_both(backup.keep, last.keep);
+        }
+        match policy {
             Some(policy) => spec.copies.insert(key.clone(), policy),
             None => spec.copies.remove(key),
         };

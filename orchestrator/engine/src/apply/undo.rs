@@ -6,7 +6,7 @@ use proto_model::states::ReleaseOutcome;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::release;
+use super::{copy_policies, release};
 use crate::model::project::restore_service;
 use crate::model::{Origin, Project, Release, Service};
 use crate::notice::{NoticeKind, Notices};
@@ -45,6 +45,7 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
     let mut notices = Notices::default();
     notices.add(NoticeKind::Information, skips.then(|| describe(name, release, before)));
     notices.add(NoticeKind::Information, earlier_secrets(name, &service.spec, before));
+    notices.add(NoticeKind::Information, copy_policies::notices(state, project, &spec, &origin));
     release::admit_and_put(state, Some(project), spec, origin, &mut notices)
 }
 
@@ -88,6 +89,7 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
     let origin = Origin::ProjectUndone { to: release.number };
     let mut all = Notices::default();
     all.add(NoticeKind::Information, notices);
+    all.add(NoticeKind::Information, copy_policies::notices(state, &project, &spec, &origin));
     release::admit_and_put(state, Some(&project), spec, origin, &mut all)
 }
 

@@ -40,7 +40,11 @@ fn merge(mut one: BackupPolicy, other: BackupPolicy) -> BackupPolicy {
         more.retain(|hook| !hooks.contains(hook));
         hooks.extend(more);
     }
-    let (a, b) = (one.keep, other.keep);
+    BackupPolicy { keep: keep_both(one.keep, other.keep), ..one }
+}
+
+/// A retention that deletes only what both would delete.
+pub(crate) fn keep_both(a: Retention, b: Retention) -> Retention {
     let keep = Retention {
         last: a.last.max(b.last),
         hourly: a.hourly.max(b.hourly),
@@ -49,8 +53,7 @@ fn merge(mut one: BackupPolicy, other: BackupPolicy) -> BackupPolicy {
         monthly: a.monthly.max(b.monthly),
         yearly: a.yearly.max(b.yearly),
     };
-    let keeps_all = [a, b].contains(&Retention::default());
-    BackupPolicy { keep: if keeps_all { Retention::default() } else { keep }, ..one }
+    if [a, b].contains(&Retention::default()) { Retention::default() } else { keep }
 }
 
 /// The policy to back the group up by, if it is time. Content that no backup has is saved ahead of the schedule, and
