@@ -93,7 +93,7 @@ impl Copier {
 
     /// For an operator who has asked for a backup of these very volumes. Their later snapshots can seed previews.
     pub(crate) async fn confirm(&self, group: &Group) -> Result<(), Status> {
-        if group.volumes().iter().all(|volume| !volume.is_unconfirmed) {
+        if !origin::is_unconfirmed(&self.state(), group) {
             return Ok(());
         }
         self.commit(CopyChange::ConfirmContent { set: group.set() }).await

@@ -11,6 +11,14 @@ use super::{Copier, NO_MIRROR, snapshot_tags};
 /// So that the answer fits a message.
 const LISTED_MAX: usize = 10_000;
 
+/// The node leaves other clusters out before it cuts its list, so that their snapshots cannot push this one's out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Clusters {
+    All,
+    /// Those with this cluster's id, which a rehearsal has too.
+    Own,
+}
+
 impl Copier {
     pub(crate) async fn find(&self, request: &v1::RestoreBackupRequest) -> Result<v1::BackupSnapshot, Status> {
         let unknown =
@@ -30,9 +38,11 @@ impl Copier {
         &self,
         target: &str,
         request: &v1::ListBackupsRequest,
+        clusters: Clusters,
     ) -> Result<v1::ListBackupsResponse, Status> {
         let v1::ListBackupsRequest { project, volume, snapshot, .. } = request;
-        let mut listed = self.read(target, snapshot_tags::filter(project, volume, snapshot)).await?;
+        let cluster = self.state().cluster().filter(|_| clusters == Clusters::Own);
+        let mut listed = self.read(target, snapshot_tags::filter(cluster, project, volume, snapshot)).await?;
         // An older agent has not filtered.
         listed.backups.retain(|backup| project.is_empty() || backup.project == *project);
         listed.backups.retain(|backup| volume.is_empty() || backup.volumes.contains_key(volume));

@@ -40,7 +40,7 @@ use crate::switchboard::Switchboard;
 use crate::switchboard::streams::NodeStream;
 pub(crate) use backups::{Restore, sealed_text};
 use claims::Claims;
-pub(crate) use listing::cut_list;
+pub(crate) use listing::{Clusters, cut_list};
 pub(crate) use progress::Progress;
 
 /// Of a cause in State, which may quote restic or a hook.

@@ -7,8 +7,8 @@ use tonic::Status;
 
 use super::backups::hooks;
 use super::progress::Progress;
-use super::{Copied, Copier, snapshot_tags};
-use crate::engine::copies::{Group, backup, empty, restore, restore_test};
+use super::{Clusters, Copied, Copier, snapshot_tags};
+use crate::engine::copies::{Group, backup, empty, restore_test};
 use crate::engine::model::copies::{CopyKind, CopyPlace};
 
 impl Copier {
@@ -78,12 +78,12 @@ impl Copier {
     /// The check is the deployer's code, so it gets only data that the project has had.
     async fn newest_of(&self, group: &Group, target: &str, volumes: &[String]) -> Result<v1::BackupSnapshot, Status> {
         let request = v1::ListBackupsRequest { project: group.project().to_string(), ..Default::default() };
-        let listed = self.list(target, &request).await?.backups.into_iter();
+        let listed = self.list(target, &request, Clusters::Own).await?.backups.into_iter();
         let has_all =
             |snapshot: &v1::BackupSnapshot| volumes.iter().all(|name| snapshot.volumes.values().any(|own| own == name));
-        let (state, lineage) = (self.state(), snapshot_tags::lineage(group));
+        let lineage = snapshot_tags::lineage(group);
         // The lineage also changes with the members of a group. A volume that was created again has no backups yet.
-        let has_backups = group.volumes().iter().all(|volume| restore::has_backups(&state, volume));
+        let has_backups = group.volumes().iter().all(|volume| volume.backups.last_good.is_some());
         let is_own = |one: &v1::BackupSnapshot| one.lineage == lineage || has_backups && !one.of_earlier_project;
         let is_restored =
             |one: &v1::BackupSnapshot| group.volumes().iter().all(|volume| volume.restored_from == one.id);

@@ -12,7 +12,7 @@ use proto::v1::restic_step::Command as Restic;
 use tonic::Status;
 
 use super::claims::Claim;
-use super::{Copier, Progress, volume_labels};
+use super::{Clusters, Copier, Progress, volume_labels};
 use crate::engine::Command;
 use crate::engine::copies::Group;
 use crate::engine::git::previews::{SeedVolume, seed_nodes, seed_volumes};
@@ -76,7 +76,7 @@ impl Copier {
         for SeedVolume { key, saved_as, target } in volumes {
             if !listings.contains_key(target) {
                 let request = v1::ListBackupsRequest { project: seed.to_string(), ..Default::default() };
-                listings.insert(target, self.list(target, &request).await?.backups);
+                listings.insert(target, self.list(target, &request, Clusters::Own).await?.backups);
             }
             let (snapshot, is_superseded) = choose(&listings[target], seed, key, saved_as)?;
             let (from, labels) = (saved_as.clone(), volume_labels(&self.state(), project, key));
@@ -142,18 +142,20 @@ fn choose<'a>(
     own.sort_by_key(|one| (one.provenance(), Reverse(one.at_unix_ms)));
     let why = match own.iter().position(|one| !one.unconfirmed) {
         Some(at) => return Ok((own[at], at > 0)),
-        None if own.is_empty() => format!("has no backup yet; run `{}`", command!("ctl backup run {}", seed)),
+        None if own.is_empty() => format!("has no backup yet. {}", how_to_confirm(seed)),
         None => format!("has only snapshots that are not used, {}", until_confirmed(seed)),
     };
     Err(Status::failed_precondition(format!("volume {seed}/{key} {why}")))
 }
 
 fn until_confirmed(seed: &ProjectName) -> String {
-    format!(
-        "because they were taken automatically after the data was replaced. Remove what previews must not see, and \
-         then run `{}`",
-        command!("ctl backup run {}", seed)
-    )
+    let how = how_to_confirm(seed);
+    format!("because they were taken automatically after a restore, or another replacement of the data. {how}")
+}
+
+/// The command releases the seed's present data, so it is never named without the step before it.
+fn how_to_confirm(seed: &ProjectName) -> String {
+    format!("Remove what previews must not see, and then run `{}`", command!("ctl backup run {}", seed))
 }
 
 #[cfg(test)]
@@ -174,8 +176,9 @@ mod tests {
             Ok((one, is_superseded)) => format!("{} {is_superseded}", one.at_unix_ms),
             Err(status) => status.message().to_owned(),
         };
-        assert_eq!(chosen(1), "volume staging/d has no backup yet; run `ctl backup run staging`");
-        assert!(chosen(2).ends_with("and then run `ctl backup run staging`"));
+        let advice = "Remove what previews must not see, and then run `ctl backup run staging`";
+        assert_eq!(chosen(1), format!("volume staging/d has no backup yet. {advice}"));
+        assert!(chosen(2).ends_with(advice));
         assert_eq!([chosen(3), chosen(4)], ["2 false", "2 true"]);
     }
 }

@@ -1,6 +1,6 @@
 //! The tags of restic's snapshots, from which a new cluster learns what a repository has. `docs/reference/backups.md` has them.
 
-use proto::id::ProjectName;
+use proto::id::{ClusterId, ProjectName};
 use proto::revision::{Epoch, Wall};
 use proto::syntax::is_docker_name;
 use proto::v1;
@@ -30,7 +30,7 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     if let Some(group) = group {
         tags.push(format!("lineage={}", lineage(group)));
         tags.extend(state.project(group.project()).map(|project| format!("project-id={}", project.uid)));
-        tags.extend(group.volumes().iter().any(|volume| volume.is_unconfirmed).then(|| UNCONFIRMED.to_owned()));
+        tags.extend(origin::is_unconfirmed(state, group).then(|| UNCONFIRMED.to_owned()));
     }
     tags.extend(state.cluster().map(|id| format!("cluster={id}")));
     // The first epoch too, because restic cannot select by the absence of a tag.
@@ -53,9 +53,12 @@ fn earlier_key<'a>(state: &'a State, group: &Group, volume: &Volume) -> Option<&
 }
 
 /// Each argument may be empty.
-pub(super) fn filter(project: &str, volume: &str, id_prefix: &str) -> v1::ResticFilter {
+pub(super) fn filter(cluster: Option<ClusterId>, project: &str, volume: &str, id_prefix: &str) -> v1::ResticFilter {
+    let project = project.parse::<ProjectName>().ok().map(|project| format!("project={project}"));
+    let tags = Vec::from_iter(project.into_iter().chain(cluster.map(|id| format!("cluster={id}"))));
     v1::ResticFilter {
-        tag: project.parse::<ProjectName>().map(|project| format!("project={project}")).unwrap_or_default(),
+        // restic selects the snapshots that have all of them.
+        tag: tags.join(","),
         tag_prefix: if volume.is_empty() { String::new() } else { format!("volume={volume}=") },
         id_prefix: id_prefix.to_owned(),
         only_id: false,
@@ -187,6 +190,13 @@ mod tests {
         let earlier =
             ["cluster=other taken=10", "cluster=c epoch=7 taken=10", "cluster=other taken=4", "cluster=c taken=10"];
         assert_eq!(earlier.map(marks), [0, 0, 2, 2]);
+    }
+
+    #[test]
+    fn the_node_leaves_other_clusters_out_before_it_cuts_its_list() {
+        let tag = |cluster| filter(cluster, "shop", "", "").tag;
+        assert_eq!(tag(Some(ClusterId(7))), format!("project=shop,cluster={}", ClusterId(7)));
+        assert_eq!(tag(None), "project=shop");
     }
 
     #[test]

@@ -23,6 +23,7 @@ pub(super) fn policy(options: &[&str]) -> Result<CopyPolicy, String> {
                 policy.backup =
                     Some(BackupPolicy { schedule: cron(value), target: "far".to_owned(), ..Default::default() })
             }
+            "keep" => policy.backup.as_mut().ok_or("`keep` follows `backup`")?.keep.last = parse(value)?,
             "test" => {
                 let backup = policy.backup.as_mut().ok_or("`test` follows `backup`")?;
                 backup.test = Some(RestoreTest { schedule: cron(value), check: None });
@@ -65,6 +66,10 @@ impl World {
                 self.change_copies(CopyChange::Lock { set: set.clone(), prolong: false });
                 self.change_copies(CopyChange::Switch { set, to, cause, previous: Vec::new() });
             }
+            ["copies", "doctor"] => {
+                let findings = orchestrator::explain::host_loss::standby_hosts(&self.state);
+                findings.iter().for_each(|finding| self.say(&finding.message));
+            }
             ["copies", "target"] => {
                 let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
                 let (location, repository) = ("s3:far.test/b".to_owned(), BlobDigest("keys".to_owned()));
@@ -87,6 +92,7 @@ impl World {
                     let settings = [
                         standby.map(|standby| format!(" standby={}ms", standby.every_ms)),
                         backup.as_ref().map(|backup| format!(" backup=`{}`", backup.schedule.expression)),
+                        backup.as_ref().filter(|it| it.keep.last > 0).map(|it| format!(" keep={}", it.keep.last)),
                         backup
                             .and_then(|backup| backup.test)
                             .map(|test| format!(" test=`{}`", test.schedule.expression)),

@@ -1,6 +1,7 @@
 //! Whose snapshots are whose. A restored cluster has the id of the original, which may still be running, so the *origin*
 //! of a snapshot is a cluster's id and its epoch. Within a cluster, a project's name can be used again, and its id cannot.
 
+use proto_model::compat::versions::OWN_SNAPSHOTS;
 use proto_model::digest::short_hash;
 use proto_model::revision::{Epoch, Wall};
 use std::collections::BTreeSet;
@@ -51,6 +52,12 @@ pub fn is_of_project(project: &Project, project_id: &str, taken_at: Wall) -> boo
     // Version 0.3.0 did not record when a project was created.
     let created_at = project.numbered(1).map_or(project.created_at, |first| first.at);
     if project_id.is_empty() { taken_at >= created_at } else { project_id == project.uid.to_string() }
+}
+
+/// Whether the group's snapshots must not seed previews. A restored State does not know what was replaced after it.
+pub fn is_unconfirmed(state: &State, group: &Group) -> bool {
+    let is_restored = state.recovery().is_some() && state.version() >= OWN_SNAPSHOTS;
+    group.volumes().iter().any(|volume| volume.is_unconfirmed || is_restored && volume.confirmed_in != state.epoch())
 }
 
 /// What tells the group's series from the others of its project. A volume can outlive its project, and the `keep` of

@@ -5,7 +5,7 @@
 
 use proto_model::id::{NodeId, ProjectName, ServiceKey, ServiceName, Slot};
 use proto_model::inventory::is_path;
-use proto_model::revision::{Revision, Time, Uid, Wall};
+use proto_model::revision::{Epoch, Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -112,6 +112,9 @@ pub struct Volume {
     /// scrubbed, so its snapshots seed no previews. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_unconfirmed: bool,
+    /// The epoch in which an operator has last confirmed its data. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub confirmed_in: Epoch,
     /// The id of an earlier project's snapshot, if an admin has restored its content from one. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restored_from: String,

@@ -27,6 +27,7 @@ impl State {
             removal_refused: false,
             has_inherited_data: false,
             is_unconfirmed: false,
+            confirmed_in: Default::default(),
             restored_from: String::new(),
             last_slot: None,
             is_primary: false,

@@ -15,7 +15,7 @@ use crate::api::changes::invalid;
 use crate::api::nodes::named;
 use crate::api::refusal::wrong_field;
 use crate::api::{Answer, Api};
-use crate::copies::{Restore, cut_list, volume_labels};
+use crate::copies::{Clusters, Restore, cut_list, volume_labels};
 use crate::engine::State;
 use crate::engine::copies::backup;
 
@@ -63,8 +63,9 @@ pub(super) async fn list(
             }
         }
     }
-    let answers =
-        join_all(asked.iter().map(|one| tokio::time::timeout(LIST_WITHIN, api.copier.list(&one.target, one)))).await;
+    let clusters = if call.is_restricted() { Clusters::Own } else { Clusters::All };
+    let lists = asked.iter().map(|one| api.copier.list(&one.target, one, clusters));
+    let answers = join_all(lists.map(|list| tokio::time::timeout(LIST_WITHIN, list))).await;
     let mut response = v1::ListBackupsResponse::default();
     for (v1::ListBackupsRequest { target: name, .. }, answer) in asked.iter().zip(answers) {
         match answer.unwrap_or_else(|_| Err(Status::aborted("the backup storage did not respond in time"))) {
@@ -90,7 +91,7 @@ pub(super) async fn list(
 /// A role is for a project's name, but gives no access to what another project of that name has left.
 fn hide_namesakes(state: &State, listed: &mut v1::ListBackupsResponse) {
     let exists = |name: &str| name.parse::<ProjectName>().is_ok_and(|name| state.project(&name).is_some());
-    // What was cut off is older than all that is listed.
+    // An earlier project's snapshots are the oldest, so the node's cut takes them first. Their number is not told.
     if listed.backups.iter().any(|backup| backup.of_earlier_project || !exists(&backup.project)) {
         listed.omitted = 0;
     }

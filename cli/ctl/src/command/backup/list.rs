@@ -76,7 +76,9 @@ pub(super) fn table(backups: &[v1::BackupSnapshot], wide: bool) -> Table {
         let volumes = Vec::from_iter(backup.volumes.keys().map(|key| format!("{}/{key}{}", backup.project, mark(key))));
         let empty = if backup.bytes == 0 { " (empty)" } else { "" };
         let earlier = if backup.of_earlier_project { " (earlier project)" } else { "" };
-        let content = format!("{}{empty}{earlier}", volumes.join(", "));
+        // It matters only for the seed of previews.
+        let unconfirmed = if wide && backup.unconfirmed { " (unconfirmed)" } else { "" };
+        let content = format!("{}{empty}{earlier}{unconfirmed}", volumes.join(", "));
         table.row(vec![
             if wide { backup.id.clone() } else { short_id(backup) }.into(),
             backup.target.as_str().into(),

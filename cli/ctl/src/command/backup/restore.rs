@@ -2,6 +2,7 @@
 
 use proto::copies::choice::{Operator, Refusal, choose};
 use proto::copies::restore::{self, Restore};
+use proto::copies::short_id;
 use proto::hint::CommandLine;
 use proto::v1::{self, BackupSnapshot};
 
@@ -31,7 +32,10 @@ pub(super) async fn run(session: &mut Session, args: &BackupRestoreArgs) -> Resu
     let (project, keys) = destination(args, &chosen)?;
     session.terminal.say(table(&chosen, false).render(None).trim_end());
     let planned = Restore { asked: &asked, chosen: &chosen, cluster: &before, is_in_place: args.rename.is_none() };
-    for warning in planned.warnings(&listed.backups).map_err(failure_of)? {
+    for warning in planned
+        .warnings(&listed.backups)
+        .map_err(|why| failure_of(why).lines(of_predecessor(&chosen, &listed.backups)))?
+    {
         warn(session, &warning);
     }
     agree(session, args.yes, &restore::question(&project, &keys))?;
@@ -69,6 +73,15 @@ fn destination(args: &BackupRestoreArgs, chosen: &[BackupSnapshot]) -> Result<(S
         return Err(failure.hint(format!("specify one volume, such as {project}/{}", keys[0])));
     }
     Ok((if new.project.is_empty() { project } else { &new.project }.clone(), vec![new.volume.clone()]))
+}
+
+/// A refusal names the last snapshot from before an empty start, which may have another team's data.
+fn of_predecessor(chosen: &[BackupSnapshot], all: &[BackupSnapshot]) -> Vec<String> {
+    let is_named = |id: &String| chosen.iter().any(|one| one.before_empty_start.values().any(|named| named == id));
+    let earlier = all.iter().filter(|one| one.of_earlier_project).map(short_id).filter(is_named);
+    let own = Vec::from_iter(chosen.iter().map(short_id)).join(", ");
+    let line = |id| format!("{id} is of an earlier project with this name; the present project's newest is {own}");
+    earlier.map(line).collect()
 }
 
 fn failure_of(Refusal { message, lines, hint }: Refusal) -> Failure {

@@ -93,9 +93,12 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
             records(state, set)?.iter().for_each(|volume| note_report(state, volume, mirror, *is_missing));
         }
         // While a volume is locked, its new content may not have been written yet.
-        CopyChange::ConfirmContent { set } => unreplaced(state, set)?
-            .filter(|volume| volume.locked_until.is_none())
-            .for_each(|volume| update(state, &volume.key, |volume| volume.is_unconfirmed = false)),
+        CopyChange::ConfirmContent { set } => {
+            let epoch = state.epoch();
+            for volume in unreplaced(state, set)?.filter(|volume| volume.locked_until.is_none()) {
+                update(state, &volume.key, |volume| (volume.is_unconfirmed, volume.confirmed_in) = (false, epoch));
+            }
+        }
         CopyChange::RestoredFrom { set, snapshot } => unreplaced(state, set)?
             .for_each(|volume| update(state, &volume.key, |volume| volume.restored_from.clone_from(snapshot))),
         CopyChange::Switch { set, to, cause, previous } => {

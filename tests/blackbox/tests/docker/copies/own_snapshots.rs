@@ -1,5 +1,6 @@
 //! Restore tests, lists, retention and seeds take only the snapshots that they are meant to, and say if one is empty.
 
+use rustix::process::Signal;
 use serde_json::Value;
 use tests_blackbox::docker::dev::{project, service};
 use tests_blackbox::docker::engine_kind::Engines;
@@ -47,6 +48,13 @@ fn a_project_gets_the_snapshots_of_its_predecessor_only_from_an_admin() {
     let own = snapshots(host, deployer, "p");
     assert!(own.len() == 1 && own[0]["of_earlier_project"] == false, "{own:?}");
 
+    // A project that has started empty is not sent to its predecessor's data unawares.
+    for script in ["ctl backup run q; ctl delete project q --volumes --yes", "ctl backup run q"] {
+        host.apply(&backed_up("q", NEVER, ""));
+        host.ok(script);
+    }
+    host.refuses("ctl backup restore q --yes", "is of an earlier project");
+
     // The third project takes the volume over. It can test that volume's snapshot, and its `keep` spares it.
     host.ok("ctl delete project p --yes");
     host.apply(&checked);
@@ -81,6 +89,23 @@ fn a_seed_is_never_data_that_waits_to_be_scrubbed() {
 
     host.ok("ctl backup run staging");
     assert_eq!(host.ok("ctl apply -f shop.yaml --preview pr-2 >&2; ctl exec shop-pr-2/db cat /a/row"), "scrubbed");
+}
+
+#[test]
+fn a_restored_cluster_vouches_for_no_data_that_it_has_not_seen() {
+    let host = &with_local_target(Engines::Mixed.kind(0), |_| {});
+    host.apply(&backed_up("p", NEVER, ""));
+    write(host, "p", "sample");
+    host.ok("ctl backup run p; ctl server backup backup");
+    host.end("orchestrator", Signal::KILL);
+    host.ctl(&["server", "restore", "backup", "--dir", &host.path(""), "--yes", "--keep-flags"]).expect(0);
+    eventually("the node is connected again", || host.sh("ctl backup list").exit == 0);
+    host.ok("ctl backup run; ctl backup run p; ctl backup run");
+    let marks = Vec::from_iter(snapshots(host, "ctl", "p").iter().map(|one| one["unconfirmed"] == true));
+    assert_eq!(marks, [false, true, false, false]);
+
+    host.ok("ctl stop p/db; ctl volume remove p/a --force --yes; ctl start p/db");
+    host.refuses("ctl backup test p", "has no snapshot of p/a");
 }
 
 #[test]
