@@ -13,6 +13,8 @@ use agent::identity::Join;
 use agent::link::{Link, ServerAddress};
 use agent::runtime::ImageInfo;
 use agent::runtime::fake::FakeRuntime;
+use orchestrator::engine::{Command, Outcome, State};
+use orchestrator::raft::{RaftHandle, RaftOptions};
 use orchestrator::server::{RunningServer, ServerConfig, Tcp, start};
 use proto::id::RequestId;
 use proto::join_token::{JoinToken, TokenKind};
@@ -131,6 +133,26 @@ impl Site {
     pub async fn restart(self, life: Duration) -> Site {
         let Site { dir, running, .. } = self;
         running.shutdown().await;
+        Site::open(dir, life, false).await
+    }
+
+    /// Like `restart`, but first adds to the log what no call can without a forge or a gateway. `next` makes each
+    /// command from the State before it, until it has none.
+    pub async fn restart_with(self, life: Duration, mut next: impl FnMut(&State) -> Option<Command>) -> Site {
+        let Site { dir, running, .. } = self;
+        running.shutdown().await;
+        let raft = RaftHandle::open(RaftOptions::new(dir.path().join("server"))).await.expect("the log opens");
+        raft.leadership().wait_for(|now| now.leading().is_some()).await.expect("the server leads");
+        until("it has applied its log", async || raft.read_barrier().await.ok()).await;
+        loop {
+            let state = raft.state().borrow().clone();
+            let Some(command) = next(&state) else { break };
+            let outcome = raft.propose(None, command).await.expect("it is applied").outcome;
+            assert!(!matches!(outcome, Outcome::Rejected(_)), "{outcome:?}");
+            raft.read_barrier().await.expect("the server leads");
+        }
+        raft.shutdown().await.expect("the log closes");
+        drop(raft);
         Site::open(dir, life, false).await
     }
 

@@ -41,7 +41,7 @@ async fn ctl(dir: &Path, line: &str, (out, err): (Buffer, Buffer)) -> u8 {
     cli_ctl::run_and_report(&mut session, &args.command).await.code()
 }
 
-async fn said(dir: &Path, line: &str) -> (u8, String, String) {
+pub(super) async fn said(dir: &Path, line: &str) -> (u8, String, String) {
     let (out, err) = (Buffer::default(), Buffer::default());
     let exit = ctl(dir, line, (out.clone(), err.clone())).await;
     (exit, out.text(), err.text())

@@ -19,7 +19,7 @@ const OTHER_NODE: &str = "00000000000000b2";
 
 /// Messages as bytes: the walk knows calls by their paths only.
 #[derive(Debug, Default, Clone)]
-struct Raw;
+pub(super) struct Raw;
 
 impl Codec for Raw {
     type Encode = Vec<u8>;

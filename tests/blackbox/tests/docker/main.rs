@@ -29,6 +29,7 @@ mod logs;
 mod names;
 mod network;
 mod ports;
+mod predecessor;
 mod previews;
 mod refusals;
 mod restarts;

@@ -173,7 +173,8 @@ fn a_new_caller_with_the_deleters_name_is_not_the_deleter() {
     let operator = Grant::Operator { role, project: Some(shop()), name: name("ci"), more_roles: more_roles() };
     let store = |id, grant| Command::PutToken { token: super::token(id, grant, 86_400_000) };
     let enrol = Command::Enrol { token: 3, hash: String::new(), who: Enrolling::Operator, key: vec![1] };
-    let namesakes = [("program/ci", vec![store(2, program("shop"))]), ("operator/ci", vec![store(3, operator), enrol])];
+    let namesakes =
+        [("program/ci", vec![store(2, program("shop"))]), ("operator/ci-1", vec![store(3, operator), enrol])];
     for (who, commands) in namesakes {
         let mut cluster = Cluster::with_nodes(1);
         cluster.restricted(who, put(with_data("shop"))).expect("applied");

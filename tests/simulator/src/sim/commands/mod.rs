@@ -6,7 +6,8 @@
 //! # Guarantees
 //! Nothing panics: not `apply`, and nothing that reads State (`views`). State's invariants hold after each command. A
 //! replica that has only the log's bytes, and is restarted from snapshots, has the same State and the same outcomes.
-//! Each variant of a command takes effect in some seed (`variants`).
+//! Each variant of a command takes effect in some seed (`variants`). A project that is deleted and created again gets
+//! nothing of its predecessor (`predecessors`).
 //!
 //! # Caveats
 //! Values that the API checks before it proposes stay within its bounds. Those that agents report have none.
@@ -16,6 +17,7 @@ mod data;
 mod draw;
 mod leader;
 mod members;
+mod predecessors;
 mod previews;
 mod projects;
 mod settings;
@@ -24,7 +26,7 @@ pub mod variants;
 mod views;
 
 use orchestrator::engine::load::Observer;
-use orchestrator::engine::model::{AlertChange, Ranges, RecoveryStep};
+use orchestrator::engine::model::{AlertChange, Asker, Ranges, RecoveryStep};
 use orchestrator::engine::state::invariant::violations;
 use orchestrator::engine::{
     Command, FIRST_RELEASE, Leases, Outcome, STATE_VERSION, Stamped, State, apply, jobs, reconcile,
@@ -40,6 +42,7 @@ use super::rng::Rng;
 use super::seen::Seen;
 use super::trace::Trace;
 use draw::Draw;
+use predecessors::Predecessors;
 use variants::Variant;
 use views::Views;
 
@@ -97,6 +100,7 @@ pub struct CommandWorld {
     leases: Leases,
     observer: Observer,
     views: Views,
+    predecessors: Predecessors,
     /// Nodes whose agents send nothing.
     silent: BTreeSet<NodeId>,
     /// Commands that have yet to arrive, for the first time or again.
@@ -141,6 +145,7 @@ impl Simulated for CommandWorld {
             leases: Leases::default(),
             observer: Observer::default(),
             views: Views::of(&state),
+            predecessors: Predecessors::default(),
             state,
             silent: BTreeSet::new(),
             late: Vec::new(),
@@ -156,9 +161,12 @@ impl Simulated for CommandWorld {
             match self.rng.range(0, 99) {
                 0..22 => self.lead()?,
                 22..40 => self.report()?,
-                40..88 => self.make_up()?,
+                // An attempt needs many commands in a row to reach each of its endings.
+                40 => (0..12).try_for_each(|_| self.make_up_about(sources::change))?,
+                41..88 => self.make_up()?,
                 88..91 => self.deliver_late()?,
                 91..95 => self.views.look(&self.state, &self.observer, self.now, self.wall),
+                95 if self.rng.chance(400) => self.recreate()?,
                 _ => self.mishap()?,
             }
         }
@@ -251,6 +259,10 @@ impl CommandWorld {
     fn make_up(&mut self) -> Result<(), String> {
         let topics = if self.rng.chance(500) { &self.favourites[..] } else { &TOPICS[..] };
         let topic = topics[self.rng.range(0, topics.len() as u64 - 1) as usize];
+        self.make_up_about(topic)
+    }
+
+    fn make_up_about(&mut self, topic: Topic) -> Result<(), String> {
         let (command, by) = self.draw(|draw| {
             let command = topic(draw);
             let by = sources::asker(draw, &command).or_else(|| draw.maybe(700, || draw.asker()));
@@ -260,6 +272,25 @@ impl CommandWorld {
         let sequence = if self.rng.chance(950) { self.entries } else { self.rng.range(0, self.entries) };
         let request = self.rng.chance(300).then_some(RequestId { client, sequence });
         self.send(Stamped { by, request, ..self.stamp(command) })
+    }
+
+    /// Deletes a project, lets the cluster remove it, and has somebody apply another under its name.
+    fn recreate(&mut self) -> Result<(), String> {
+        let (project, volumes, by) = self.draw(|draw| (draw.known_project(), draw.flip(), Some(draw.asker())));
+        let delete = Command::DeleteProject { project: project.clone(), volumes, expected_release: None };
+        self.commit(Stamped { by, ..self.stamp(delete) })?;
+        for _ in 0..8 {
+            if self.state.project(&project).is_some() {
+                self.pass_time();
+                self.lead()?;
+                self.report()?;
+            }
+        }
+        let spec = self.draw(|draw| projects::with_database(draw, &project)).for_version(self.state.version());
+        let put = Command::PutProject { spec: Box::new(spec), expected_release: None, prune: false };
+        let newcomer = Asker { who: "operator/new".to_owned(), from: String::new(), project: Some(project) };
+        self.commit(Stamped { by: Some(newcomer), ..self.stamp(put.clone()) })?;
+        self.propose(put)
     }
 
     fn deliver_late(&mut self) -> Result<(), String> {
@@ -305,9 +336,10 @@ impl CommandWorld {
     fn restore(&mut self) -> Result<(), String> {
         let Some(backup) = self.backup.take() else { return Ok(()) };
         self.trace.say(self.now.0, format_args!("the backup of revision {} is restored", backup.revision()));
+        self.propose_all(settings::late_variable(&self.state))?;
         let lost = std::mem::replace(&mut self.state, backup);
         (self.replica, self.log, self.views) = (self.state.clone(), Log::of(&self.state), Views::of(&self.state));
-        (self.leases, self.observer, self.late) = Default::default();
+        (self.leases, self.observer, self.late, self.predecessors) = Default::default();
         let (server, new_key) = (ServerId(1_000 + self.entries), self.rng.chance(300));
         self.propose(Command::Recover { step: RecoveryStep::Restore { server, new_key } })?;
         if self.rng.chance(200) {
@@ -318,7 +350,8 @@ impl CommandWorld {
             self.make_up()?;
         }
         self.views.look(&self.state, &self.observer, self.now, self.wall);
-        self.propose_all([false, true].map(|force| Command::Recover { step: RecoveryStep::Adopt { force } }).into())
+        self.propose_all([false, true].map(|force| Command::Recover { step: RecoveryStep::Adopt { force } }).into())?;
+        self.propose_all(settings::confirmations(&self.state))
     }
 
     fn stamp(&self, command: Command) -> Stamped {
@@ -359,6 +392,9 @@ impl CommandWorld {
         }
         for variant in variants::effective(&before, &stamped.command, &outcome, &self.state) {
             self.seen.count(variant);
+        }
+        if self.predecessors.follow(&before, &stamped, &self.state)? {
+            self.seen.count(variants::RECREATED);
         }
         match self.log.commit(&mut self.replica, &[stamped]).pop() {
             Some((_, _, theirs, _)) if theirs != outcome => Err(format!("replica: it got {theirs:?}, not {outcome:?}")),

@@ -53,7 +53,7 @@ pub(super) fn put(draw: &Draw<'_>, project: &ProjectName) -> Command {
 }
 
 pub(super) fn change(draw: &Draw<'_>) -> Command {
-    let Some((project, source)) = draw.known(draw.state.sources()).filter(|_| !draw.is_odd()) else {
+    let Some((project, source)) = draw.known(draw.state.stored_sources()).filter(|_| !draw.is_odd()) else {
         return put(draw, &draw.known_project());
     };
     let (configured, token) =
@@ -77,8 +77,11 @@ pub(super) fn change(draw: &Draw<'_>) -> Command {
         (4, _) => SourceChange::Await { commit, awaited: draw.text() },
         (5..9, Some(running)) if running.release.is_some() => SourceChange::RenewToken { attempt, token },
         (5..14, Some(running)) if running.release.is_none() => return release(draw, project),
-        (5..18, Some(_)) => {
-            let ending = draw.one(&[Ending::Deployed, Ending::Failed, Ending::Interrupted]);
+        (5..18, Some(running)) => {
+            // Only a build can be interrupted, and only a release deployed.
+            let usual = if running.release.is_some() { Ending::Deployed } else { Ending::Interrupted };
+            let ending =
+                draw.one(&[usual, usual, usual, Ending::Deployed, Ending::Failed, Ending::Failed, Ending::Interrupted]);
             SourceChange::End { attempt, ending, cause: draw.text(), subject: draw.text() }
         }
         (5..17, None) if source.due().is_some() || source.redeploy.is_some() => {

@@ -25,6 +25,9 @@ use crate::sim::seen::Kind;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Variant(pub &'static str, pub &'static str);
 
+/// No variant, but it too must happen in some seed: a project gets the name of a deleted one.
+pub(super) const RECREATED: Variant = Variant("Project", "recreated");
+
 impl fmt::Debug for Variant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}::{}", self.0, self.1)
@@ -63,7 +66,7 @@ impl Kind for Variant {
             all_of::<SwitchCause>,
             all_of::<VolumeAction>,
         ];
-        enums.into_iter().flat_map(|list| list())
+        enums.into_iter().flat_map(|list| list()).chain([RECREATED])
     }
 }
 
