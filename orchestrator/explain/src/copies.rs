@@ -7,9 +7,10 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
-use orchestrator_engine::copies::{Group, backup, promotion, restore_test, standby};
+use orchestrator_engine::copies::{Group, backup, empty, promotion, restore_test, standby};
 use orchestrator_engine::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use orchestrator_engine::model::{Service, Volume};
+use orchestrator_engine::placement::holders::Reader;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{ago, span};
 
@@ -33,6 +34,9 @@ pub struct CopyStatus {
 impl CopyStatus {
     pub(super) fn age(&self, kind: CopyKind, wall: Wall) -> String {
         match &self.last_good {
+            Some(test) if kind == CopyKind::RestoreTest && test.is_empty_snapshot() => {
+                format!("a restore found an empty snapshot {}", ago(test.taken_at, wall))
+            }
             Some(test) if kind == CopyKind::RestoreTest => {
                 format!("a restore last worked {}", ago(test.taken_at, wall))
             }
@@ -42,6 +46,9 @@ impl CopyStatus {
                 format!("the last copy was taken {}, before the data was replaced", ago(copy.taken_at, wall))
             }
             Some(copy) if self.is_outdated => format!("the last copy was taken {}", ago(copy.taken_at, wall)),
+            Some(copy) if copy.is_empty_snapshot() => {
+                format!("the last copy was taken {}, and is empty", ago(copy.taken_at, wall))
+            }
             Some(copy) => format!("the last good copy was taken {}", ago(copy.taken_at, wall)),
             None => "there is no copy yet".to_owned(),
         }
@@ -90,7 +97,7 @@ fn of_standby(state: &State, volume: &Volume, max_age_ms: u64, wall: Wall) -> Co
             Some(format!("{}, which has the standby copy, cannot be reached", node.info.hostname))
         }
         Some(node) => group
-            .can_follow(state, node.info.id)
+            .can_follow(state, node.info.id, Reader::OfProject)
             .err()
             .map(|why| format!("promoting the standby copy would not help, because {why}")),
         None => standby::choose_node(state, &group).err(),
@@ -224,7 +231,9 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
         }
         for kind in CopyKind::ALL {
             let Some(status) = status(state, volume, kind, wall) else { continue };
-            let problem = status.problem.as_ref().map(|problem| format!("; {problem}")).unwrap_or_default();
+            let is_empty = kind == CopyKind::Backup && status.last_good.iter().any(GoodCopy::is_empty_snapshot);
+            let elsewhere = is_empty.then(|| empty::data_elsewhere(state, &Group::of_one(volume))).flatten();
+            let problem = String::from_iter(status.problem.iter().chain(&elsewhere).map(|text| format!("; {text}")));
             told.detail.push(format!(
                 "{} of volume `{}`: {}{problem}",
                 kind.as_str(),

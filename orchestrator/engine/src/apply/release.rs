@@ -267,7 +267,7 @@ fn spec_hash(
 
 pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec: ProjectSpec, origin: Origin) {
     if let Some(present) = present.filter(|_| origin != Origin::Applied) {
-        super::copy_policies::restore(state, present, &mut spec);
+        super::copy_policies::restore(state, present, &mut spec, &origin);
     }
     let number = next_release(present);
     let mut releases = present.map(|p| p.releases.clone()).unwrap_or_default();

@@ -12,10 +12,11 @@ use proto_model::revision::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::copies::{backup, takes_copies};
-use crate::git::sources::{NO_BUILD_NODE, build_nodes, differs_beyond_numbers, unreported};
+use crate::git::sources::{NO_BUILD_NODE, build_nodes_for, differs_beyond_numbers, unreported};
 use crate::model::preview::{Preview, PreviewPhase, PreviewPolicy, PullRequestMarks};
 use crate::model::source::Source;
 use crate::model::{Node, Volume, VolumeKey};
+use crate::placement::FreeCapacity;
 use crate::placement::filter::check_eligible;
 use crate::state::State;
 
@@ -107,7 +108,7 @@ pub(crate) fn what_uses_name(state: &State, name: &ProjectName) -> Option<&'stat
         (state.preview(name).is_some(), "a preview"),
         (state.project(name).is_some() || state.preview_policy(name).is_some(), "a project"),
         (state.preview_policies().any(is_seed), "the seed of previews"),
-        (state.source(name).is_some(), "a Git source"),
+        (state.stored_source(name).is_some(), "a Git source"),
         (state.volumes_in(name).next().is_some(), "a deleted project that still has volumes"),
         (has_artifacts, "a project that has images or files in the cluster"),
     ];
@@ -193,8 +194,8 @@ pub fn commit_of<'a>(state: &'a State, project: &ProjectName) -> Option<&'a Stri
 pub fn poll_of_preview(state: &State, project: &ProjectName) -> Option<Result<(NodeId, String), &'static str>> {
     // The node that has built the parent is known to reach the repository.
     let own = state.source(project).filter(|source| !source.attempts.is_empty());
-    let nodes = build_nodes(state, own.or(state.source(&state.preview(project)?.parent)).map(|source| &**source));
-    let node = nodes.first().copied().ok_or(NO_BUILD_NODE);
+    let source = own.or(state.source(&state.preview(project)?.parent)).map(|source| &**source);
+    let node = build_nodes_for(state, project, source).first().copied().ok_or(NO_BUILD_NODE);
     Some(node.and_then(|node| Ok((node, commit_of(state, project).ok_or("its pull request is not open")?.clone()))))
 }
 
@@ -222,8 +223,9 @@ pub fn seed_volumes(state: &State, parent: &ProjectName, seed: &ProjectName) -> 
     backed_up.filter(|volume| state.recorded_owner(&volume.saved_as) != Some(parent)).collect()
 }
 
-/// The nodes that can take these volumes of a preview, the best first: those without the data of other projects than
-/// previews, and then those with the fewest volumes. They all go to one node, since a service may need them together.
+/// The nodes that can take these volumes of a preview, the best first: those with room for its services, then those
+/// that get the targets' keys anyway, those without the data of other projects than previews, the seed's own, and those
+/// with the fewest volumes. They all go to one node, since a service may need them together.
 pub fn seed_nodes(state: &State, project: &ProjectName, volumes: &[SeedVolume]) -> Vec<NodeId> {
     let is_seeded = |key: &String| volumes.iter().any(|volume| volume.key == *key);
     let reserved = state.volumes_in(project).find(|volume| is_seeded(&volume.key.name)).map(|volume| volume.key.node);
@@ -240,7 +242,24 @@ pub fn seed_nodes(state: &State, project: &ProjectName, volumes: &[SeedVolume]) 
     let of_others = state.volumes().filter(|volume| state.policy(&volume.key.project).protects_data);
     let with_other_data = BTreeSet::from_iter(of_others.map(|volume| volume.key.node));
     let mut nodes = Vec::from_iter(state.nodes().filter(|node| is_fit(node)).map(|node| node.info.id));
-    nodes
-        .sort_by_cached_key(|id| (with_other_data.contains(id), state.volumes().filter(|v| v.key.node == *id).count()));
+    let free_capacity = FreeCapacity::of(state);
+    nodes.sort_by_cached_key(|id| {
+        let wanted = users.iter().map(|service| service.spec.reservations).chain([free_capacity.reserved(*id)]);
+        let (cpu, memory) = wanted.fold((0u128, 0u128), |(cpu, memory), more| {
+            (cpu + u128::from(more.cpu_millis), memory + u128::from(more.memory_bytes))
+        });
+        let has_room = |node: &Node| cpu <= node.info.cpu_millis.into() && memory <= node.info.memory_bytes.into();
+        let here = Vec::from_iter(state.volumes().filter(|volume| volume.key.node == *id));
+        let saved = Vec::from_iter(here.iter().filter_map(|v| Some((v, state.copy_policy(v)?.backup.as_ref()?))));
+        let has_keys = volumes.iter().all(|seed| saved.iter().any(|(_, backup)| backup.target == seed.target));
+        let has_seed = volumes.iter().any(|seed| saved.iter().any(|(volume, _)| volume.docker_name == seed.saved_as));
+        (
+            !state.node(*id).is_some_and(|node| has_room(node)),
+            !has_keys,
+            with_other_data.contains(id),
+            !has_seed,
+            here.len(),
+        )
+    });
     nodes
 }
