@@ -54,9 +54,11 @@ fn confine(mut steps: Vec<(Middleware, Origin)>) -> Vec<Middleware> {
     if steps.iter().any(|(step, origin)| is_basic(step) && *origin == Origin::Login) {
         steps.retain(|(step, origin)| !is_basic(step) || *origin == Origin::Login);
     }
-    // Forward auth may decide by a header, so one that is set before it is removed only after it.
-    let after_auth =
-        steps.iter().rposition(|(step, _)| matches!(step, Middleware::ForwardAuth(_))).map_or(0, |i| i + 1);
+    // An admin's forward auth may decide by a header, so one that is set before it is removed only after it. That of
+    // the file may be the preview's own code, and gets none.
+    let is_forward = |step: &Middleware| matches!(step, Middleware::ForwardAuth(_));
+    let trusted = steps.iter().take_while(|(step, origin)| !is_forward(step) || *origin != Origin::File);
+    let after_auth = trusted.enumerate().filter(|(_, (step, _))| is_forward(step)).last().map_or(0, |(i, _)| i + 1);
     let mut removal = HeaderChanges::default();
     for (place, (step, origin)) in steps.iter_mut().enumerate() {
         match step {
@@ -71,7 +73,7 @@ fn confine(mut steps: Vec<(Middleware, Origin)>) -> Vec<Middleware> {
                     }
                 }
             }
-            Middleware::ForwardAuth(auth) => {
+            Middleware::ForwardAuth(auth) if place < after_auth => {
                 removal.request.retain(|name, _| !auth.copy_headers.iter().any(|own| own.eq_ignore_ascii_case(name)));
             }
             _ => {}
@@ -125,5 +127,14 @@ mod tests {
         let early = || sets(&[("X-Group", "admins"), ("X-User", "nobody")]);
         let steps = vec![(early(), OtherNamed), (forward(), OtherNamed)];
         assert_eq!(confine(steps), [early(), forward(), sets(&[("X-Group", "")])]);
+    }
+
+    #[test]
+    fn the_files_own_forward_auth_gets_no_header_of_production() {
+        let key = |value| sets(&[("X-Key", value)]);
+        assert_eq!(confine(vec![(key("secret"), OtherNamed), (forward(), File)]), [key(""), forward()]);
+        let steps =
+            vec![(key("secret"), OtherNamed), (forward(), OtherNamed), (forward(), File), (forward(), OtherNamed)];
+        assert_eq!(confine(steps), [key("secret"), forward(), key(""), forward(), forward()]);
     }
 }
