@@ -7,10 +7,10 @@ use proto_model::spec::Reservations;
 use std::collections::BTreeSet;
 
 use super::FreeCapacity;
-use super::filter::TaskRequirements;
+use super::filter::{Refusal, TaskRequirements};
 use super::holders::{self, Reader};
 use super::preemption::{Claim, fit, lacking};
-use crate::model::{Service, Volume};
+use crate::model::{Service, Tie, Volume};
 use crate::state::State;
 
 #[derive(Debug)]
@@ -36,7 +36,8 @@ impl Arrivals {
         let coming = state.volumes().filter(|other| other.is_live() && (other.key.node == node || is_promoted(other)));
         let rank = state.rank(&volume.key.project);
         for other in coming.filter(|other| state.rank(&other.key.project) >= rank) {
-            for service in users(state, other).filter(|service| !service.mounts(&volume.docker_name)) {
+            let waiting = users(state, other).filter(|service| waits_for(state, service, other));
+            for service in waiting.filter(|service| !service.mounts(&volume.docker_name)) {
                 // One that can never fit holds nobody back.
                 _ = arrivals.add_service(state, service, Reader::OfProject);
             }
@@ -64,8 +65,11 @@ impl Arrivals {
             let why = holders::describe(state, service, self.node, &self.free, refusal, reader);
             return Err(format!("{} could not run on {}: {why}", service.key, node.info.hostname));
         }
-        self.free.place(self.node, service);
-        self.counted.insert(service.key.clone());
+        // One that the node refuses for another reason than its data takes no room there.
+        if matches!(verdict, Ok(()) | Err(Refusal::Data(_))) {
+            self.free.place(self.node, service);
+            self.counted.insert(service.key.clone());
+        }
         Ok(())
     }
 }
@@ -78,4 +82,10 @@ fn users<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a S
         .filter(|s| s.spec.reservations != Reservations::default())
         .filter(runs)
         .filter(|s| s.mounts(&volume.docker_name))
+}
+
+/// Whether the service runs nowhere, and can run only where the volume is.
+fn waits_for(state: &State, service: &Service, volume: &Volume) -> bool {
+    !state.tasks_of(&service.key).any(|task| task.is_wanted() && !state.is_task_lost(task))
+        && state.needs(service).iter().any(|need| need.tie == Tie::Node && need.name == volume.docker_name)
 }
