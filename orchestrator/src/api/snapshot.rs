@@ -49,6 +49,7 @@ pub(super) fn snapshot(
             .nodes()
             .zip(overlay_nodes(state))
             .map(|(n, overlay)| node_view(state, n, overlay.reached_by(), &ledger, wall))
+            .map(|node| if projects.is_all() { node } else { without_volume_names(node) })
             .collect(),
         volumes: state.volumes().filter(|v| wanted(&v.key.project)).map(|v| volume_view(state, v, wall)).collect(),
         servers,
@@ -181,6 +182,14 @@ fn task_view(state: &State, service: &Service, task: &Task) -> v1::Task {
     }
 }
 
+/// They may be those of any project, also of a deleted one.
+fn without_volume_names(mut node: v1::Node) -> v1::Node {
+    if let Some(conditions) = &mut node.conditions {
+        (conditions.removed_volumes, conditions.kept_volumes) = Default::default();
+    }
+    node
+}
+
 fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, wall: Wall) -> v1::Node {
     let id: NodeId = node.info.id;
     let explained = explain::node::summarize(state, node, wall);
@@ -197,7 +206,6 @@ fn node_view(state: &State, node: &Node, tunnel: String, ledger: &FreeCapacity, 
             exports: Default::default(),
             registrations: Default::default(),
             unlisted_tasks: Vec::new(),
-            removed_volumes: Vec::new(),
             ..(&node.conditions).into()
         }),
         tasks: ledger.tasks(id),

@@ -44,6 +44,7 @@ impl State {
         let of_group = group.and_then(|group| self.settings_of(Some(&group)));
         let has_previews = self.preview_policy(name).is_some()
             || self.previews_of(name).next().is_some()
+            || self.preview_policies().any(|(_, policy)| policy.settings.seed.as_ref() == Some(name))
             || of_group.is_some_and(|it| !(it.variables.is_empty() && it.secrets.is_empty() && it.logins.is_empty()));
         let all = [
             (Kept::Volumes, self.volumes_in(name).any(|volume| is_own(volume))),

@@ -3,6 +3,7 @@
 use orchestrator::engine::command::Omitted;
 use orchestrator::engine::git::previews::{link, unannounced};
 use orchestrator::engine::git::sources::stopped_service;
+use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewPhase, PreviewSettings, PullRequestMarks};
 use orchestrator::engine::model::source::SourceChange;
 use orchestrator::engine::model::{LifecycleAction, Quota, RecoveryStep, SettingsChange};
@@ -17,6 +18,7 @@ use proto::inventory::Inventory;
 use proto::node::NodeConditions;
 use proto::pool::Pool;
 use proto::preview::{POLICIES_MAX, PREVIEWS_MAX, PREVIEWS_PER_PROJECT_MAX, PULL_REQUESTS_MAX, adapt};
+use proto::route::{BasicAuth, Middleware};
 use proto::spec::{BlobKind, FileMount, Mount, MountSource, ProjectSpec, ServiceSpec, VolumeSpec};
 use proto::task_state::{Phase, TaskStatus};
 use std::collections::BTreeMap;
@@ -513,4 +515,21 @@ fn previews_leave_half_of_a_nodes_addresses_to_other_projects() {
     cluster.accept(put(project("blog", [("web", service(120))])));
     cluster.settle();
     assert_eq!(cluster.state.tasks().count(), PREVIEW_TASKS_MAX as usize + 120);
+}
+
+#[test]
+fn the_name_of_a_deleted_seed_is_not_free_for_another_team() {
+    let mut cluster = Cluster::with_nodes(1);
+    let (seed, login) = (Some(name("staging")), Some("team".to_owned()));
+    let users = vec!["ada:$apr1$sample$pFzWs7dlFl5Xh9OkZ770E1".to_owned()];
+    let middlewares =
+        [("team".to_owned(), vec![Middleware::BasicAuth(BasicAuth { users, ..BasicAuth::default() })])].into();
+    cluster.accept(Command::ChangeGateway { change: GatewayChange::PutMiddlewares { middlewares, replace: true } });
+    cluster.accept(put(project("staging", [("web", service(1))])));
+    cluster.accept(enable("shop", PreviewSettings { seed, login, ..preview_settings(1) }));
+    cluster.accept(Command::DeleteProject { project: name("staging"), volumes: true, expected_release: None });
+    cluster.run();
+    assert!(cluster.state.is_withheld_from(&name("staging"), "operator/bob"));
+    cluster.accept(of("shop", PreviewChange::Disable));
+    assert!(!cluster.state.is_withheld_from(&name("staging"), "operator/bob"));
 }
