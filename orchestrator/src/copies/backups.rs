@@ -142,7 +142,7 @@ impl Copier {
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, Some(group), &copy),
-            keep: Some((&policy.keep).into()),
+            keep: Some((&backup::retention(&state, group, policy)).into()),
             generation,
             ..in_series(&state, group.project().as_str(), Some(&origin::series_lineage(&state, group)))
         };

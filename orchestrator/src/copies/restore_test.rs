@@ -84,7 +84,11 @@ impl Copier {
         let lineage = snapshot_tags::lineage(group);
         // The lineage also changes with the members of a group. A volume that was created again has no backups yet.
         let has_backups = group.volumes().iter().all(|volume| volume.backups.last_good.is_some());
-        let is_own = |one: &v1::BackupSnapshot| one.lineage == lineage || has_backups && !one.of_earlier_project;
+        // A restored State may have the record of an earlier project's volume, and so its lineage.
+        let is_own = |one: &v1::BackupSnapshot| match one.of_earlier_project {
+            true => one.lineage == lineage && one.provenance() == BackupProvenance::Own,
+            false => one.lineage == lineage || has_backups,
+        };
         let is_restored =
             |one: &v1::BackupSnapshot| group.volumes().iter().all(|volume| volume.restored_from == one.id);
         let usable = listed.filter(|one| one.provenance() != BackupProvenance::Foreign && has_all(one));

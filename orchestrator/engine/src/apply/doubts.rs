@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use imbl::OrdMap;
 use proto_model::id::ServiceKey;
-use proto_model::spec::ProjectSpec;
+use proto_model::spec::{ProjectSpec, Retention};
 
 use crate::adoption::{outdated_middleware, unconfirmed_values};
 use crate::model::{FoundTask, Loss, ProjectSettings, Recovery};
@@ -57,4 +57,19 @@ pub(super) fn lasting_losses(state: &State) -> OrdMap<ServiceKey, Loss> {
         Some((key.clone(), Loss { detached, ..*loss })).filter(|(_, loss)| *loss != Loss::default())
     });
     lasting.collect()
+}
+
+/// For the first adoption. No node can tell whether `keep` has changed for a volume whose services have no tasks.
+pub(super) fn note_unknown_retention(state: &State, recovery: &mut Recovery) {
+    for project in state.projects() {
+        let copies = project.spec().copies.iter();
+        for (key, _) in copies.filter(|(_, it)| it.backup.iter().any(|backup| backup.keep != Retention::default())) {
+            let users = || state.services_of(&project.name).filter(|s| !s.is_one_off() && s.volumes.contains_key(key));
+            if users().all(|service| state.tasks_of(&service.key).next().is_none()) {
+                users().for_each(|service| {
+                    recovery.losses.entry(service.key.clone()).or_default().has_old_settings = true
+                });
+            }
+        }
+    }
 }

@@ -11,7 +11,6 @@ use imbl::ordmap::DiffItem;
 use proto_model::compat::versions::PROJECT_IDENTITY;
 use proto_model::id::ProjectName;
 use proto_model::identity::Subject;
-use proto_model::revision::Wall;
 use std::sync::Arc;
 
 use super::{alerts, preview, source};
@@ -19,8 +18,7 @@ use crate::command::{Command, Stamped};
 use crate::model::preview::{Preview, PreviewChange, PreviewPolicy};
 use crate::model::source::{CALLER_PREFIX, Source};
 use crate::model::{
-    AlertChange, AlertStep, Identity, Origin, Project, ProjectSettings, Recovery, Token, TrackedAlert, Volume,
-    VolumeKey,
+    AlertChange, AlertStep, Identity, Origin, Project, ProjectSettings, Token, TrackedAlert, Volume, VolumeKey,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{Kept, State};
@@ -31,7 +29,6 @@ const DELETED: &str = "the project was deleted";
 /// The parts of State that `follow` compares. A clone of all of it would make each command copy what it changes.
 pub(super) struct Before {
     version: u32,
-    recovery: Option<Arc<Recovery>>,
     projects: OrdMap<ProjectName, Arc<Project>>,
     volumes: OrdMap<VolumeKey, Arc<Volume>>,
     settings: OrdMap<Option<ProjectName>, Arc<ProjectSettings>>,
@@ -45,7 +42,6 @@ impl Before {
     pub(super) fn of(state: &State) -> Before {
         Before {
             version: state.version,
-            recovery: state.recovery.clone(),
             projects: state.projects.clone(),
             volumes: state.volumes.clone(),
             settings: state.project_settings.clone(),
@@ -91,8 +87,9 @@ pub(super) fn follow(state: &mut State, before: &Before, stamped: &Stamped, outc
     for change in before.projects.diff(&state.projects.clone()) {
         match change {
             DiffItem::Add(_, new) if new.releases.first().is_some_and(|first| first.origin == Origin::Adopted) => {
-                backdate(state, new, before.recovery.as_deref());
+                begin_history(state, new);
             }
+            DiffItem::Update { old: (_, old), new: (_, new) } if old.uid != new.uid => begin_history(state, new),
             DiffItem::Add(name, _) => note_inheritance(state, name, outcome),
             DiffItem::Update { old: (_, old), new: (name, new) }
                 if old.deletion.is_none() && new.deletion.is_some() =>
@@ -149,16 +146,11 @@ fn migrate(state: &mut State) {
     }
 }
 
-/// A project that an adoption creates has run since some time after the backup, and keeps the history of that period.
-/// After the first adoption, State no longer knows where the backup ended.
-fn backdate(state: &mut State, project: &Project, recovery: Option<&Recovery>) {
-    let (mut first_task, mut created_at) = (state.first_task_of(project), project.created_at);
-    if let Some(recovery) = recovery.filter(|recovery| recovery.is_paused()) {
-        let last_in_backup = state.events().rev().find(|event| event.revision <= recovery.base.1);
-        first_task = first_task.min(recovery.first_task.0);
-        created_at = created_at.min(last_in_backup.map_or(Wall(0), |event| event.at));
-    }
-    state.projects.insert(project.name.clone(), Arc::new(Project { first_task, created_at, ..project.clone() }));
+/// The history of a project that an adoption creates begins with its oldest task. What nodes have kept from before that
+/// may be of a predecessor.
+fn begin_history(state: &mut State, project: &Project) {
+    let first_task = state.first_task_of(project);
+    state.projects.insert(project.name.clone(), Arc::new(Project { first_task, ..project.clone() }));
 }
 
 /// The volumes are not mentioned alone: a deletion says that it keeps them, and the file names those that it uses.
@@ -182,7 +174,7 @@ fn remove_previews(state: &mut State, parent: &ProjectName) {
     }
 }
 
-fn end(state: &mut State, name: &ProjectName) {
+pub(super) fn end(state: &mut State, name: &ProjectName) {
     // Somebody may have opened one during the deletion.
     remove_previews(state, name);
     if let Some(policy) = state.preview_policies.get_mut(name).map(Arc::make_mut) {

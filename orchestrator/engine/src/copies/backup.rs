@@ -13,7 +13,7 @@ use std::sync::Arc;
 use super::group::{Group, groups};
 use super::promotion;
 use crate::model::copies::{BackupTarget, CopyKind, CopyLog};
-use crate::model::{Node, Release, Task, Volume};
+use crate::model::{Node, Release, Service, Task, Volume};
 use crate::placement::filter::usable;
 use crate::state::State;
 
@@ -220,4 +220,13 @@ pub fn restore_subject(state: &State, volume: &Volume) -> String {
     let has_no_other_way = named().all(|v| state.is_volume_lost(v) && promotion::of(state, v).is_err());
     let has_several = named().filter(|v| v.backups.last_good.is_some()).count() > 1;
     if has_no_other_way && has_several { project.to_string() } else { volume.key.title() }
+}
+
+/// Nothing is deleted while a restored cluster may have an older `keep` than the Compose file.
+pub fn retention(state: &State, group: &Group, policy: &BackupPolicy) -> Retention {
+    let loss = |service: &Arc<Service>| state.recovery()?.losses.get(&service.key);
+    match group.services(state).filter_map(loss).any(|loss| loss.has_old_settings) {
+        true => Retention::default(),
+        false => policy.keep,
+    }
 }

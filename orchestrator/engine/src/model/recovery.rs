@@ -58,7 +58,7 @@ pub struct Recovery {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Loss {
-    /// Settings that nodes do not report were changed after the backup.
+    /// Settings that nodes do not report were changed after the backup, or may have been.
     pub has_old_settings: bool,
     /// `Loss::mark` for the routes that have copies of steps in place of a named middleware. It outlasts an apply, since
     /// a rollback brings those routes back.

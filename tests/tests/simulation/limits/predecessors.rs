@@ -229,16 +229,18 @@ fn alerts_and_silences_end_with_their_project() {
 }
 
 #[test]
-fn a_project_that_an_adoption_creates_keeps_its_own_history_and_gets_no_earlier_one() {
+fn the_history_of_a_project_that_an_adoption_creates_begins_with_its_oldest_task() {
     let mut cluster = Cluster::with_nodes(1);
     cluster.accept(put_web(service(1)));
     cluster.run();
     cluster.accept(delete(true));
     cluster.run();
-    let (backup, deleted_at) = (cluster.state.clone(), cluster.state.events().next_back().expect("its removal").at);
+    let (backup, backup_end) = (cluster.state.clone(), cluster.state.ends_of_predecessors(0)["shop"]);
+    // The backup knows nothing of this predecessor, which leaves its logs on the node.
     cluster.accept(put_web(service(2)));
     cluster.run();
-    // The first task has left only its logs.
+    cluster.accept(delete(true));
+    cluster.run();
     cluster.accept(put_web(super::with_image("app:2", service(1))));
     cluster.run();
     let lost = std::mem::replace(&mut cluster.state, backup);
@@ -248,7 +250,7 @@ fn a_project_that_an_adoption_creates_keeps_its_own_history_and_gets_no_earlier_
         cluster.accept(command);
     }
     let [ran, adopted] = [&lost, &cluster.state].map(|state| state.project(&shop()).expect("it is there"));
-    assert_eq!(cluster.state.first_task_of(adopted), ran.first_task);
-    assert!((deleted_at..=ran.created_at).contains(&adopted.created_at));
-    assert_eq!(cluster.state.ends_of_predecessors(0)["shop"], lost.ends_of_predecessors(0)["shop"]);
+    assert_eq!(adopted.first_task, ran.first_task);
+    assert!(adopted.created_at >= ran.created_at);
+    assert_eq!(cluster.state.ends_of_predecessors(0)["shop"], backup_end);
 }

@@ -1,6 +1,8 @@
 //! What an adoption keeps of named middlewares, variables and previews, and the limits of what nodes report of them.
 
 use orchestrator::engine::adoption::FOUND_ROUTES_MAX_BYTES;
+use orchestrator::engine::copies::{Group, backup};
+use orchestrator::engine::model::copies::{BackupTarget, CopyChange};
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewSettings};
 use orchestrator::engine::model::{Content, LifecycleAction, RecoveryStep, SettingsChange, VariablesChange};
@@ -10,7 +12,10 @@ use orchestrator::explain::{dry_run, warnings};
 use proto::id::{BlobDigest, NodeId, ServerId, SessionId};
 use proto::preview::adapt;
 use proto::route::{BasicAuth, Middleware, Route};
-use proto::spec::{BlobKind, CopyPolicy, FileMount, SealedValue, ServiceSpec, StandbyPolicy};
+use proto::spec::{
+    BackupPolicy, BlobKind, CopyPolicy, Cron, FileMount, ProjectSpec, Retention, SealedValue, ServiceSpec,
+    StandbyPolicy,
+};
 use proto::states::AlertKind;
 use proto::variable::{StoredValue, VARIABLES_MAX};
 use std::collections::{BTreeMap, BTreeSet};
@@ -290,6 +295,70 @@ fn a_backup_policy_from_after_the_backup_is_reported() {
 }
 
 #[test]
+fn a_restored_keep_deletes_nothing_while_it_is_in_doubt() {
+    let keeping = |last| {
+        let schedule = Cron { expression: "0 3 * * *".to_owned(), timezone: String::new() };
+        let keep = Retention { last, ..Retention::default() };
+        BackupPolicy { schedule, target: "far".to_owned(), keep, ..BackupPolicy::default() }
+    };
+    let file = |last| {
+        let policy = CopyPolicy { backup: Some(keeping(last)), ..CopyPolicy::default() };
+        put(ProjectSpec { copies: [("data".to_owned(), policy)].into(), ..with_data("shop") })
+    };
+    let kept = |state: &State| {
+        let group = Group::of_one(state.volumes().next().expect("it has one"));
+        backup::retention(state, &group, &keeping(1)).last
+    };
+    for (last, is_stopped, expected) in [(1, false, 1), (100, false, 0), (100, true, 0)] {
+        let mut cluster = Cluster::with_nodes(1);
+        let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
+        let (location, repository) = ("s3:far.test/b".to_owned(), cluster.blob());
+        let target =
+            BackupTarget { location, repository, projects, state_schedule, state_keep, state_backups, created_at };
+        let change = CopyChange::PutTarget { name: "far".to_owned(), target: Box::new(target), replace: false };
+        cluster.accept(Command::ChangeCopies { change: Box::new(change) });
+        cluster.accept(file(1));
+        cluster.run();
+        let backup = cluster.state.clone();
+        cluster.accept(file(last));
+        if is_stopped {
+            let (project, services) = (name("shop"), Default::default());
+            cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop });
+            cluster.run();
+        }
+        cluster.restore(backup, Agent::Current);
+        assert_eq!(kept(&cluster.state), expected, "{last} {is_stopped}");
+        cluster.accept(file(1));
+        assert_eq!(kept(&cluster.state), 1);
+    }
+}
+
+#[test]
+fn a_secret_that_was_replaced_before_it_was_first_mounted_stops_an_apply() {
+    for mounted_as in ["pw", "other"] {
+        let store = |cluster: &mut Cluster, digit: &str| {
+            let (digest, content) = (BlobDigest(digit.repeat(64)), Content::Plain { bytes: vec![1] });
+            cluster.accept(Command::PutBlob { digest: digest.clone(), kind: BlobKind::Secret, content });
+            let change = SettingsChange::PutSecret { name: "pw".to_owned(), digest: digest.clone(), replace: true };
+            cluster.accept(settings(change));
+            let (mut web, name, target) = (service(1), mounted_as.to_owned(), "/run/secrets/pw".to_owned());
+            let file = FileMount { kind: BlobKind::Secret, name, digest, target, uid: 0, gid: 0, mode: 0o444 };
+            Arc::make_mut(&mut web.container).files.push(file);
+            put_web(web)
+        };
+        let mut cluster = Cluster::with_nodes(1);
+        let old = store(&mut cluster, "1");
+        cluster.accept(put_web(service(1)));
+        cluster.run();
+        let (backup, new) = (cluster.state.clone(), store(&mut cluster, "2"));
+        cluster.accept(new);
+        cluster.run();
+        cluster.restore(backup, Agent::Current);
+        cluster.refuse(old, "--replace -p shop`");
+    }
+}
+
+#[test]
 fn nobody_knows_the_variables_of_a_project_without_tasks() {
     let mut cluster = Cluster::with_nodes(1);
     cluster.accept(variables(&[("VOL", "pg16")], &[]));
@@ -355,6 +424,31 @@ fn a_project_that_was_created_after_the_backup_keeps_its_identity() {
     let before = ids(&cluster.state);
     cluster.restore(backup, Agent::Current);
     assert_eq!(ids(&cluster.state), before);
+}
+
+#[test]
+fn a_project_that_was_created_again_after_the_backup_gets_nothing_of_its_predecessor() {
+    let mut cluster = Cluster::with_nodes(1);
+    cluster.accept(variables(&[("OLD", "planted")], &[]));
+    let planted = || super::with_image("planted:1", service(1));
+    cluster.accept(put(project("shop", [("web", planted()), ("worker", planted())])));
+    cluster.run();
+    let backup = cluster.state.clone();
+    cluster.accept(Command::DeleteProject { project: name("shop"), volumes: true, expected_release: None });
+    cluster.accept(variables(&[("NEW", "own")], &["OLD"]));
+    cluster.run();
+    cluster.accept(put_web(service(1)));
+    cluster.run();
+    let own = Vec::from_iter(cluster.state.tasks().map(|task| task.id));
+    cluster.restore(backup, Agent::Current);
+    cluster.run();
+    let (state, shop) = (&cluster.state, name("shop"));
+    let seen =
+        format!("{:?}", (state.project(&shop), Vec::from_iter(state.services()), state.settings_of(Some(&shop))));
+    assert!(!seen.contains("planted"), "{seen}");
+    assert_eq!(Vec::from_iter(state.tasks().map(|task| task.id)), own);
+    assert_eq!(state.project(&shop).map(|project| project.first_task), Some(own[0].0));
+    assert_eq!(cluster.restore_alerts(), ["shop"], "its own variable is missing");
 }
 
 #[test]

@@ -12,13 +12,13 @@ use proto_model::revision::Uid;
 use proto_model::spec::ProjectSpec;
 
 use super::super::{doubts, plan, release};
-use super::{references, routes, secrets, service, take_statuses, variables};
+use super::{recreated, references, routes, secrets, service, take_statuses, variables};
 use crate::adoption;
 use crate::model::{
     EventKind, EventSubject, FoundTask, Origin, Reachability, Recovery, Service, Task, Volume, VolumeKey,
 };
 use crate::state::State;
-use proto_model::compat::versions::{ADOPTED_REFERENCES, ROUTE_CLASHES};
+use proto_model::compat::versions::{ADOPTED_REFERENCES, PROJECT_IDENTITY, ROUTE_CLASHES};
 
 /// Task ids that an adoption skips: missing nodes may have them.
 const TASK_GAP: u64 = 1_000_000;
@@ -31,6 +31,9 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
              add --force",
             missing.join(", ")
         ));
+    }
+    if recovery.is_paused() && state.version >= PROJECT_IDENTITY {
+        recreated::forget_predecessors(state, &recovery);
     }
     let before = state.clone();
     let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();
@@ -86,6 +89,9 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     let restored = found.iter().filter(|(key, _)| state.version >= ADOPTED_REFERENCES && is_restored(key));
     for newest in restored.filter_map(|(_, tasks)| tasks.last()) {
         doubts::note_old_settings(state, &mut recovery, newest);
+    }
+    if state.version >= ADOPTED_REFERENCES && recovery.is_paused() && !recovery.reported.is_empty() {
+        doubts::note_unknown_retention(state, &mut recovery);
     }
     crate::apply::preview::drop_outdated_records(state, &is_preview);
     adoption::waiting(&before).for_each(|node| mark_up(state, node));

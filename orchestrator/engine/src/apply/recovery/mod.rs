@@ -5,6 +5,7 @@
 //! changes no service until an admin adopts it.
 
 mod adopt;
+mod recreated;
 mod references;
 mod routes;
 mod secrets;
