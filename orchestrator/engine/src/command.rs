@@ -129,7 +129,14 @@ pub enum Command {
     /// Sets the number of replicas.
     ScaleService { service: ServiceKey, replicas: u32 },
     /// Stops, starts or restarts services; all of the project if none is named.
-    ChangeLifecycle { project: ProjectName, services: BTreeSet<ServiceName>, action: LifecycleAction },
+    ChangeLifecycle {
+        project: ProjectName,
+        services: BTreeSet<ServiceName>,
+        action: LifecycleAction,
+        /// For a stop: the maintenance message, or an empty text to remove it. Since State version 13.
+        #[serde(default, skip_serializing_if = "is_default")]
+        message: Option<String>,
+    },
     /// Makes the one-off service `name` from `service`.
     Run { service: ServiceKey, name: ServiceName, options: Box<RunOptions> },
     /// Raises the State version once all servers support it, enabling the commands that need it.
@@ -326,6 +333,7 @@ impl Command {
             Command::RemoveNode { .. } | Command::PutToken { token: Token { grant: Grant::Node(_), .. } } => {
                 NODE_REMOVAL
             }
+            Command::ChangeLifecycle { message: Some(_), .. } => proto_model::compat::versions::MAINTENANCE,
             Command::ChangeLifecycle { .. } | Command::Run { .. } => LIFECYCLE,
             Command::PutToken { token } if token.grant.has_several_roles() => SEVERAL_ROLES,
             Command::PutToken { token: Token { grant: Grant::Program { .. }, .. } } => PROGRAM_TOKENS,

@@ -46,7 +46,7 @@ fn path(field: &str, call: &str) -> String {
     match call {
         APPLY => format!("project.{}", in_project(field)),
         "LabelNode" => field.replacen("labels", "set", 1),
-        "ChangeLifecycle" => "services".to_owned(),
+        "ChangeLifecycle" if field != "message" => "services".to_owned(),
         "ScaleService" if field.ends_with(".replicas") => "replicas".to_owned(),
         _ if field == "lost-after" => "lost_after_ms".to_owned(),
         _ if field.starts_with("services.") => "service".to_owned(),

@@ -35,7 +35,7 @@ impl Services for Api {
         let project = parsed("project", &request.project).map_err(invalid);
         let services = request.services.iter().map(|name| parsed("services", name)).collect::<Result<_, _>>();
         let ((project, services), action) = both(both(project, services.map_err(invalid)), action)?;
-        let command = Command::ChangeLifecycle { project, services, action };
+        let command = Command::ChangeLifecycle { project, services, action, message: request.message };
         applied(self.change(&call, request.request, command).await?).map(Response::new)
     }
 

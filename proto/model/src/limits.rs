@@ -157,3 +157,8 @@ pub const NODE_ADDRESSES_MAX: usize = 32;
 pub const ALERT_CHANNELS_MAX: usize = 100;
 pub const SILENCES_MAX: usize = 1_000;
 pub const CHANNEL_URL_MAX_BYTES: usize = 4_096;
+
+/// Bytes of a maintenance message: a few sentences.
+pub const MAINTENANCE_MAX_BYTES: usize = 1_000;
+/// Bytes of the maintenance messages of all services of one project, which every node holds in memory.
+pub const PROJECT_MAINTENANCE_MAX_BYTES: usize = 32_000;

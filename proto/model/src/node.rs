@@ -41,6 +41,8 @@ pub const FEATURE_CLIENT_ERRORS: &str = "client-errors";
 pub const FEATURE_MULTILINE: &str = "multiline";
 /// Its gateway honours the `monitor` of a route.
 pub const FEATURE_MONITORS: &str = "monitors";
+/// Its gateway shows the maintenance message of a stopped service.
+pub const FEATURE_MAINTENANCE: &str = "maintenance";
 /// The node sends logs, metrics and traces to exports.
 pub const FEATURE_EXPORT: &str = "export";
 /// The node answers clients of Consul, Eureka and Cloud Map.

@@ -46,6 +46,7 @@ mirror!(ServiceNetwork {
     names_since: same,
     load: via(policy_to, policy_from),
     discovery: via(discovery_to, discovery_from),
+    maintenance: same,
 });
 
 fn addresses_to(addresses: &BTreeMap<String, Ipv4Addr>) -> BTreeMap<String, String> {

@@ -138,6 +138,7 @@ fn table() -> EndpointTable {
                 is_asleep: true,
                 split: Some(crate::load::TrafficSplit { round: 3, percent: 10, new_tasks: [TaskId(4)].into() }),
             })),
+            maintenance: "Back at noon.".to_owned(),
             discovery: Some(Arc::new(crate::discovery::ServiceDiscovery {
                 apis: crate::discovery::DiscoveryApi::ALL.into(),
                 one_off: true,

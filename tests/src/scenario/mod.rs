@@ -138,7 +138,7 @@ impl World {
                     _ => LifecycleAction::Restart,
                 };
                 let services = names.iter().map(|name| parse(name)).collect::<Result<_, _>>()?;
-                self.tell_of(Command::ChangeLifecycle { project: parse(project)?, services, action })
+                self.tell_of(Command::ChangeLifecycle { project: parse(project)?, services, action, message: None })
             }
             ["run", service, name, command @ ..] => {
                 let command = command.iter().map(|word| (*word).to_owned()).collect();

@@ -224,7 +224,7 @@ fn an_automatic_rollback_cannot_either_unless_the_release_was_an_admins() {
         say(&mut state, None, put("news", news, false));
         // A further release, which still leads back to the first.
         let (project, action) = (service.project.clone(), LifecycleAction::Restart);
-        say(&mut state, None, Command::ChangeLifecycle { project, services: [].into(), action });
+        say(&mut state, None, Command::ChangeLifecycle { project, services: [].into(), action, message: None });
         let outcome = plan(&mut state, Change::RollBack { service });
         let events = Vec::from_iter(state.events().map(|event| format!("{} {}", event.subject, event.kind)));
         assert!(events.iter().any(|event| event == expected), "{outcome:?} {events:?}");

@@ -33,6 +33,7 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
             project: project.clone(),
             services: names.clone(),
             action: action.into(),
+            message: None,
         };
         let answer = client.call(request).await?;
         session.terminal.server_notes(&answer.notices);

@@ -102,8 +102,9 @@ fn what(command: &Command) -> Option<What> {
         }
         Command::DeleteService { service: key } => service("DeleteService", key, String::new()),
         Command::ScaleService { service: key, replicas } => service("ScaleService", key, format!("to {replicas}")),
-        Command::ChangeLifecycle { project: name, services, action } => {
-            project("ChangeLifecycle", name, action.describe(services))
+        Command::ChangeLifecycle { project: name, services, action, message } => {
+            let message = message.as_ref().map(|text| format!(" with the message {text:?}")).unwrap_or_default();
+            project("ChangeLifecycle", name, action.describe(services) + &message)
         }
         Command::Run { service: key, name, options } => {
             let program = options.entrypoint.iter().flatten().chain(&options.command).next();

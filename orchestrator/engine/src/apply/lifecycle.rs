@@ -105,6 +105,7 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
         let service = Arc::make_mut(service);
         (service.lifecycle, service.modified) = (to, state.revision);
         if to == Lifecycle::Started {
+            service.maintenance.clear();
             // Services that start together do so in the order of `depends_on`.
             service.gates.retain(|dependency, _| !names.contains(dependency));
         }
@@ -118,7 +119,7 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
     outcome
 }
 
-fn note_update(outcome: &mut Outcome, name: &ServiceName) {
+pub(super) fn note_update(outcome: &mut Outcome, name: &ServiceName) {
     let Outcome::Project { changed, services, .. } = outcome else { return };
     *changed = true;
     match services.iter_mut().find(|(listed, _)| listed == name) {

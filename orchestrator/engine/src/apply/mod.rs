@@ -43,6 +43,7 @@ mod jobs;
 mod label_tests;
 mod leftovers;
 mod lifecycle;
+mod maintenance;
 mod middlewares;
 mod names;
 mod node;
@@ -208,7 +209,10 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             jobs::cancel(state, service).unwrap_or_else(|| project::delete_service(state, service))
         }
         Command::ScaleService { service, replicas } => project::scale(state, service, *replicas),
-        Command::ChangeLifecycle { project, services, action } => lifecycle::change(state, project, services, *action),
+        Command::ChangeLifecycle { project, services, action, message } => match message {
+            Some(message) => maintenance::stop(state, project, services, *action, message),
+            None => lifecycle::change(state, project, services, *action),
+        },
         Command::Run { service, name, options } if state.job(service).is_some() => {
             jobs::run(state, service, name, options)
         }

@@ -74,6 +74,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         names_since: is_dated.then(BTreeMap::new),
         scaling: None,
         successors: Default::default(),
+        maintenance: String::new(),
     };
     state.record(
         &key,

@@ -231,6 +231,7 @@ fn put_service(
         removing: false,
         successors: BTreeSet::new(),
         lifecycle: present.as_ref().map(|p| p.lifecycle).unwrap_or_default(),
+        maintenance: present.as_ref().map(|p| p.maintenance.clone()).unwrap_or_default(),
         created_at: present.as_ref().map_or(state.wall, |p| p.created_at),
         modified: state.revision,
         key: key.clone(),

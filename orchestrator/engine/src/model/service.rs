@@ -54,6 +54,9 @@ pub struct Service {
     /// until they are ready. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub successors: BTreeSet<ServiceName>,
+    /// While it is stopped: the message for its visitors, or an empty text. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub maintenance: String,
 }
 
 impl Service {

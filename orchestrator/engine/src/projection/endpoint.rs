@@ -167,6 +167,7 @@ fn network(state: &State, service: &Service, internal: &BTreeSet<String>) -> Ser
         expects_endpoint: wakes || wanted().any(|task| will_run(task)),
         load: crate::load::policy(state, service).map(Arc::new),
         discovery: discovery::of_service(service).map(Arc::new),
+        maintenance: service.maintenance.clone(),
     }
 }
 

@@ -186,6 +186,9 @@ fn services_have_projects(state: &State, found: &mut Vec<String>) {
         if service.is_standing_in() && !service.removing {
             found.push(format!("{} has successors, but is not being removed", service.key));
         }
+        if !service.maintenance.is_empty() && !service.is_stopped() {
+            found.push(format!("{} has a maintenance message, but is not stopped", service.key));
+        }
         for gate in service.gates.keys() {
             if !service.spec.depends_on.contains_key(gate) {
                 found.push(format!("{} has a gate to {gate}, on which it does not depend", service.key));

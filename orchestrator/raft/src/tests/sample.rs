@@ -278,7 +278,12 @@ pub(super) fn lifecycle() -> Vec<(&'static str, Command)> {
     vec![
         (
             "change-lifecycle-10",
-            Command::ChangeLifecycle { project, services, action: orchestrator_engine::model::LifecycleAction::Stop },
+            Command::ChangeLifecycle {
+                project,
+                services,
+                action: orchestrator_engine::model::LifecycleAction::Stop,
+                message: None,
+            },
         ),
         ("put-token-program-10", Command::PutToken { token }),
         ("run-10", Command::Run { service, name: "once".parse().unwrap(), options: Box::default() }),

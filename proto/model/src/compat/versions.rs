@@ -135,3 +135,5 @@ pub const OWN_SNAPSHOTS: u32 = 13;
 pub const ADOPTED_REFERENCES: u32 = 13;
 /// Tokens and console links record who made them, and when they were last used.
 pub const ISSUERS: u32 = 13;
+/// A stopped service can have a message for its visitors.
+pub const MAINTENANCE: u32 = 13;

@@ -112,6 +112,9 @@ pub struct ServiceNetwork {
     pub load: Option<Arc<LoadPolicy>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub discovery: Option<Arc<ServiceDiscovery>>,
+    /// What visitors are told while it is stopped; empty if nothing. Since State version 13.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub maintenance: String,
 }
 
 /// A name on a network.

@@ -165,7 +165,7 @@ impl Site {
 
     fn set_lifecycle(&mut self, action: LifecycleAction) {
         let services = std::iter::once(self.key.service.clone()).collect();
-        self.commit(Command::ChangeLifecycle { project: self.key.project.clone(), services, action });
+        self.commit(Command::ChangeLifecycle { project: self.key.project.clone(), services, action, message: None });
     }
 
     fn pass(&mut self, seconds: u64, episode: Episode) {

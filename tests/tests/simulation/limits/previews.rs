@@ -362,8 +362,12 @@ fn a_seeded_preview_starts_only_on_its_data() {
     for _ in 0..2 {
         assert_eq!(cluster.present(), [["shop"]; 2]);
         assert_eq!(cluster.state.preview(&name(DEMO)).map(|preview| preview.phase), Some(PreviewPhase::Seeding));
-        let start =
-            Command::ChangeLifecycle { project: name(DEMO), services: [].into(), action: LifecycleAction::Start };
+        let start = Command::ChangeLifecycle {
+            project: name(DEMO),
+            services: [].into(),
+            action: LifecycleAction::Start,
+            message: None,
+        };
         cluster.refuse(start, "is waiting for its data");
         assert_eq!(stopped_service(&cluster.state, &name(DEMO)), None, "that would keep a new commit out");
         let told = format!("{:?}", explain::project::why(&cluster.state, &name(DEMO), cluster.wall()));

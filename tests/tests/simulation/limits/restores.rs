@@ -147,7 +147,7 @@ fn a_user_who_was_removed_after_the_backup_stays_out() {
         cluster.accept(of_previews(PreviewChange::Enable { settings: with_login, replace: false }));
         cluster.deploy(project("shop-demo", [("web", ServiceSpec { routes: vec![route(1)], ..service(1) })]));
         let (project, services) = (name("shop"), [name("idle")].into());
-        cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop });
+        cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop, message: None });
         cluster.run();
         let backup = cluster.state.clone();
         cluster.accept(import(&["ada"]));
@@ -323,7 +323,12 @@ fn a_restored_keep_deletes_nothing_while_it_is_in_doubt() {
         cluster.accept(file(last));
         if is_stopped {
             let (project, services) = (name("shop"), Default::default());
-            cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop });
+            cluster.accept(Command::ChangeLifecycle {
+                project,
+                services,
+                action: LifecycleAction::Stop,
+                message: None,
+            });
             cluster.run();
         }
         cluster.restore(backup, Agent::Current);
@@ -367,7 +372,7 @@ fn nobody_knows_the_variables_of_a_project_without_tasks() {
     let backup = cluster.state.clone();
     cluster.accept(variables(&[("VOL", "pg17")], &[]));
     let (project, services) = (name("shop"), Default::default());
-    cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop });
+    cluster.accept(Command::ChangeLifecycle { project, services, action: LifecycleAction::Stop, message: None });
     cluster.run();
     cluster.restore(backup, Agent::Current);
     cluster.refuse(put_web(service(1)), "stored variables (VOL)");

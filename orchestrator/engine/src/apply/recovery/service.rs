@@ -55,6 +55,7 @@ pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
         names_since: None,
         scaling: None,
         successors: Default::default(),
+        maintenance: String::new(),
     }
 }
 
@@ -121,6 +122,7 @@ fn take_count(service: &mut Service, tasks: &[&Task], earlier: &[&Task]) {
         return;
     };
     service.lifecycle = Lifecycle::Started;
+    service.maintenance.clear();
     service.removing &= tasks.iter().all(|task| earlier.iter().any(|known| known.id == task.id));
     if service.spec.scale.is_some() {
         service.scaling = Some(Arc::new(Scaling { replicas: slots, ..Scaling::default() }));

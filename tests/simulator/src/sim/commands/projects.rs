@@ -243,6 +243,7 @@ pub(super) fn operate(draw: &Draw<'_>) -> Command {
                 project,
                 services: draw.flip().then_some(service.service).into_iter().collect(),
                 action,
+                message: draw.chance(300).then(|| "Back soon. ".repeat(draw.one(&[0, 1, 1, 90, 91]))),
             }
         }
         _ => run(draw),

@@ -198,8 +198,12 @@ impl CopyWorld {
     fn choose_other_copy(&mut self, volume: &Volume) -> Result<bool, String> {
         let left = self.state.records_of(&volume.docker_name).find(|other| other.abandoned);
         let Some(node) = left.map(|other| other.key.node) else { return Ok(false) };
-        let lifecycle =
-            |action| Command::ChangeLifecycle { project: service().project, services: Default::default(), action };
+        let lifecycle = |action| Command::ChangeLifecycle {
+            project: service().project,
+            services: Default::default(),
+            action,
+            message: None,
+        };
         self.commit(lifecycle(LifecycleAction::Stop));
         (0..5).try_for_each(|_| self.tick())?;
         let mut is_chosen = false;

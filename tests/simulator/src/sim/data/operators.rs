@@ -45,8 +45,12 @@ impl DataWorld {
         let project = self.some_project();
         let keys = Vec::from_iter(self.state.services_of(&project).map(|service| service.key.clone()));
         let service: Option<ServiceKey> = self.rng.pick(&keys).cloned();
-        let lifecycle =
-            |action| Command::ChangeLifecycle { project: project.clone(), services: BTreeSet::new(), action };
+        let lifecycle = |action| Command::ChangeLifecycle {
+            project: project.clone(),
+            services: BTreeSet::new(),
+            action,
+            message: None,
+        };
         match (self.rng.range(0, 9), service) {
             (0 | 1, Some(service)) => {
                 let replicas = self.rng.range(0, 2) as u32;

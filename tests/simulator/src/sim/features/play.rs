@@ -162,7 +162,7 @@ impl<'a> Play<'a> {
                 for action in [LifecycleAction::Stop, LifecycleAction::Start] {
                     let (project, services) =
                         (self.file.name.clone(), service.map(project::name).into_iter().collect());
-                    self.cluster.commit(Command::ChangeLifecycle { project, services, action });
+                    self.cluster.commit(Command::ChangeLifecycle { project, services, action, message: None });
                     self.pass(seconds.min(4))?;
                 }
             }
