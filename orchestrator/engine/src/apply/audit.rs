@@ -14,6 +14,8 @@ use crate::model::{Asker, AuditNote, AuditOutcome, AuditRecord, Grant, Grantee, 
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 
+pub(super) const DELETION_CALL: &str = "DeleteProject";
+
 /// The fields of an audit record that come from the command.
 struct What {
     call: String,
@@ -98,7 +100,7 @@ fn what(command: &Command) -> Option<What> {
             project("ApplyProject", &spec.name, super::project::describe(spec, *omitted, source.as_ref()))
         }
         Command::DeleteProject { project: name, volumes, .. } => {
-            project("DeleteProject", name, if *volumes { "with volumes".to_owned() } else { String::new() })
+            project(DELETION_CALL, name, if *volumes { "with volumes".to_owned() } else { String::new() })
         }
         Command::DeleteService { service: key } => service("DeleteService", key, String::new()),
         Command::ScaleService { service: key, replicas } => service("ScaleService", key, format!("to {replicas}")),

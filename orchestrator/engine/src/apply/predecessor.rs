@@ -11,14 +11,17 @@ use imbl::ordmap::DiffItem;
 use proto_model::compat::versions::PROJECT_IDENTITY;
 use proto_model::id::ProjectName;
 use proto_model::identity::Subject;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::audit::DELETION_CALL;
 use super::{alerts, preview, source};
 use crate::command::{Command, Stamped};
 use crate::model::preview::{Preview, PreviewChange, PreviewPolicy};
 use crate::model::source::{CALLER_PREFIX, Source};
 use crate::model::{
-    AlertChange, AlertStep, Identity, Origin, Project, ProjectSettings, Token, TrackedAlert, Volume, VolumeKey,
+    AlertChange, AlertStep, AuditOutcome, AuditRecord, Identity, Origin, Project, ProjectSettings, Token, TrackedAlert,
+    Volume, VolumeKey,
 };
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{Kept, State};
@@ -82,7 +85,8 @@ pub(super) fn follow(state: &mut State, before: &Before, stamped: &Stamped, outc
     if state.version < PROJECT_IDENTITY {
         return;
     } else if before.version < PROJECT_IDENTITY {
-        migrate(state);
+        set_earlier_sources_aside(state);
+        record_earlier_deletions(state);
     }
     for change in before.projects.diff(&state.projects.clone()) {
         match change {
@@ -133,8 +137,38 @@ fn forget_deleters_with_namesakes(state: &mut State, before: &Before) {
     }
 }
 
+/// Finds the projects that State 12 has deleted, by the audit or by their volumes. Stored values alone prove nothing,
+/// since they may be meant for a project's first apply.
+fn record_earlier_deletions(state: &mut State) {
+    let is_deletion = |record: &&Arc<AuditRecord>| record.call == DELETION_CALL && record.outcome == AuditOutcome::Done;
+    let audited = state.audit.after(0).filter(is_deletion);
+    let mut deleters: BTreeMap<ProjectName, Option<String>> = audited
+        .filter_map(|it| it.project.parse().ok().map(|name| (name.clone(), deleter(state, &name, it))))
+        .collect();
+    for volume in state.volumes().filter(|volume| !volume.removing && volume.is_own()) {
+        deleters.entry(volume.key.project.clone()).or_default();
+    }
+    deleters.retain(|name, _| {
+        let is_deleted = state.project(name).map_or(!state.kept_for(name).is_empty(), |own| own.deletion.is_some());
+        is_deleted && state.preview(name).is_none()
+    });
+    state.deleted_by.extend(deleters);
+}
+
+/// `None` if a token or identity has got that caller's name since, as in `forget_deleters_with_namesakes`.
+fn deleter(state: &State, name: &ProjectName, record: &AuditRecord) -> Option<String> {
+    let tokens = state.tokens().map(|token| (token.made, token.principal(), token.grant.roles()));
+    let operators = state.identities().map(|one| (one.enrolled, one.principal(), one.grant.roles()));
+    let has_namesake = tokens.chain(operators).any(|(since, who, roles)| {
+        since > record.at
+            && who.is_some_and(|who| who.to_string() == record.by.who)
+            && roles.in_project(name.as_str()).is_some()
+    });
+    (!has_namesake).then(|| record.by.who.clone())
+}
+
 /// Sets aside the paused sources of the projects that State 12 has deleted.
-fn migrate(state: &mut State) {
+fn set_earlier_sources_aside(state: &mut State) {
     let has_outlived = |name: &ProjectName, source: &Source| {
         let released = source.attempts.iter().rfind(|attempt| attempt.release.is_some());
         let ended = released.and_then(|attempt| attempt.ended_at).filter(|_| source.is_paused);

@@ -147,6 +147,11 @@ impl Volume {
         is_path(&self.docker_name)
     }
 
+    /// The records of external volumes and host paths only say where somebody else's data is.
+    pub fn is_own(&self) -> bool {
+        !self.external && !self.is_path()
+    }
+
     /// Whether tasks are meant to use this copy.
     pub fn is_live(&self) -> bool {
         !self.abandoned && !self.removing

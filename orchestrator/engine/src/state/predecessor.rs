@@ -9,7 +9,7 @@ use proto_model::revision::Revision;
 use std::collections::BTreeMap;
 
 use super::State;
-use crate::model::{EventKind, Project, Volume};
+use crate::model::{EventKind, Project};
 
 /// What a deletion keeps for the next project of that name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,8 +37,6 @@ impl State {
     /// What a project that was created under this name would take over.
     pub fn kept_for(&self, name: &ProjectName) -> Vec<Kept> {
         let settings = self.settings_of(Some(name));
-        // The records of external volumes and host paths only say where somebody else's data is.
-        let is_own = |volume: &Volume| !volume.external && !volume.is_path();
         // The previews' values outlast `ctl preview disable`, and return with the next `ctl preview enable`.
         let group = group_of(name).ok().filter(|group| self.project(group).is_none());
         let of_group = group.and_then(|group| self.settings_of(Some(&group)));
@@ -47,7 +45,7 @@ impl State {
             || self.preview_policies().any(|(_, policy)| policy.settings.seed.as_ref() == Some(name))
             || of_group.is_some_and(|it| !(it.variables.is_empty() && it.secrets.is_empty() && it.logins.is_empty()));
         let all = [
-            (Kept::Volumes, self.volumes_in(name).any(|volume| is_own(volume))),
+            (Kept::Volumes, self.volumes_in(name).any(|volume| volume.is_own())),
             (Kept::Variables, settings.is_some_and(|own| !own.variables.is_empty())),
             (Kept::Secrets, settings.is_some_and(|own| !own.secrets.is_empty())),
             (Kept::Logins, settings.is_some_and(|own| !own.logins.is_empty())),

@@ -4,13 +4,16 @@ use orchestrator::engine::command::Enrolling;
 use orchestrator::engine::git::sources::stopped_service;
 use orchestrator::engine::model::preview::PreviewChange;
 use orchestrator::engine::model::source::{AttemptToken, Ending, SourceChange, caller_name};
-use orchestrator::engine::model::{AlertChange, AlertStep, ArtifactChange, Asker, Grant, RecoveryStep, SettingsChange};
+use orchestrator::engine::model::{
+    AlertChange, AlertStep, ArtifactChange, Asker, Grant, RecoveryStep, SettingsChange, Token,
+};
 use orchestrator::engine::{Command, Outcome, STATE_VERSION, Stamped, apply};
 use orchestrator::explain::source::status;
 use proto::artifact::Manifest;
 use proto::compat::versions::PROJECT_IDENTITY;
 use proto::id::{NodeId, ProjectName, ServerId};
 use proto::identity::OperatorRole;
+use proto::revision::Wall;
 use tests::sim::commands::{alert, channel, preview_settings, what_runs};
 
 use super::previews::with_data;
@@ -159,6 +162,47 @@ fn what_a_deletion_keeps_passes_on_only_through_the_deleter_or_an_admin() {
     let digest = cluster.blob();
     cluster.accept(settings(SettingsChange::PutSecret { name: "new".to_owned(), digest, replace: false }));
     cluster.restricted("operator/eve", file()).expect("the deletion is forgotten with the last thing that it kept");
+}
+
+#[test]
+fn what_an_earlier_version_kept_is_withheld_after_the_upgrade() {
+    #[derive(Debug, Clone, Copy, PartialEq)]
+    enum Case {
+        Audited,
+        StillDeleting,
+        Namesake,
+        NotAudited,
+        NeverApplied,
+    }
+    for case in [Case::Audited, Case::StillDeleting, Case::Namesake, Case::NotAudited, Case::NeverApplied] {
+        let mut cluster = Cluster::of_version(PROJECT_IDENTITY - 1);
+        cluster.add_nodes(1..=1);
+        let change = SettingsChange::PutSecret { name: "pin".to_owned(), digest: cluster.blob(), replace: false };
+        cluster.accept(Command::ChangeSettings { project: Some(shop()), change });
+        if case != Case::NeverApplied {
+            cluster.accept(put(with_data("shop")));
+            cluster.run();
+            match case {
+                Case::NotAudited => cluster.accept(delete(false)),
+                _ => cluster.restricted("program/ci", delete(true)).expect("deleted"),
+            };
+        }
+        if case != Case::StillDeleting {
+            cluster.run();
+        }
+        if case == Case::Namesake {
+            let (role, project) = (Some(OperatorRole::Deployer), Some(shop()));
+            let grant = Grant::Program { name: name("ci"), role, project, more_roles: Vec::new() };
+            let token = Token { made: Wall(cluster.wall().0 + 1), ..super::token(1, grant, u64::MAX) };
+            cluster.accept(Command::PutToken { token });
+        }
+        cluster.accept(Command::RaiseVersion { to: STATE_VERSION });
+        cluster.run();
+        cluster.restart();
+        let withheld = ["operator/eve", "program/ci"].map(|who| cluster.state.is_withheld_from(&shop(), who));
+        let expected = [case != Case::NeverApplied, matches!(case, Case::Namesake | Case::NotAudited)];
+        assert_eq!(withheld, expected, "{case:?}");
+    }
 }
 
 #[test]
