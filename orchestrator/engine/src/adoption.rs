@@ -34,6 +34,8 @@ const ROUTE_LIST_BYTES: usize = 160;
 /// More than a cluster can have named middlewares.
 const FINGERPRINTS_READ: usize = 4_096;
 const NAMES_SHOWN: usize = 10;
+pub(crate) const RECREATED: &str = "the project was deleted and created again after the backup, so the backup's \
+    releases, variables, secrets and registry logins are not restored for it";
 
 /// Something that a restore has left for a person to decide.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -164,6 +166,7 @@ pub fn waiting(state: &State) -> impl Iterator<Item = NodeId> {
 pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
     let adopted = |service: &Arc<Service>| {
         let of_service = match before.service(&service.key) {
+            _ if is_recreated(before, after, &service.key.project) => RECREATED.to_owned(),
             Some(known) => difference(known, service),
             None => format!("not in the restored state: {}", service.spec.container.image),
         };
@@ -188,6 +191,11 @@ pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
         }
     };
     after.services().map(adopted).collect()
+}
+
+fn is_recreated(before: &State, after: &State, project: &ProjectName) -> bool {
+    let both = before.project(project).zip(after.project(project));
+    before.preview(project).is_none() && both.is_some_and(|(old, new)| old.uid < new.uid)
 }
 
 fn as_preview(before: &State, after: &State, project: &ProjectName) -> Option<String> {

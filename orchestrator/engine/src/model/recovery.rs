@@ -147,6 +147,11 @@ impl Recovery {
         self.resumed.is_none()
     }
 
+    /// Whether an adoption now is the first, and has reports to go by.
+    pub fn is_first_adoption(&self) -> bool {
+        self.is_paused() && !self.reported.is_empty()
+    }
+
     /// Whether the node must get no assignments, because they could undo what it runs.
     pub fn holds(&self, node: NodeId) -> bool {
         self.is_paused() || self.ahead.contains_key(&node)

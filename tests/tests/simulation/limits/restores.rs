@@ -2,14 +2,15 @@
 
 use orchestrator::engine::adoption::FOUND_ROUTES_MAX_BYTES;
 use orchestrator::engine::copies::{Group, backup};
-use orchestrator::engine::model::copies::{BackupTarget, CopyChange};
+use orchestrator::engine::model::copies::{BackupTarget, CopyChange, CopyKind, CopyPlace, GoodCopy, Mirror};
 use orchestrator::engine::model::gateway::GatewayChange;
 use orchestrator::engine::model::preview::{PreviewChange, PreviewSettings};
-use orchestrator::engine::model::{Content, LifecycleAction, RecoveryStep, SettingsChange, VariablesChange};
+use orchestrator::engine::model::{Content, Grant, LifecycleAction, RecoveryStep, SettingsChange, VariablesChange};
 use orchestrator::engine::{Command, State, adoption, assignments, endpoints};
 use orchestrator::explain::alerts::{self, Moment};
 use orchestrator::explain::{dry_run, warnings};
 use proto::id::{BlobDigest, NodeId, ServerId, SessionId};
+use proto::identity::OperatorRole;
 use proto::preview::adapt;
 use proto::route::{BasicAuth, Middleware, Route};
 use proto::spec::{
@@ -445,7 +446,8 @@ fn a_project_that_was_created_again_after_the_backup_gets_nothing_of_its_predece
     cluster.accept(put_web(service(1)));
     cluster.run();
     let own = Vec::from_iter(cluster.state.tasks().map(|task| task.id));
-    cluster.restore(backup, Agent::Current);
+    let shown = cluster.restore(backup, Agent::Current);
+    assert!(shown.contains("shop/web: the project was deleted and created again after the backup"), "{shown}");
     cluster.run();
     let (state, shop) = (&cluster.state, name("shop"));
     let seen =
@@ -454,6 +456,56 @@ fn a_project_that_was_created_again_after_the_backup_gets_nothing_of_its_predece
     assert_eq!(Vec::from_iter(state.tasks().map(|task| task.id)), own);
     assert_eq!(state.project(&shop).map(|project| project.first_task), Some(own[0].0));
     assert_eq!(cluster.restore_alerts(), ["shop"], "its own variable is missing");
+}
+
+#[test]
+fn the_standby_copy_of_a_predecessor_is_not_promoted_automatically() {
+    let mut cluster = Cluster::with_nodes(1);
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let copies = BTreeMap::from([("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() })]);
+    let file = || put(ProjectSpec { copies: copies.clone(), ..with_data("shop") });
+    let group = |state: &State| Group::of_one(state.volumes().next().expect("it has one"));
+    cluster.accept(file());
+    cluster.run();
+    cluster.add_nodes(2..=2);
+    let mirror = Mirror { node: NodeId(2), name: "copy".to_owned(), generation: cluster.state.revision() };
+    let (place, taken, taken_at) = (CopyPlace::Mirror(mirror), cluster.now, cluster.wall());
+    let outcome = Ok(GoodCopy { place, taken, taken_at, bytes: 1, pause_ms: 0 });
+    let (set, kind) = (group(&cluster.state).set(), CopyKind::Standby);
+    let change = Box::new(CopyChange::Copied { set, kind, outcome, warnings: Vec::new() });
+    cluster.accept(Command::ChangeCopies { change });
+    let backup = cluster.state.clone();
+    assert!(!group(&backup).is_outdated(kind));
+    cluster.accept(Command::DeleteProject { project: name("shop"), volumes: false, expected_release: None });
+    cluster.run();
+    cluster.accept(file());
+    cluster.run();
+    let lost = std::mem::replace(&mut cluster.state, backup);
+    cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
+    [1, 2].into_iter().for_each(|node| cluster.report_from(&lost, NodeId(node), Agent::Current));
+    cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: false } });
+    assert!(group(&cluster.state).is_outdated(kind));
+}
+
+/// No node can tell these projects apart, so the roles must be as old as the project that returns.
+#[test]
+fn a_predecessor_that_returns_is_not_open_to_the_next_team() {
+    for (agent, replicas) in [(Agent::Old, 1), (Agent::Current, 0)] {
+        let mut cluster = Cluster::with_nodes(1);
+        cluster.accept(put_web(service(1)));
+        cluster.run();
+        let backup = cluster.state.clone();
+        cluster.accept(Command::DeleteProject { project: name("shop"), volumes: true, expected_release: None });
+        cluster.run();
+        let (role, project) = (Some(OperatorRole::Deployer), Some(name("shop")));
+        let grant = Grant::Program { name: name("next"), role, project, more_roles: Vec::new() };
+        cluster.accept(Command::PutToken { token: super::token(1, grant, u64::MAX) });
+        cluster.accept(put_web(super::with_image("next:1", service(replicas))));
+        cluster.run();
+        let shown = cluster.restore(backup, agent);
+        assert!(shown.contains("is newer than the restored one") || shown.contains("stays stopped"), "{shown}");
+        assert!(cluster.state.token(1).is_none());
+    }
 }
 
 #[test]

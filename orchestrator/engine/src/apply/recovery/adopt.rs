@@ -90,7 +90,7 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
     for newest in restored.filter_map(|(_, tasks)| tasks.last()) {
         doubts::note_old_settings(state, &mut recovery, newest);
     }
-    if state.version >= ADOPTED_REFERENCES && recovery.is_paused() && !recovery.reported.is_empty() {
+    if state.version >= ADOPTED_REFERENCES && recovery.is_first_adoption() {
         doubts::note_unknown_retention(state, &mut recovery);
     }
     crate::apply::preview::drop_outdated_records(state, &is_preview);
@@ -120,7 +120,7 @@ fn reported_identities<'a>(before: &State, found: &'a [Arc<FoundTask>]) -> BTree
 fn idle_projects(state: &State, recovery: &Recovery) -> BTreeSet<ProjectName> {
     let has_tasks = |name: &ProjectName| state.services_of(name).any(|own| state.tasks_of(&own.key).next().is_some());
     let names = state.projects().filter(|project| project.deletion.is_none()).map(|project| &project.name);
-    let is_first = recovery.is_paused() && !recovery.reported.is_empty();
+    let is_first = recovery.is_first_adoption();
     names.filter(|name| is_first && state.preview(name).is_none() && !has_tasks(name)).cloned().collect()
 }
 

@@ -7,6 +7,7 @@ use proto_model::id::ProjectName;
 use proto_model::preview::group_of;
 use std::collections::BTreeSet;
 
+use crate::adoption::RECREATED;
 use crate::apply::{alerts, predecessor};
 use crate::model::{EventKind, Recovery, Volume};
 use crate::state::State;
@@ -29,10 +30,12 @@ fn forget(state: &mut State, name: &ProjectName) {
         state.services.remove(&service.key);
         alerts::forget_failures(state, &service.key);
     }
-    // A standby copy stays, because it may be all that is left of a volume that the later project has taken over.
+    // A standby copy stays, because it may be all that is left of a volume that the later project has taken over. It
+    // may as well hold the predecessor's data, so it counts as outdated, and only an admin can promote it.
     for volume in before.volumes_in(name) {
         let (backups, restore_tests, restored_from) = Default::default();
-        state.insert_volume(Volume { backups, restore_tests, restored_from, ..(**volume).clone() });
+        let content = if volume.standby.last_good.is_some() { state.uid() } else { volume.content };
+        state.insert_volume(Volume { backups, restore_tests, restored_from, content, ..(**volume).clone() });
     }
     state.projects.remove(name);
     predecessor::end(state, name);
@@ -42,7 +45,5 @@ fn forget(state: &mut State, name: &ProjectName) {
         (settings.variables, settings.variable_changes, settings.secrets, settings.logins) = Default::default();
         state.put_settings(Some(owner), settings);
     }
-    let message = "it was deleted and created again after the backup, so the backup's releases, variables, secrets and \
-        registry logins are not restored for it";
-    state.record(name, EventKind::ProjectRemoved, message.to_owned());
+    state.record(name, EventKind::ProjectRemoved, RECREATED.to_owned());
 }

@@ -9,7 +9,7 @@ use crate::state::State;
 /// `before` is State without what the nodes have reported. Of a service without tasks, they can tell nothing.
 pub(super) fn mark_outdated(state: &mut State, before: &State) {
     let now = state.clone();
-    let is_first = before.recovery().is_some_and(|recovery| recovery.is_paused() && !recovery.reported.is_empty());
+    let is_first = before.recovery().is_some_and(|recovery| recovery.is_first_adoption());
     for old in before.services() {
         let project = &old.key.project;
         let contents = match now.service(&old.key) {
