@@ -80,7 +80,7 @@ pub fn building_on(state: &State, node: NodeId) -> impl Iterator<Item = &Project
 
 /// A preview builds only on a node that builds nothing else, and takes no other project's slot.
 pub fn has_build_slot_for(state: &State, project: &ProjectName, node: NodeId) -> bool {
-    let shares_slot = |project: &&ProjectName| state.policy(project).shares_build_slot;
+    let shares_slot = |project: &&ProjectName| state.policy(project).always_gives_way;
     let others = || building_on(state, node).filter(|other| *other != project);
     let (all, sharing) = (others().count(), others().filter(shares_slot).count());
     match (shares_slot(&project), state.version() >= GIVING_WAY) {

@@ -84,8 +84,10 @@ fn users<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a S
         .filter(|s| s.mounts(&volume.docker_name))
 }
 
-/// Whether the service runs nowhere, and can run only where the volume is.
+/// Whether the service runs nowhere, and can run only where the volume is. One that still waits for a dependency may
+/// never start.
 fn waits_for(state: &State, service: &Service, volume: &Volume) -> bool {
-    !state.tasks_of(&service.key).any(|task| task.is_wanted() && !state.is_task_lost(task))
+    service.unmet_dependencies().next().is_none()
+        && !state.tasks_of(&service.key).any(|task| task.is_wanted() && !state.is_task_lost(task))
         && state.needs(service).iter().any(|need| need.tie == Tie::Node && need.name == volume.docker_name)
 }

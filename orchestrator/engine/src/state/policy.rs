@@ -25,8 +25,6 @@ pub struct ProjectPolicy {
     pub may_use_filling_disk: bool,
     /// Its users may build on nodes, given the permission. Its Git source always may.
     pub may_build_on_nodes: bool,
-    /// A node builds for only one such project at a time, so that they cannot keep the others out.
-    pub shares_build_slot: bool,
     pub counts_toward_source_limit: bool,
     /// It gets a pool's default share divided by this.
     pub share_divisor: u64,
@@ -56,7 +54,6 @@ impl State {
             has_assigned_domain: is_preview,
             may_use_filling_disk: !is_preview,
             may_build_on_nodes: !is_preview,
-            shares_build_slot: is_preview,
             counts_toward_source_limit: !is_preview,
             share_divisor: self.policy_of_preview(project).map_or(1, |previews| previews.settings.max.max(1).into()),
         }
