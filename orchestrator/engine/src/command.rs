@@ -353,6 +353,11 @@ impl Command {
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { change } => change.version(),
+            Command::StepLoad { steps }
+                if steps.iter().any(|(_, step)| matches!(step, LoadStep::Errors(of) if of.has_kind_of_failure())) =>
+            {
+                proto_model::compat::versions::BROKEN_PATHS
+            }
             Command::StepLoad { steps } if steps.iter().any(|(_, step)| matches!(step, LoadStep::Errors(_))) => {
                 INCIDENTS
             }

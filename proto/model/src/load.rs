@@ -12,7 +12,7 @@ use crate::route::traffic::{CLIENT_CLOSED, OTHER_PATHS, RequestCounts, RouteTraf
 use crate::spec::ScaleMetric;
 
 pub const REPORT_EVERY_MS: u64 = 1_000;
-/// Of one route in one report.
+/// The first paths of a report, by which its route as a whole is judged. Agents up to 0.4.0 send no others.
 pub const REPORTED_PATHS_MAX: usize = 16;
 /// How long a client is held while its service wakes.
 pub const WAKE_WITHIN_MS: u64 = 60_000;
@@ -59,11 +59,13 @@ pub struct RouteResponses {
     pub succeeded: u32,
     pub client_errors: u32,
     pub failures: Vec<StatusCount>,
-    /// The folded paths with the most failures, and those with the most successes.
+    /// The folded paths: first those with the most failures, then those with the most successes.
     pub paths: Vec<PathResponses>,
     /// Of all paths for which `is_page` holds.
     pub pages_succeeded: u32,
     pub pages_failed: u32,
+    /// The failures that a task sent with status 503 and `Retry-After`.
+    pub retry_after: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,7 +118,6 @@ impl RouteResponses {
         paths.sort_by_key(|one| Reverse((one.failed, one.succeeded)));
         let rest = paths.get_mut(REPORTED_PATHS_MAX / 2..).unwrap_or_default();
         rest.sort_by_cached_key(|one| Reverse((one.succeeded > 0 && is_page(&one.path), one.succeeded)));
-        paths.truncate(REPORTED_PATHS_MAX);
         let total = traffic.total();
         let failures = total.statuses.iter().filter(|(status, _)| is_failure(**status));
         let mut pages = RequestCounts::default();
@@ -130,6 +131,7 @@ impl RouteResponses {
             paths,
             pages_succeeded: succeeded(&pages),
             pages_failed: narrow(responses_with(&pages, is_failure)),
+            retry_after: narrow(traffic.retry_after),
         }
     }
 }

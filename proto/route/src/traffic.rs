@@ -31,6 +31,9 @@ pub struct RequestCounts {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RouteTraffic {
     pub paths: BTreeMap<String, RequestCounts>,
+    /// The responses of tasks with status 503 and `Retry-After`. The history does not keep this count.
+    #[serde(default)]
+    pub retry_after: u64,
 }
 
 /// How many paths may be told apart.
@@ -147,6 +150,7 @@ impl RouteTraffic {
 
     pub fn add(&mut self, other: &RouteTraffic) {
         other.paths.iter().for_each(|(path, counts)| self.add_path(path, counts));
+        self.retry_after = self.retry_after.saturating_add(other.retry_after);
     }
 
     pub fn add_path(&mut self, path: &str, counts: &RequestCounts) {

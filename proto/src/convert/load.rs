@@ -33,7 +33,8 @@ mirror!(RouteResponses {
     failures: list,
     paths: list,
     pages_succeeded: same,
-    pages_failed: same
+    pages_failed: same,
+    retry_after: same
 });
 mirror!(StatusCount { status: same, count: same });
 mirror!(PathResponses { path: same, succeeded: same, failed: same });

@@ -206,7 +206,7 @@ fn next_planted(step: u32, state: &State) -> Option<Command> {
         }
         (5, _) => {
             let paths = vec!["/planted-path".to_owned()];
-            let figures = FailedRequests { failed: 9, requests: 9, statuses: vec![500], paths, routes: Vec::new() };
+            let figures = FailedRequests { failed: 9, requests: 9, statuses: vec![500], paths, ..Default::default() };
             let step = LoadStep::Errors(ErrorStep::Begin { ago_ms: 0, figures });
             return Some(Command::StepLoad { steps: vec![("shop/web".parse().expect("a key"), step)] });
         }

@@ -26,7 +26,8 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
             begin(state, key, before(ago_ms), figures)
         }
         (ErrorStep::Revise(figures), Some(open)) => {
-            let worst = if figures.percent() > open.worst.percent() { figures } else { &open.worst }.clone();
+            let rank = |figures: &FailedRequests| (!figures.is_of_paths, figures.percent());
+            let worst = if rank(figures) > rank(&open.worst) { figures } else { &open.worst }.clone();
             replace_open(state, key, Incident { latest: figures.clone(), worst, ..open });
         }
         (ErrorStep::End { ago_ms }, Some(open)) => {

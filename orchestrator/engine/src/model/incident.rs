@@ -5,6 +5,8 @@ use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+use super::is_default;
+
 /// The ended incidents that State keeps of one project, and of all.
 pub const PROJECT_INCIDENTS_KEPT: usize = 50;
 pub const INCIDENTS_KEPT: usize = 500;
@@ -19,7 +21,7 @@ pub struct Incident {
     /// The release with which it began.
     pub release: Option<u64>,
     pub latest: FailedRequests,
-    /// The figures with the highest share.
+    /// The figures with the highest share. Those of whole routes rank above those of single paths.
     pub worst: FailedRequests,
 }
 
@@ -36,6 +38,12 @@ pub struct FailedRequests {
     pub statuses: Vec<u32>,
     /// The folded paths with the most failures, in that order.
     pub paths: Vec<String>,
+    /// The routes as a whole work. The figures count only the requests for paths that have worked and now fail.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_of_paths: bool,
+    /// Most failures are the app's own responses with status 503 and `Retry-After`, as during maintenance.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub has_retry_after: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +64,18 @@ pub enum ErrorStep {
     },
 }
 
+impl ErrorStep {
+    /// Whether it has a field that State 12 lacks.
+    pub fn has_kind_of_failure(&self) -> bool {
+        match self {
+            ErrorStep::Begin { figures, .. } | ErrorStep::Revise(figures) | ErrorStep::RollBack { figures, .. } => {
+                figures.is_of_paths || figures.has_retry_after
+            }
+            ErrorStep::End { .. } => false,
+        }
+    }
+}
+
 impl FailedRequests {
     pub fn percent(&self) -> u64 {
         self.failed.saturating_mul(100) / self.requests.max(1)
@@ -66,13 +86,17 @@ impl FailedRequests {
 impl fmt::Display for FailedRequests {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let statuses = Vec::from_iter(self.statuses.iter().map(u32::to_string)).join(" or ");
-        write!(
-            f,
-            "{}% of requests ({} of {}) failed with status {statuses}",
-            self.percent(),
-            self.failed,
-            self.requests
-        )?;
-        if self.paths.is_empty() { Ok(()) } else { write!(f, ", mainly for {}", self.paths.join(", ")) }
+        let (percent, failed, requests, paths) = (self.percent(), self.failed, self.requests, self.paths.join(", "));
+        if self.is_of_paths {
+            write!(f, "{paths} worked before, but {percent}% of requests for ")?;
+            f.write_str(if self.paths.len() == 1 { "it" } else { "them" })?;
+        } else {
+            write!(f, "{percent}% of requests")?;
+        }
+        write!(f, " ({failed} of {requests}) failed with status {statuses}")?;
+        if !self.is_of_paths && !paths.is_empty() {
+            write!(f, ", mainly for {paths}")?;
+        }
+        if self.has_retry_after { f.write_str("; the app itself answers 503 with Retry-After") } else { Ok(()) }
     }
 }

@@ -100,7 +100,7 @@ pub(super) fn incidents() -> (Vec<(&'static str, Command)>, State) {
     service.update.rollback_on_errors = true;
     service.routes.push(Route { error_percent: Some(5), ..Route::default() });
     let (routes, paths) = (vec!["main".to_owned()], vec!["/orders/:id".to_owned()]);
-    let figures = FailedRequests { routes, failed: 30, requests: 40, statuses: vec![500], paths };
+    let figures = FailedRequests { routes, failed: 30, requests: 40, statuses: vec![500], paths, ..Default::default() };
     let steps = [
         ErrorStep::Begin { ago_ms: 2, figures: figures.clone() },
         ErrorStep::Revise(figures.clone()),

@@ -137,3 +137,5 @@ pub const ADOPTED_REFERENCES: u32 = 13;
 pub const ISSUERS: u32 = 13;
 /// A stopped service can have a message for its visitors.
 pub const MAINTENANCE: u32 = 13;
+/// A path that has worked and now fails is an incident, and an incident records the app's own 503 with `Retry-After`.
+pub const BROKEN_PATHS: u32 = 13;

@@ -118,6 +118,7 @@ pub(super) fn figures<'a>(routes: impl Iterator<Item = (&'a String, Tally)>) -> 
         requests: sum.all.total(),
         statuses: most_frequent(sum.statuses.into_iter()),
         paths: most_frequent(sum.paths.into_iter().map(|(path, outcomes)| (path, outcomes.failed))),
+        ..FailedRequests::default()
     })
 }
 

@@ -130,6 +130,7 @@ fn responses(draw: &Draw<'_>) -> Vec<RouteResponses> {
         client_errors: draw.count(5),
         pages_succeeded: draw.count(50),
         pages_failed: draw.count(10),
+        retry_after: draw.count(10),
         failures: vec![StatusCount { status: draw.one(&[500, 503, 0]), count: draw.count(10) }],
         paths: vec![PathResponses { path: draw.text(), succeeded: draw.count(50), failed: draw.count(10) }],
     });

@@ -56,12 +56,15 @@ pub(super) fn load(draw: &Draw<'_>) -> Command {
 }
 
 pub(super) fn errors(draw: &Draw<'_>) -> Command {
+    let has_kinds = draw.state.version() >= proto::compat::versions::BROKEN_PATHS;
     let figures = FailedRequests {
         routes: vec![draw.word(&["web", "api"])],
         failed: draw.number(100),
         requests: draw.number(100),
         statuses: vec![draw.count(599)],
         paths: vec![draw.text()],
+        is_of_paths: has_kinds && draw.flip(),
+        has_retry_after: has_kinds && draw.flip(),
     };
     let (key, ago_ms) = (draw.service_that(|service| !service.spec.routes.is_empty()), draw.number(60_000));
     let rollout = draw.state.service(&key).and_then(|service| service.rollout.as_ref());
