@@ -5,6 +5,7 @@
 pub mod calls;
 pub mod convert;
 pub mod copies;
+pub mod disk;
 pub mod dns_client;
 #[cfg(target_os = "linux")]
 pub mod heap;

@@ -105,13 +105,18 @@ impl Engine {
 
     /// The id and size of each record in BuildKit's cache, the least recently used first. It needs Docker 23.
     pub async fn build_cache(&self) -> Result<Vec<(String, u64)>, EngineError> {
-        let usage =
-            self.json(request(Method::GET, "/system/df?type=build-cache&verbose=1", None)?, CACHE_WITHIN).await?;
+        let usage = self.disk_usage("build-cache").await?;
         // Docker 29 has moved the list.
         let records = usage["BuildCacheUsage"]["Items"].as_array().or(usage["BuildCache"].as_array());
         let mut records = Vec::from_iter(records.into_iter().flatten());
         records.sort_by_cached_key(|record| text(&record["LastUsedAt"]));
         Ok(records.into_iter().map(|record| (text(&record["ID"]), record["Size"].as_u64().unwrap_or(0))).collect())
+    }
+
+    /// A part of what `docker system df` shows: `image`, `container` or `build-cache`. Before Docker 23, the engine
+    /// measures and returns all parts.
+    pub async fn disk_usage(&self, part: &str) -> Result<Value, EngineError> {
+        self.json(request(Method::GET, &format!("/system/df?type={part}&verbose=1"), None)?, CACHE_WITHIN).await
     }
 
     /// Removes these records of BuildKit's cache, unless a build uses them or other records are built on them.
