@@ -8,6 +8,10 @@ use orchestrator_engine::model::{Service, Task};
 use orchestrator_engine::placement::filter::Bytes;
 use orchestrator_engine::state::State;
 
+/// A loop is over once its replica has been healthy for this long, and for twice the time between two of its failures.
+/// Without the latter, a slow loop would end and begin again with each failure.
+const HEALTHY_FOR_MS: u64 = 60_000;
+
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CrashLoop<'a> {
     pub task: &'a Task,
@@ -28,9 +32,22 @@ pub(super) fn loops<'a>(state: &'a State, service: &'a Service, now: Time) -> im
         let (since, _) = if is_told { last } else { first };
         let is_looping = failures.last.len() >= FAILURES_COUNTED
             && failures.spec_hash == service.spec_hash
-            && now.since_ms(*since) <= FAILURES_WITHIN_MS;
+            && now.since_ms(*since) <= FAILURES_WITHIN_MS
+            && !has_recovered(task, &failures.last, now);
         is_looping.then_some(CrashLoop { task, is_for_memory: last.1 })
     })
+}
+
+fn has_recovered(task: &Task, failures: &[(Time, bool)], now: Time) -> bool {
+    let Some((last, _)) = failures.last() else { return true };
+    let healthy_since = match (&task.setback, task.ready_since) {
+        // Such as the task that has replaced the failing one. Its own start must not bring the loop back.
+        (None, _) => *last,
+        (Some(_), Some(ready)) => ready.max(*last),
+        (Some(_), None) => return false,
+    };
+    let between_ms = failures.windows(2).map(|pair| pair[1].0.since_ms(pair[0].0)).min().unwrap_or_default();
+    now.since_ms(healthy_since) >= HEALTHY_FOR_MS.max(between_ms.saturating_mul(2))
 }
 
 impl CrashLoop<'_> {

@@ -19,6 +19,7 @@ use orchestrator_engine::placement::{self, FreeCapacity, preemption};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{describe_exit, span};
 
+pub mod alert_log;
 pub mod alerts;
 pub mod canary;
 pub mod copies;
@@ -51,6 +52,7 @@ mod tests;
 pub mod tokens;
 pub mod undo;
 mod unplaced;
+pub mod unstable;
 pub mod warnings;
 mod why;
 pub mod zone;

@@ -7,18 +7,21 @@ use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
 
 use super::preview::PreviewStatus;
-use super::{Explanation, Next, Summary, service as summarize_service};
+use super::unstable::service_at;
+use super::{Explanation, Next, Summary};
 use orchestrator_engine::model::preview::Preview;
 use orchestrator_engine::model::{Origin, Project, Service};
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::ago;
 
 /// A project's status and reason, taken from its worst service.
-pub fn summarize(state: &State, project: &Project) -> Summary<ServiceState> {
+pub fn summarize(state: &State, project: &Project, wall: Wall) -> Summary<ServiceState> {
     if project.deletion.is_some() {
         return Summary::new(ServiceState::Deleting, "the project's services are being removed");
     }
-    let Some((summary, service)) = worst(state, project) else { return Summary::new(ServiceState::Running, "") };
+    let Some((summary, service)) = worst(state, project, wall) else {
+        return Summary::new(ServiceState::Running, "");
+    };
     let reason =
         if summary.reason.is_empty() { String::new() } else { format!("{}: {}", service.key.service, summary.reason) };
     Summary::new(of_worst(summary.state), reason)
@@ -43,8 +46,8 @@ fn of_worst(service: ServiceState) -> ServiceState {
     }
 }
 
-fn worst<'a>(state: &'a State, project: &'a Project) -> Option<(Summary<ServiceState>, &'a Service)> {
-    let summary = own_services(state, &project.name).map(|s| (summarize_service(state, s), &**s));
+fn worst<'a>(state: &'a State, project: &'a Project, wall: Wall) -> Option<(Summary<ServiceState>, &'a Service)> {
+    let summary = own_services(state, &project.name).map(|s| (service_at(state, s, wall), &**s));
     summary.min_by_key(|(j, _)| j.state)
 }
 
@@ -61,7 +64,7 @@ fn is_in_desired_state(summary: &Summary<ServiceState>) -> bool {
 pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation> {
     let Some(project) = state.project(name) else { return super::source::before_first_release(state, name, wall) };
     let mut troubled: Vec<(Summary<ServiceState>, &Service)> = own_services(state, name)
-        .map(|s| (summarize_service(state, s), &**s))
+        .map(|s| (service_at(state, s, wall), &**s))
         .filter(|(j, _)| !is_in_desired_state(j))
         .collect();
     troubled.sort_by_key(|(summary, _)| summary.state);
@@ -69,7 +72,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     let services = if all == 1 { "service" } else { "services" };
     let now = format!(
         "{name} is {}: {} of {all} {services} in the desired state; release {}, {} {}",
-        summarize(state, project).state,
+        summarize(state, project, wall).state,
         all - troubled.len(),
         project.release,
         origin(project),
@@ -101,7 +104,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
 
 pub fn of_preview(state: &State, name: &ProjectName, preview: &Preview, wall: Wall) -> PreviewStatus {
     super::preview::status(state, name, preview, wall).unwrap_or_else(|| {
-        let word = state.project(name).map_or(ServiceState::Waiting, |project| summarize(state, project).state);
+        let word = state.project(name).map_or(ServiceState::Waiting, |project| summarize(state, project, wall).state);
         let Explanation { cause, next, .. } = why(state, name, wall).unwrap_or_default();
         PreviewStatus { state: super::preview::with_sleep(state, name, word).as_str(), cause, next: next.to_string() }
     })

@@ -11,7 +11,7 @@ use proto_model::task_state::Phase;
 use std::sync::Arc;
 
 use super::{Explanation, Summary, counts, span};
-use orchestrator_engine::model::{Back, CanaryPhase, Rollout, RolloutState, Service, Task};
+use orchestrator_engine::model::{Back, CanaryPhase, Rollout, RolloutState, Service, Setback, Task};
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::reconcile::{SlotProgress, progress};
 use orchestrator_engine::state::State;
@@ -74,7 +74,7 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     if is_superseded(state, service, rollout) {
         return None;
     }
-    let summary = super::service(state, service);
+    let summary = super::unstable::service_at(state, service, wall);
     let now = format!(
         "{} is {}: {}, {} ready",
         service.key,
@@ -95,20 +95,51 @@ pub(super) fn why(state: &State, service: &Service, wall: Wall) -> Option<Explan
     let next = next(state, service, rollout);
     let results = rollout.canary.iter().flat_map(|canary| &canary.results).filter(|line| !cause.ends_with(*line));
     let obstacle = obstacle(state, service).filter(|line| !rollout.is_done() && !cause.contains(line.as_str()));
-    let failed = failures(service, rollout).into_iter().chain(failures_during_pause(state, service, rollout));
+    let failed = failures(service, rollout).into_iter().chain(other_failures(state, service, rollout));
     let detail = results.cloned().chain(failed).chain(obstacle).collect();
     Some(Explanation { now, cause, next: next.into(), detail })
 }
 
-/// A paused rollout records no failures, and a resume ignores them.
-fn failures_during_pause(state: &State, service: &Service, rollout: &Rollout) -> Vec<String> {
+/// The failures that an unfinished rollout does not record: those during a pause, which a resume ignores, and those of
+/// the tasks that it has yet to replace.
+fn unrecorded<'a>(
+    state: &'a State,
+    service: &'a Service,
+    rollout: &'a Rollout,
+) -> impl Iterator<Item = (&'a Task, &'a Setback)> {
     let is_paused = matches!(rollout.state, RolloutState::Paused { .. });
-    let new = state.tasks_of(&service.key).filter(|t| is_paused && t.is_wanted() && t.spec_hash == service.spec_hash);
-    let line = |task: &Arc<Task>| {
-        let setback = task.setback.as_ref().filter(|setback| setback.revision > rollout.since)?;
-        Some(format!("{}.{} failed during the pause: {}", service.key.service, task.slot, setback.cause))
+    let is_unrecorded = move |task: &&Task| match task.spec_hash == service.spec_hash {
+        true => is_paused && !rollout.failed.contains_key(&task.slot),
+        false => !rollout.is_done() && rollout.back.is_none() && !task.is_satisfied(),
     };
-    new.filter(|task| !rollout.failed.contains_key(&task.slot)).filter_map(line).collect()
+    let tasks = state.tasks_of(&service.key).map(|task| &**task).filter(|task| task.is_wanted()).filter(is_unrecorded);
+    tasks.filter_map(|task| Some((task, task.setback.as_deref().filter(|setback| setback.revision > rollout.since)?)))
+}
+
+fn other_failures(state: &State, service: &Service, rollout: &Rollout) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (task, setback) in unrecorded(state, service, rollout) {
+        let when = if task.spec_hash == service.spec_hash { "during the pause" } else { "in its previous version" };
+        lines.push(format!("{}.{} failed {when}: {}", service.key.service, task.slot, setback.cause));
+        lines.extend(setback.log.iter().map(|line| format!("log | {line}")));
+    }
+    lines
+}
+
+/// Of the logs that `why` shows for an unfinished rollout, the one that says most about the present. The failure that
+/// began a rollback comes last, because its version is no longer wanted.
+pub(super) fn log<'a>(state: &'a State, service: &'a Service) -> Option<&'a [String]> {
+    let rollout = service.rollout.as_ref().filter(|r| !r.is_done() && !is_superseded(state, service, r))?;
+    let failed = rollout.failed.values().map(|failure| &failure.log);
+    let others = unrecorded(state, service, rollout).map(|(_, setback)| &setback.log);
+    let logs = failed.chain(others).chain(own_rollback(service, rollout).map(|back| &back.log));
+    logs.map(Vec::as_slice).find(|lines| !lines.is_empty())
+}
+
+/// The whole release is rolled back when one of its services fails, and the log is that one's.
+fn own_rollback<'a>(service: &Service, rollout: &'a Rollout) -> Option<&'a Back> {
+    let is_own = |back: &&Back| is_failure_of(&back.cause, service.key.service.as_str());
+    rollout.back.as_deref().filter(|back| rollout.failed.is_empty() && is_own(back))
 }
 
 /// What holds a rollout up from outside. The cause of a rollback or a failure is older, and does not say so.
@@ -210,9 +241,7 @@ pub fn failures(service: &Service, rollout: &Rollout) -> Vec<String> {
         lines.push(format!("{}.{slot} failed: {}", service.key.service, failure.cause));
         lines.extend(failure.log.iter().map(|line| format!("log | {line}")));
     }
-    // The whole release is rolled back when one of its services fails, and the log is that one's.
-    let is_own = |back: &&Arc<Back>| is_failure_of(&back.cause, service.key.service.as_str());
-    if let Some(back) = rollout.back.as_ref().filter(|back| rollout.failed.is_empty() && is_own(back)) {
+    if let Some(back) = own_rollback(service, rollout) {
         lines.extend(back.log.iter().map(|line| format!("log | {line}")));
     }
     lines

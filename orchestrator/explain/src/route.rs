@@ -127,6 +127,9 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
              admin must run {remedy}"
         );
         return verdict(RouteState::Refused, why, &next);
+    } else if let Some(service) = state.service(key).filter(|service| service.is_stopped()) {
+        let told = super::stopped::why(state, service);
+        return verdict(RouteState::Stopped, &told.cause, &format!("requests get 503; {}", told.next));
     }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `{}`", command!("ctl why {}", key));

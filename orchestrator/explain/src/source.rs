@@ -67,6 +67,12 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
     SourceStatus { state: word, cause, next }
 }
 
+/// For a source that is `Failed`: whether nothing of its newest commit runs, so that only a push or a sync helps.
+pub fn awaits_fix(state: &State, project: &ProjectName, source: &Source) -> bool {
+    let is_absent = |release| rollback_of(state, project, release).is_some();
+    source.head_attempt().is_some_and(|attempt| attempt.release.is_none_or(is_absent))
+}
+
 fn delay(state: &State, project: &ProjectName, source: &Source, head: &BranchHead) -> String {
     match source.attempts.last() {
         _ if build_nodes(state, Some(source)).is_empty() => NO_BUILD_NODE.to_owned(),

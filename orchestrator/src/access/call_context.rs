@@ -142,6 +142,15 @@ impl CallContext {
         }
     }
 
+    /// The projects whose logs the caller may read.
+    pub fn projects_with_logs(&self) -> ProjectSet {
+        const LOGS: &str = "/wherry.v1.Control/Logs";
+        match rights::allow(&self.caller, LOGS) {
+            Ok(()) => rights::projects_for(&self.caller, LOGS, &self.authenticator.state()),
+            Err(_) => ProjectSet::Only(Default::default()),
+        }
+    }
+
     /// Whether the caller may make this call only in some projects.
     pub fn is_restricted(&self) -> bool {
         !self.projects_of_roles().is_all()

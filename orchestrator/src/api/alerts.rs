@@ -17,6 +17,7 @@ use crate::access::{ProjectSet, admit, admit_change};
 use crate::alerts::{Alerting, Receiver};
 use crate::engine::model::{Alert, AlertChange, AlertChannel};
 use crate::engine::{Command, State};
+use crate::explain::alert_log;
 use crate::explain::alerts::{conditions, is_ending, is_listed, state_of};
 use crate::pki::salt::salted;
 
@@ -32,7 +33,7 @@ impl Alerts for Api {
         let is_own = |subject: &str| project_of(subject).is_empty() || projects.has(project_of(subject));
         let silences = state.alerts().silences.iter().filter(|(subject, until)| **until > now && is_own(subject));
         Ok(Response::new(v1::GetAlertsResponse {
-            alerts: self.alerts(&state, &projects),
+            alerts: self.alerts(&state, &projects, Some(&call.projects_with_logs())),
             silences: silences
                 .map(|(subject, until)| v1::AlertSilence { subject: subject.clone(), until_unix_ms: until.0 })
                 .collect(),
@@ -140,7 +141,13 @@ impl Api {
     }
 
     /// The present conditions, and then the alerts whose all-clear is not out yet. The gravest come first.
-    pub(super) fn alerts(&self, state: &State, projects: &ProjectSet) -> Vec<v1::Alert> {
+    /// Only those of the projects in `with_logs` get log lines.
+    pub(super) fn alerts(
+        &self,
+        state: &State,
+        projects: &ProjectSet,
+        with_logs: Option<&ProjectSet>,
+    ) -> Vec<v1::Alert> {
         let moment = self.alerting().moment(state);
         let (present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
         let mut all = Vec::from_iter(
@@ -153,13 +160,20 @@ impl Api {
         let ending = tracked.iter().filter(|(key, _)| is_ending(state, key, &present));
         all.extend(ending.filter_map(|(key, known)| Some((key, known.fired.clone()?, AlertState::Ending))));
         let readers = Vec::from_iter(projects.filters().into_iter().filter_map(|name| project(name).ok()));
-        let view = |(key, alert, state): (&String, Arc<Alert>, AlertState)| {
+        let view = |(key, alert, word): (&String, Arc<Alert>, AlertState)| {
             let since_unix_ms = tracked.get(key).map_or(0, |known| known.since_wall.0);
             if alert.project.as_ref().is_some_and(|own| projects.has(own.as_str())) {
-                return Some(alert_view(&alert, state, since_unix_ms));
+                let mut view = alert_view(&alert, word, since_unix_ms);
+                if let Some(log) = alert_log::of(state, &alert, moment.now) {
+                    view.service = Some(log.service.into());
+                    if word != AlertState::Ending && with_logs.is_some_and(|readable| readable.has(&view.project)) {
+                        (view.log, view.log_is_of_update) = (log.lines.to_vec(), log.is_of_update);
+                    }
+                }
+                return Some(view);
             }
             let parts = readers.iter().filter_map(|project| alert.for_project(project.as_ref()));
-            parts.map(|part| alert_view(&part, state, since_unix_ms)).reduce(|mut whole, part| {
+            parts.map(|part| alert_view(&part, word, since_unix_ms)).reduce(|mut whole, part| {
                 whole.affected.extend(part.affected);
                 whole
             })
@@ -197,6 +211,7 @@ fn alert_view(alert: &Alert, state: AlertState, since_unix_ms: u64) -> v1::Alert
         command: alert.command.clone(),
         affected: alert.affected.values().flatten().cloned().collect(),
         since_unix_ms,
+        ..v1::Alert::default()
     }
 }
 

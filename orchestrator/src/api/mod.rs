@@ -313,6 +313,8 @@ impl Control for Api {
                 let state = states.borrow_and_update().clone();
                 let answer = snapshot_of(&state);
                 let is_over = answer.is_err();
+                let is_looping = |service: &v1::Service| !service.degraded_by.is_empty() && !service.only_requests_fail;
+                let has_loop = answer.as_ref().is_ok_and(|snapshot| snapshot.services.iter().any(is_looping));
                 if sender.send(answer).await.is_err() || is_over {
                     return;
                 }
@@ -320,6 +322,7 @@ impl Control for Api {
                     tokio::time::sleep(snapshot::FILTERED_EVERY).await;
                 }
                 tokio::select! {
+                    () = tokio::time::sleep(snapshot::UNSTABLE_EVERY), if has_loop => {}
                     changed = states.changed() => if changed.is_err() { return },
                     () = sender.closed() => return,
                 }

@@ -4,7 +4,9 @@ use proto::assignment::Desired;
 use proto::id::{NodeId, ProjectName};
 use proto::revision::Wall;
 use proto::spec::Reservations;
+use proto::states::{AlertKind, ServiceState};
 use proto::v1;
+use std::sync::Arc;
 use tonic::Status;
 
 use super::views::Views;
@@ -20,6 +22,9 @@ use crate::explain::forwards_of;
 
 /// The least time between two snapshots of a watch with a `TaskFilter`.
 pub(super) const FILTERED_EVERY: std::time::Duration = std::time::Duration::from_millis(250);
+
+/// How often a watch looks again while a service is in a crash loop, whose end changes nothing in State.
+pub(super) const UNSTABLE_EVERY: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The whole cluster, or some projects, without events. `wall` is the current time, from which clients compute ages.
 pub(super) fn snapshot(
@@ -37,11 +42,11 @@ pub(super) fn snapshot(
     Ok(v1::Snapshot {
         revision: state.revision().0,
         at_unix_ms: wall.max(state.wall()).0,
-        projects: state.projects().filter(|p| wanted(&p.name)).map(|p| project_view(state, views, p)).collect(),
+        projects: state.projects().filter(|p| wanted(&p.name)).map(|p| project_view(state, views, p, wall)).collect(),
         services: state
             .services()
             .filter(|s| wanted(&s.key.project))
-            .map(|s| (*views.service(state, s, service_view)).clone())
+            .map(|s| Arc::unwrap_or_clone(service_at(state, views, s, wall)))
             .collect(),
         tasks,
         more_tasks,
@@ -57,9 +62,24 @@ pub(super) fn snapshot(
     })
 }
 
-fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project {
+/// The cached view, with what depends on the time.
+fn service_at(state: &State, views: &Views, service: &Service, wall: Wall) -> Arc<v1::Service> {
+    let mut view = views.service(state, service, service_view);
+    if view.state() == Some(ServiceState::Running)
+        && let Some(found) = explain::unstable::of(state, service, wall)
+    {
+        let view = Arc::make_mut(&mut view);
+        (view.state, view.reason) = (ServiceState::Degraded.to_string(), found.reason);
+        view.degraded_by = found.kind.to_string();
+        // A closed port does not end by itself, and a ctl that does not know `degraded_by` would wait for that.
+        view.only_requests_fail = found.kind == AlertKind::PortClosed;
+    }
+    view
+}
+
+fn project_view(state: &State, views: &Views, project: &Project, wall: Wall) -> v1::Project {
     let services: Vec<_> =
-        explain::project::own_services(state, &project.name).map(|s| views.service(state, s, service_view)).collect();
+        explain::project::own_services(state, &project.name).map(|s| service_at(state, views, s, wall)).collect();
     v1::Project {
         name: project.name.to_string(),
         state: explain::project::state_from_services(project, services.iter().filter_map(|s| s.state())).to_string(),
@@ -70,6 +90,7 @@ fn project_view(state: &State, views: &Views, project: &Project) -> v1::Project 
         services: u32::try_from(services.len()).unwrap_or(u32::MAX),
         uid: project.uid.to_string(),
         modified: project.modified.0,
+        preview_of: state.preview(&project.name).map(|preview| preview.parent.to_string()).unwrap_or_default(),
     }
 }
 
@@ -85,6 +106,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         one_off: service.is_one_off(),
         only_requests_fail: explain::only_requests_fail(state, service),
         reason_is_rollout_cause: explained.is_rollout_cause,
+        degraded_by: String::new(),
         job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,

@@ -103,9 +103,10 @@ states! {
         Missing = "missing", Unmanaged = "unmanaged"
     }
     /// Of a route of the gateway. `Inactive`: the gateway may not serve it. `Refused`: it rejects all requests.
+    /// `Stopped`: its service was stopped on purpose.
     RouteState {
         Ready = "ready", Pending = "pending", Degraded = "degraded", Unavailable = "unavailable", Inactive = "inactive",
-        Refused = "refused"
+        Refused = "refused", Stopped = "stopped"
     }
     /// Where a route's certificate comes from.
     CertificateIssuer { Acme = "acme", Local = "local", Secret = "secret", NotYet = "none" }

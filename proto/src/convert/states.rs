@@ -44,9 +44,9 @@ impl v1::Event {
 }
 
 impl v1::Service {
-    /// Whether its tasks are in the desired state, even if its requests fail.
+    /// Whether its tasks are in the desired state, even if its requests fail or it has just crashed.
     pub fn runs(&self) -> bool {
-        self.only_requests_fail || self.state() == Some(states::ServiceState::Running)
+        self.only_requests_fail || !self.degraded_by.is_empty() || self.state() == Some(states::ServiceState::Running)
     }
 }
 

@@ -265,7 +265,8 @@ async fn undo(session: &mut Session, args: &RolloutUndoArgs) -> Result<Exit, Fai
         own.tasks.retain(|task| task.service.as_ref().is_some_and(|key| services.contains_key(&key.service)));
         let width = session.terminal.width;
         session.terminal.print(&format!("\n{}", views::tasks(&own, false).render(width)))?;
-        let failing = own.services.iter().filter(|s| s.only_requests_fail).filter_map(|s| s.key.as_ref());
+        let failing = own.services.iter().filter(|s| s.only_requests_fail && s.degraded_by.is_empty());
+        let failing = failing.filter_map(|s| s.key.as_ref());
         session.terminal.notes(failing.filter(|key| services.contains_key(&key.service)).map(|key| {
             format!(
                 "{} is ready, but is shown as degraded with its earlier errors until enough requests have succeeded; \

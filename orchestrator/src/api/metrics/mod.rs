@@ -64,7 +64,7 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
             exposition::cluster(&snapshot)
                 + &exposition::copies(&snapshot.volumes, &api.backup_targets(&state))
                 + &exposition::exports(&super::exports::summaries(&state))
-                + &exposition::alerts(&api.alerts(&state, &ProjectSet::All), &channels)
+                + &exposition::alerts(&api.alerts(&state, &ProjectSet::All, None), &channels)
         }
         _ => {
             let node = name.strip_prefix("node/").and_then(|id| state.node(id.parse().ok()?));

@@ -12,7 +12,7 @@ use crate::engine::State;
 use crate::engine::git::sources::running_commit;
 use crate::engine::model::source::{Attempt, Source, SourceSettings};
 use crate::engine::projection::console;
-use crate::explain::source::status;
+use crate::explain::source::{awaits_fix, status};
 
 pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wall: Wall) -> v1::SourceSummary {
     let (settings, status) = (&source.settings, status(state, project, source, wall));
@@ -23,6 +23,7 @@ pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wal
         project: project.to_string(),
         options: Some(options(settings)),
         state: status.state.to_string(),
+        awaits_fix: status.state == proto::states::SourceState::Failed && awaits_fix(state, project, source),
         cause: status.cause,
         next: status.next,
         head: source.head.as_ref().map(|head| head.commit.clone()).unwrap_or_default(),

@@ -98,6 +98,7 @@ fn in_full(alert: &v1::Alert) -> String {
     let parts = [("cause", &alert.cause), ("next ", &alert.next), ("more ", &alert.command)];
     let parts =
         parts.into_iter().filter(|(_, text)| !text.is_empty()).chain(alert.affected.iter().map(|line| ("also ", line)));
+    let parts = parts.chain(alert.log.iter().map(|line| ("log  ", line)));
     let lines: String = parts.map(|(name, text)| format!("  {}  {}\n", paint(DIM, name), one_line(text))).collect();
     format!("{} ({}, {})\n{lines}", one_line(&alert.summary), alert.severity, alert.state)
 }
@@ -107,5 +108,6 @@ fn item(alert: &v1::Alert) -> Value {
         "kind": alert.kind, "severity": alert.severity, "state": alert.state, "subject": alert.subject,
         "project": alert.project, "summary": alert.summary, "cause": alert.cause, "next": alert.next,
         "command": alert.command, "affected": alert.affected, "since": rfc3339(alert.since_unix_ms),
+        "log": alert.log,
     })
 }
