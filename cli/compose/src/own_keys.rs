@@ -43,7 +43,7 @@ const PLACES: &[(&str, &[&str])] = &[
             "error_threshold",
         ],
     ),
-    ("a service's `x-wherry.update`", &["canary", "blue_green", "deadline", "on_errors"]),
+    ("a service's `x-wherry.update`", &["canary", "blue_green", "deadline", "on_errors", "overlap"]),
     ("a service's `x-wherry.placement`", &["beside", "away_from"]),
     ("a service's `healthcheck`", &["timeout", "retries"]),
     ("a job's `x-wherry`", &["timeout", "retries", "every_node"]),

@@ -60,6 +60,9 @@ pub struct ApplyContext {
     pub leftovers: BTreeSet<ServiceName>,
     /// Present if a Git source applies: the warnings that ctl and the API have found.
     pub source_warnings: Option<Vec<String>>,
+    /// Hashes of the notices of ctl and the API that need not be repeated.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub known_notices: BTreeSet<u64>,
 }
 
 /// A command with the time it was accepted at.

@@ -7,6 +7,7 @@ use tonic::Status;
 
 use super::{Api, spec};
 use crate::access::{CallContext, Caller};
+use crate::engine::notice::NoticeKind;
 use crate::engine::{Command, Outcome, State};
 use crate::errors;
 use crate::explain;
@@ -75,9 +76,9 @@ impl Api {
             ));
         }
         let (command, mut notices) = spec::admit(request, &self.present(), call, self.place.dev)?;
-        notices.extend(source_notice(&self.present(), call, &command));
+        notices.add(NoticeKind::Information, source_notice(&self.present(), call, &command));
         let mut response = applied(self.change_anywhere(call, id, command).await?)?;
-        response.notices.extend(notices);
+        response.notices = notices.around(response.notices);
         Ok(response)
     }
 

@@ -40,6 +40,7 @@ pub(super) fn deployment(state: &State, project: &ProjectName, is_admin: bool) -
         is_admin: is_admin && !state.policy(project).restricts_admins,
         preview: state.preview_terms(project).map(Into::into),
         source_hosts: source.map(|source| source.settings.hosts.clone()).unwrap_or_default(),
+        known_notices: state.project(project).iter().flat_map(|project| &project.known_notices).copied().collect(),
         state_version: state.version(),
         files_max_bytes: if state.version() >= POOLS { pools::files_max(state, project) } else { 0 },
         pulled: pulled.filter(|(_, digest)| !digest.is_empty()).map(|(name, _)| name.clone()).collect(),

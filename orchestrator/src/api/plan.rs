@@ -19,6 +19,7 @@ use crate::engine::admission::isolation::unknown_blobs;
 use crate::engine::adoption::unconfirmed_values;
 use crate::engine::model::SettingsChange;
 use crate::engine::model::blob::Content;
+use crate::engine::notice::NoticeKind;
 use crate::engine::outcome::ServiceChange;
 use crate::engine::placement::data::DataRules;
 use crate::engine::plan::{Change, Planned};
@@ -60,7 +61,7 @@ impl Api {
         if let Some(doubt) = unconfirmed_values(&state, &project) {
             let owner = Some(state.settings_owner(&project).clone());
             before.push(Command::ChangeSettings { project: owner, change: SettingsChange::ConfirmVariables });
-            notices.push(format!("an apply would be refused, because {doubt}"));
+            notices.add(NoticeKind::Information, [format!("an apply would be refused, because {doubt}")]);
         }
         let mut compose_node = String::new();
         if take_over {
@@ -78,7 +79,7 @@ impl Api {
         });
         let (response, outcome) = foreseen.await.map_err(|e| errors::unexpected(&e))??;
         let mut apply = applied(outcome)?;
-        apply.notices.extend(notices);
+        apply.notices = notices.around(apply.notices);
         Ok(v1::PlanProjectResponse { apply: Some(apply), compose_node, ..response })
     }
 

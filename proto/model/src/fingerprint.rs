@@ -69,6 +69,7 @@ pub fn of_settings(spec: &ServiceSpec, copies: &BTreeMap<&String, &CopyPolicy>) 
         drain_ms,
         drain_fixed,
         overlap_updates,
+        overlap_writers,
         failover,
         shared_storage,
         connectivity,
@@ -81,5 +82,7 @@ pub fn of_settings(spec: &ServiceSpec, copies: &BTreeMap<&String, &CopyPolicy>) 
     let thresholds = BTreeMap::from_iter(routes.iter().filter_map(|route| Some((&route.name, route.error_percent?))));
     let of_place = (reservations, mode, placement, affinity, shared_storage, failover, connectivity);
     let of_updates = (update, rollback, drain_ms, drain_fixed, overlap_updates, canary);
-    hash_u64(&(of_place, of_updates, depends_on, labels, job, scale, thresholds, copies))
+    let hash = hash_u64(&(of_place, of_updates, depends_on, labels, job, scale, thresholds, copies));
+    // Without the key, the hash stays the one that nodes have from earlier versions.
+    if *overlap_writers { hash_u64(&(hash, overlap_writers)) } else { hash }
 }

@@ -60,6 +60,22 @@ pub fn architecture(name: &str) -> &str {
     }
 }
 
+/// Parts of the names of images, between slashes.
+#[rustfmt::skip]
+const DATA_IMAGES: &[&str] = &[
+    "activemq", "arangodb", "azurite", "cassandra", "chroma", "clickhouse", "cockroach", "confluentinc", "couchbase",
+    "couchdb", "dragonfly", "dynamodb-local", "eclipse-mosquitto", "elasticsearch", "emqx", "etcd", "influxdb", "kafka",
+    "keydb", "localstack", "mariadb", "meilisearch", "memcached", "milvus", "minio", "mongo", "mongodb", "mssql", "mysql",
+    "mysql-server", "nats", "neo4j", "ollama", "opensearch", "percona", "pgbouncer", "pgvector", "postgis", "postgres",
+    "postgresql", "qdrant", "rabbitmq", "redis", "redis-stack", "redis-stack-server", "redpanda", "rethinkdb", "scylla",
+    "solr", "surrealdb", "timescaledb", "timescaledb-ha", "typesense", "valkey", "weaviate", "zookeeper",
+];
+
+/// Whether it is the image of a known database, broker, cache or search engine.
+pub fn is_data_image(image: &str) -> bool {
+    repository(image).split('/').any(|part| DATA_IMAGES.contains(&part))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use crate::id::ServiceName;
-use crate::image_name::repository;
+use crate::image_name::{is_data_image, repository};
 use crate::route::{Route, is_label_proxy};
 use crate::spec::{PortSpec, ProjectSpec, Protocol, ServiceMode, ServiceSpec};
 
@@ -22,17 +22,7 @@ const OTHER_PROTOCOL_PORTS: &[u16] = &[21, 22, 25, 53, 110, 143, 389, 465, 587, 
 /// Of debuggers, live reload, asset servers, Flower, Storybook and mail catchers.
 const DEVELOPMENT_PORTS: &[u16] =
     &[2345, 3035, 3036, 5005, 5555, 5678, 5858, 6006, 8025, 9003, 9229, 9230, 24678, 35729];
-/// Parts of the names of images, between slashes.
-#[rustfmt::skip]
-const DATA_IMAGES: &[&str] = &[
-    "activemq", "arangodb", "azurite", "cassandra", "chroma", "clickhouse", "cockroach", "confluentinc", "couchbase",
-    "couchdb", "dragonfly", "dynamodb-local", "eclipse-mosquitto", "elasticsearch", "emqx", "etcd", "influxdb", "kafka",
-    "keydb", "localstack", "mariadb", "meilisearch", "memcached", "milvus", "minio", "mongo", "mongodb", "mssql", "mysql",
-    "mysql-server", "nats", "neo4j", "ollama", "opensearch", "percona", "pgbouncer", "pgvector", "postgis", "postgres",
-    "postgresql", "qdrant", "rabbitmq", "redis", "redis-stack", "redis-stack-server", "redpanda", "rethinkdb", "scylla",
-    "solr", "surrealdb", "timescaledb", "timescaledb-ha", "typesense", "valkey", "weaviate", "zookeeper",
-];
-/// The same for tools. A service that is built is known by such a name too.
+/// Parts of the names of tools' images, between slashes. A service that is built is known by such a name too.
 #[rustfmt::skip]
 const TOOLS: &[&str] = &[
     "adminer", "akhq", "alertmanager", "bull-board", "cadvisor", "cloudbeaver", "dbgate", "dozzle", "flower", "grafana",
@@ -68,11 +58,11 @@ pub fn web_among(service: &ServiceSpec, ports: impl Iterator<Item = u16>) -> BTr
 /// False for a known database, broker, cache or tool, and for the port of a debugger or of another protocol.
 pub fn is_web(service: &ServiceSpec, port: u16) -> bool {
     let container = &service.container;
-    let is_known = |part: &str| DATA_IMAGES.contains(&part) || TOOLS.contains(&part);
     // Flower runs from the app's own image.
     let mut words = container.command.iter().flatten().flat_map(|argument| argument.split_whitespace());
     let is_other = [DATA_PORTS, OTHER_PROTOCOL_PORTS, DEVELOPMENT_PORTS].iter().any(|ports| ports.contains(&port))
-        || repository(&container.image).split('/').any(is_known)
+        || is_data_image(&container.image)
+        || repository(&container.image).split('/').any(|part| TOOLS.contains(&part))
         || is_label_proxy(&container.image)
         || words.any(|word| word == "flower" || word.ends_with("start-flower"));
     !is_other

@@ -45,6 +45,7 @@ mirror!(ServiceSpec {
     drain_ms: via(drain_to, drain_from),
     drain_fixed: same,
     overlap_updates: number,
+    overlap_writers: same,
     failover: part,
     shared_storage: set,
     links: via(links_to, links_from),

@@ -101,7 +101,7 @@ pub fn named_volume(spec: &ServiceSpec) -> Option<&str> {
 /// Makes a job of a service that has neither ports nor routes.
 pub fn convert(service: &mut Service, job: JobSpec) {
     let spec = &mut service.spec;
-    (spec.job, spec.overlap_updates) = (Some(job), false);
+    (spec.job, spec.overlap_updates, spec.overlap_writers) = (Some(job), false, false);
     (spec.replicas, spec.mode) = (0, ServiceMode::Replicated);
     (spec.restart, spec.health) = (RestartPolicy::No, HealthSpec::Disabled);
     (spec.update, spec.rollback) = Default::default();

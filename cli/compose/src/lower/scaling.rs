@@ -8,7 +8,7 @@ use proto_model::route::RouteScheme;
 use proto_model::route::rule::Rule;
 use proto_model::spec::{
     Affinity, BLUE_GREEN_STEPS, CANARY_EACH_DEFAULT_MS, CanarySpec, ProjectSpec, ScaleMetric, ScaleSpec,
-    scaling_problems,
+    overlap_problems, scaling_problems,
 };
 
 use super::model::Service;
@@ -168,7 +168,7 @@ fn services(cx: &mut Context<'_>, field: &Field<'_>, declared: &Declared<'_>) ->
 /// Reports what the server would refuse, at the deepest key that is written.
 pub fn check(cx: &mut Context<'_>, section: Option<&Field<'_>>, spec: &ProjectSpec) {
     let Some(section) = section else { return };
-    for problem in scaling_problems(spec) {
+    for problem in scaling_problems(spec).into_iter().chain(overlap_problems(spec)) {
         let (mut node, mut at) = (section.node, section.at);
         for key in [problem.service.as_str(), "x-wherry"].into_iter().chain(problem.key.split('.')) {
             let Some(entry) = node.get(key) else { break };

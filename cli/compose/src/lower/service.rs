@@ -83,6 +83,7 @@ pub fn service(cx: &mut Context<'_>, name: &str, field: &Field<'_>, declared: &D
         drain_ms: drain_ms.unwrap_or(DRAIN_DEFAULT_MS),
         drain_fixed: drain_ms == Some(DRAIN_DEFAULT_MS),
         overlap_updates: !deploy.updates.is_configured,
+        overlap_writers: deploy.updates.overlap,
         failover: own.failover,
         shared_storage: Default::default(),
         routes: Vec::new(),

@@ -3,7 +3,7 @@
 //! Called by `deploy` and `service`.
 
 use proto_model::limits::REPLICAS_MAX;
-use proto_model::spec::{CanarySpec, Collision, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
+use proto_model::spec::{CanarySpec, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
 
 use super::super::tree::Mark;
 use crate::context::{Context, Field, Fields};
@@ -15,6 +15,8 @@ pub struct Updates {
     pub update: UpdateSpec,
     pub rollback: UpdateSpec,
     pub canary: Option<CanarySpec>,
+    /// `x-wherry.update.overlap`.
+    pub overlap: bool,
     /// Whether anything is set under `update_config`.
     pub is_configured: bool,
     /// Where `order: start-first` is written.
@@ -117,6 +119,7 @@ pub fn own(cx: &mut Context<'_>, field: &Field<'_>, updates: &mut Updates) {
         updates.rollback.deadline_ms = ms;
     }
     updates.update.rollback_on_errors = keys.take("on_errors").and_then(|f| rolls_back(cx, &f)).unwrap_or_default();
+    updates.overlap = keys.take("overlap").and_then(|f| cx.boolean(&f)).unwrap_or_default();
     updates.canary = super::scaling::canary(cx, &mut keys);
     keys.finish(cx, &[]);
 }
@@ -139,12 +142,7 @@ pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, at: Mark, spec: &Service
 
 /// Warns if `order: start-first` is impossible because the old and the new container would conflict.
 pub fn say_forced(cx: &mut Context<'_>, at: Option<Mark>, spec: &ServiceSpec) {
-    let forced = spec.collision().filter(|collision| !matches!(collision, Collision::HostPath(_)));
-    if let Some((at, collision)) = at.zip(forced) {
-        let text = format!(
-            "`order: start-first` is ignored: an update stops the old container before it starts the new one, \
-             because {collision}"
-        );
+    if let Some((at, text)) = at.zip(spec.start_first_ignored()) {
         cx.notice(NoticeKind::StartFirstIgnored, at, text);
     }
 }

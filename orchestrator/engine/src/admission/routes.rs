@@ -1,5 +1,6 @@
 //! Admits routes: each is valid, and a host belongs to one project.
 
+use proto_model::compat::versions::KNOWN_NOTICES;
 use proto_model::duplicate_routes::{duplicates, without};
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::node::FEATURE_GATEWAY_BUDGET;
@@ -157,17 +158,11 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
         return BTreeSet::new();
     }
     let (earlier, now) = (Obstacles::of(before), Obstacles::of(after));
-    let lacks_acme = after.gateway().settings.acme.directory.is_none();
     let notice = |(key, route): (&ServiceKey, &Route)| match (now.to(route), key.project == spec.name) {
         (_, true) if !spec.services.contains_key(&key.service) => None,
         (Some(why), is_own) if is_own || earlier.to(route).is_none() => {
             Some(format!("the gateway does not serve {key}: {}", why.describe(Some(&spec.name))))
         }
-        (None, true) if lacks_acme && !route.certificate_names().iter().all(|name| is_local_name(name)) => Some(
-            "certificates are issued by the cluster's local CA, which browsers do not trust; to get trusted \
-             certificates, run `ctl gateway settings acme=letsencrypt` once"
-                .to_owned(),
-        ),
         _ => None,
     };
     let is_new = routes_of(spec).any(|(_, route)| after.gateway().resolve(route).needs_new_agents());
@@ -185,7 +180,24 @@ pub(crate) fn notices(before: &State, after: &State, spec: &ProjectSpec) -> BTre
             route.name
         ))
     });
-    routes(after).filter_map(notice).chain(outdated).chain(lacking).chain(opened_early(before, after, spec)).collect()
+    let untrusted = (after.version() < KNOWN_NOTICES).then(|| local_ca_notice(after, spec)).flatten();
+    let others = outdated.into_iter().chain(lacking).chain(untrusted).chain(opened_early(before, after, spec));
+    routes(after).filter_map(notice).chain(others).collect()
+}
+
+/// If a served route of the project has a public name, for which no trusted certificate will be ordered.
+pub(crate) fn local_ca_notice(state: &State, spec: &ProjectSpec) -> Option<String> {
+    if state.gateway().settings.acme.directory.is_some() || routes_of(spec).next().is_none() {
+        return None;
+    }
+    let obstacles = Obstacles::of(state);
+    let is_own = |key: &ServiceKey| key.project == spec.name && spec.services.contains_key(&key.service);
+    let is_public = |route: &Route| !route.certificate_names().iter().all(|name| is_local_name(name));
+    routes(state).any(|(key, route)| is_own(key) && obstacles.to(route).is_none() && is_public(route)).then(|| {
+        "certificates are issued by the cluster's local CA, which browsers do not trust; to get trusted \
+         certificates, run `ctl gateway settings acme=letsencrypt` once"
+            .to_owned()
+    })
 }
 
 /// Routes change at once, but containers one by one. A release may drop a login because its new image has its own.

@@ -1,6 +1,7 @@
 //! Operator commands that apply, scale and delete projects and services.
 
 use proto_model::command;
+use proto_model::compat::versions::KNOWN_NOTICES;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::limits::REPLICAS_MAX;
 use proto_model::release_source::ReleaseSource;
@@ -16,7 +17,7 @@ use super::{
 use crate::admission;
 use crate::command::{ApplyContext, Omitted};
 use crate::model::{Deletion, EventKind, Origin, Project, Service, Volume};
-use crate::notice::Notices;
+use crate::notice::{NOTICES_KEPT, Notices};
 use crate::outcome::{FieldProblem, Outcome, Rejection};
 use crate::state::State;
 use crate::words::first_few;
@@ -44,7 +45,7 @@ pub(super) fn put(
     let is_named = |service: &&Arc<Service>| service.is_stopped() && spec.services.contains_key(&service.key.service);
     let stopped = state.services_of(&spec.name).filter(is_named).map(|service| service.key.service.clone()).collect();
     let named = spec.services.keys().cloned().collect();
-    let (before, name, mut notices) = (state.clone(), spec.name.clone(), Notices::default());
+    let (before, name, mut notices) = (state.clone(), spec.name.clone(), Notices::after(context.known_notices.clone()));
     let leftovers = Leftovers::of(&before, spec, omitted, context);
     let mut whole = match present.as_deref().filter(|_| omitted == Omitted::Untouched) {
         Some(present) => match partial::completed(present.spec(), spec) {
@@ -69,6 +70,9 @@ pub(super) fn put(
         *state = before;
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
+    if state.version >= KNOWN_NOTICES && matches!(outcome, Outcome::Project { changed: true, .. }) {
+        keep_notices(state, &name, &notices, omitted);
+    }
     super::doubts::note_applied(state, spec);
     release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
     project_settings::forget_pulled(state, &name, (omitted == Omitted::Untouched).then_some(&named));
@@ -77,6 +81,13 @@ pub(super) fn put(
     }
     let outcome = lifecycle::start_with_dependencies(state, &name, stopped, outcome);
     lifecycle::start_containers(state, &name, &named, outcome)
+}
+
+/// A partial apply says nothing of the other services, so their notices stay known.
+fn keep_notices(state: &mut State, name: &ProjectName, notices: &Notices, omitted: Omitted) {
+    let Some(project) = state.projects.get_mut(name).map(Arc::make_mut) else { return };
+    let earlier = std::mem::take(&mut project.known_notices).into_iter().filter(|_| omitted == Omitted::Untouched);
+    project.known_notices = notices.known().chain(earlier).take(NOTICES_KEPT).collect();
 }
 
 /// The detail for the audit.

@@ -16,7 +16,9 @@ use crate::notice::{NoticeKind, Notices};
 use crate::outcome::{FieldProblem, Outcome, Rejection, ServiceChange};
 use crate::placement::filter::check_eligible;
 use crate::state::State;
-use proto_model::compat::versions::{CONSTRAINTS_MOVE, DUPLICATE_HOSTS, HOST_PATHS, PROJECT_CREATION, RESERVATIONS};
+use proto_model::compat::versions::{
+    CONSTRAINTS_MOVE, DUPLICATE_HOSTS, HOST_PATHS, KNOWN_NOTICES, OVERLAPPING_WRITERS, PROJECT_CREATION, RESERVATIONS,
+};
 
 /// All that is wrong with a complete spec.
 pub(super) fn problems(
@@ -76,7 +78,8 @@ pub(super) fn admit_and_put(
     give_addresses(state, &spec);
     super::names::date(&before, state, &spec);
     notices.add(NoticeKind::NetworkChanged, networks::notices(&before, state, &spec.name));
-    notices.add(NoticeKind::Information, stopping_first(state, &spec, &services));
+    let stopping = stopping_first(state, &spec, &services, notices);
+    notices.add(NoticeKind::Reminder, stopping);
     notices.add(NoticeKind::OtherData, admission::data::held::emptied_paths(&before, &spec));
     let replaced = crate::copies::replaced_data::in_project(state, &spec.name);
     notices.add(NoticeKind::MigrationOutdated, replaced.map(|replaced| replaced.notice()));
@@ -84,6 +87,12 @@ pub(super) fn admit_and_put(
     notices.add(NoticeKind::RouteProblem, admission::routes::notices(&before, state, &spec));
     notices.add(NoticeKind::DuplicateRoute, duplicates(&spec).iter().map(Duplicate::warning));
     notices.add(NoticeKind::Information, super::canary_start::begin(state, &before, &spec.name, &origin));
+    if state.version >= KNOWN_NOTICES {
+        let is_applied = origin == Origin::Applied;
+        notices
+            .add(NoticeKind::Reminder, is_applied.then(|| admission::routes::local_ca_notice(state, &spec)).flatten());
+        notices.tidy();
+    }
     let name = spec.name.clone();
     let unchanged = restarted.is_empty() && present.is_some_and(|p| **p.spec() == spec);
     if !unchanged {
@@ -97,18 +106,28 @@ pub(super) fn admit_and_put(
 }
 
 /// Notices for the services whose update is forced to be stop-first, and so has downtime.
-fn stopping_first(state: &State, spec: &ProjectSpec, changes: &[(ServiceName, ServiceChange)]) -> Vec<String> {
+fn stopping_first(
+    state: &State,
+    spec: &ProjectSpec,
+    changes: &[(ServiceName, ServiceChange)],
+    earlier: &Notices,
+) -> Vec<String> {
     let replaced = changes.iter().filter(|(_, change)| *change == ServiceChange::Replaced);
     let told = replaced.filter_map(|(name, _)| {
         let key = ServiceKey { project: spec.name.clone(), service: name.clone() };
         // Completed tasks conflict with nothing.
         state.tasks_of(&key).find(|t| !t.is_complete())?;
+        let wanted = &state.services.get(&key)?.spec;
+        let mut anonymous = state.tasks_of(&key).flat_map(|task| task.status.volumes.keys());
+        let has_key = state.version >= OVERLAPPING_WRITERS && anonymous.all(|path| wanted.container.covers(path));
+        let hint = if has_key { wanted.overlap_hint() } else { "" };
         match state.stop_first(state.services.get(&key)?)? {
             StopFirst::Asked => None,
+            _ if wanted.start_first_ignored().is_some_and(|text| earlier.is_said(&text)) => None,
             // Older servers apply the same entry without this notice, and outcomes must match.
             StopFirst::HostPath { .. } if state.version < HOST_PATHS => None,
             because => Some(format!(
-                "service `{name}` stops first: its old container stops before the new one starts, because {because}"
+                "service `{name}` stops first: its old container stops before the new one starts, because {because}{hint}"
             )),
         }
     });
@@ -304,6 +323,7 @@ pub(super) fn put_release(state: &mut State, present: Option<&Project>, mut spec
         releases,
         deletion: None,
         restricted_release: present.map_or(0, |p| p.restricted_release),
+        known_notices: present.map(|p| p.known_notices.clone()).unwrap_or_default(),
         applied_at: state.wall,
         modified: state.revision,
     };

@@ -45,7 +45,7 @@ pub(super) fn service(state: &mut State, project: &Project, service: &Service, t
     let mut notices = Notices::default();
     notices.add(NoticeKind::Information, skips.then(|| describe(name, release, before)));
     notices.add(NoticeKind::Information, earlier_secrets(name, &service.spec, before));
-    notices.add(NoticeKind::Information, copy_policies::notices(state, project, &spec, &origin));
+    notices.add(NoticeKind::AboutData, copy_policies::notices(state, project, &spec, &origin));
     release::admit_and_put(state, Some(project), spec, origin, &mut notices)
 }
 
@@ -89,7 +89,7 @@ pub(super) fn project(state: &mut State, name: &ProjectName, to: Option<u64>) ->
     let origin = Origin::ProjectUndone { to: release.number };
     let mut all = Notices::default();
     all.add(NoticeKind::Information, notices);
-    all.add(NoticeKind::Information, copy_policies::notices(state, &project, &spec, &origin));
+    all.add(NoticeKind::AboutData, copy_policies::notices(state, &project, &spec, &origin));
     release::admit_and_put(state, Some(&project), spec, origin, &mut all)
 }
 

@@ -2,7 +2,7 @@
 
 use proto_model::command;
 use proto_model::id::ServiceName;
-use proto_model::spec::{ProjectSpec, ServiceSpec};
+use proto_model::spec::{ProjectSpec, ServiceSpec, is_database_directory};
 use std::collections::BTreeSet;
 
 use super::backup;
@@ -12,19 +12,6 @@ use crate::placement::filter::check_eligible;
 use crate::state::State;
 use crate::words::span;
 
-/// Where the images of common databases keep their data.
-const DATABASE_DIRECTORIES: [&str; 10] = [
-    "/var/lib/postgresql",
-    "/var/lib/mysql",
-    "/data/db",
-    "/var/lib/clickhouse",
-    "/var/lib/cassandra",
-    "/var/lib/influxdb",
-    "/var/opt/mssql",
-    "/bitnami/postgresql",
-    "/bitnami/mariadb",
-    "/opt/couchdb/data",
-];
 const NODES_NAMED: usize = 3;
 
 pub fn of(state: &State, spec: &ProjectSpec, all: &mut Notices) {
@@ -74,10 +61,7 @@ pub fn of(state: &State, spec: &ProjectSpec, all: &mut Notices) {
         );
     }
     all.add(NoticeKind::CopiesEnded, notices);
-    all.add(
-        NoticeKind::Advice,
-        spec.services.iter().flat_map(|(name, service)| of_standby(state, spec, name, service)),
-    );
+    spec.services.iter().for_each(|(name, service)| of_standby(state, spec, name, service, all));
 }
 
 /// The other volume that a service has had so far where it is to mount `key`.
@@ -98,8 +82,7 @@ fn starts_empty(state: &State, spec: &ProjectSpec, key: &str, docker_name: &str)
 /// For the database volumes that are new in this release and have no copy, so that each is mentioned once.
 pub fn uncopied_databases(state: &State, spec: &ProjectSpec) -> Vec<String> {
     let mounts = spec.services.values().flat_map(|service| &service.container.mounts);
-    let of_databases =
-        mounts.filter(|m| !m.read_only && DATABASE_DIRECTORIES.iter().any(|dir| m.target.starts_with(dir)));
+    let of_databases = mounts.filter(|m| !m.read_only && is_database_directory(&m.target));
     let is_new = |key: &&str| state.project(&spec.name).is_none_or(|project| !project.volumes().contains_key(*key));
     let is_plain = |key: &&str| {
         spec.volumes.get(*key).is_some_and(|v| !v.external && v.driver.is_none() && v.driver_opts.is_empty())
@@ -130,7 +113,7 @@ fn backup_problems(state: &State, spec: &ProjectSpec, key: &str, target: &str) -
     nodes.filter_map(|node| backup::check_node(node, &target.location).err()).take(NODES_NAMED).collect()
 }
 
-fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec) -> Vec<String> {
+fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &ServiceSpec, all: &mut Notices) {
     let keys = service
         .container
         .mounts
@@ -139,7 +122,7 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
         .filter(|key| !service.is_shared_storage(key));
     let (copied, others): (Vec<_>, Vec<_>) =
         keys.partition(|key| spec.copies.get(*key).is_some_and(|p| p.standby.is_some()));
-    let Some(key) = copied.first() else { return Vec::new() };
+    let Some(key) = copied.first() else { return };
     let fence = service.failover.lease_ms().map(|lease_ms| {
         format!(
             "with `on_lost: fence`, the standby copy of `{key}` takes over automatically if the node is lost. To \
@@ -154,5 +137,6 @@ fn of_standby(state: &State, spec: &ProjectSpec, name: &ServiceName, service: &S
     let alone = (nodes.count() < 2).then(|| {
         format!("the standby copy of `{key}` needs a second node that can run `{name}`, but no such node is available")
     });
-    [fence, partial, alone].into_iter().flatten().collect()
+    all.add(NoticeKind::Reminder, fence);
+    all.add(NoticeKind::CopyProblem, partial.into_iter().chain(alone));
 }

@@ -37,6 +37,9 @@ pub struct Project {
     /// The latest release that a restricted deployer made, or 0. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restricted_release: u64,
+    /// Hashes of the notices that came with the last applied release, and need not be repeated. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub known_notices: BTreeSet<u64>,
     /// When the present release was applied.
     pub applied_at: Wall,
     /// Last revision that changed it.

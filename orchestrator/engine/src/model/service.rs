@@ -159,7 +159,7 @@ impl Service {
     /// Why the spec requires stop-first updates; `None` means start-first. `State::stop_first` also considers volumes
     /// declared by the image.
     ///
-    /// The old and new container would conflict over a host port or a writable volume.
+    /// The old and new container would conflict over a host port, or over data unless the spec lets writers overlap.
     pub fn stop_first(&self) -> Option<StopFirst> {
         match (self.spec.collision(), self.policy().order) {
             _ if self.spec.failover.lease_ms().is_some() => Some(StopFirst::Fenced),

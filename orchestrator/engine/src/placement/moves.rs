@@ -105,7 +105,8 @@ fn immovable_network_user<'a>(state: &'a State, owner: &'a Task) -> Option<&'a S
 /// Whether two tasks of a slot may not run at once, even on different nodes.
 pub fn stops_first(service: &Service) -> bool {
     let spec = &service.spec;
-    let shares_data = spec.container.written().is_some() && service.stop_first().is_some();
+    // `overlap_writers` speaks only of updates.
+    let shares_data = spec.container.written().is_some() && (spec.overlap_writers || service.stop_first().is_some());
     spec.failover.lease_ms().is_some() || service.policy().order == Some(UpdateOrder::StopFirst) || shares_data
 }
 

@@ -39,6 +39,7 @@ const WORDS: [(&str, &str); 51] = [
     ("update.rollback_on_errors", "x-wherry.update.on_errors (rollback)"),
     ("update", "deploy.update_config"),
     ("overlap_updates", "deploy.update_config (absent)"),
+    ("overlap_writers", "x-wherry.update.overlap"),
     ("rollback.delay_ms", "deploy.rollback_config.delay"),
     ("rollback.monitor_ms", "deploy.rollback_config.monitor"),
     ("rollback.on_failure", "deploy.rollback_config.failure_action"),

@@ -15,10 +15,10 @@ use crate::access::CallContext;
 use crate::engine::admission::data::ownership::of_other_compose_projects;
 use crate::engine::command::{ApplyContext, Omitted};
 use crate::engine::model::Asker;
-use crate::engine::notice::{NoticeKind, Notices};
+use crate::engine::notice::{NOTICES_KEPT, NoticeKind, Notices};
 use crate::explain::gateway_ports;
 use proto::command;
-use proto::compat::versions::RELEASE_SOURCES;
+use proto::compat::versions::{KNOWN_NOTICES, RELEASE_SOURCES};
 use proto::convert::{ConvertError, required};
 use proto::id::{ProjectName, ServiceKey};
 use proto::limits::{LOG_ENTRY_MAX_BYTES, PROJECT_REPLICAS_MAX, REPLICAS_MAX};
@@ -49,7 +49,7 @@ pub(super) fn admit(
     state: &State,
     call: &CallContext,
     is_dev: bool,
-) -> Result<(Command, Vec<String>), Status> {
+) -> Result<(Command, Notices), Status> {
     let caller = call.caller();
     let (knows_variables, is_old_client) = (request.knows_variables, request.variables_revision.is_none());
     let preview = Some(Revision(request.preview_id)).filter(|id| id.0 != 0);
@@ -95,6 +95,7 @@ pub(super) fn admit(
         notices.add(NoticeKind::SettingIgnored, scaling::notice(&spec, state));
         notices.add(NoticeKind::SettingIgnored, scaling::ignored_keys(&spec, state));
         notices.add(NoticeKind::Advice, discovery::notice(&spec, state));
+        notices.add(NoticeKind::Advice, scaling::runs_twice(&spec, state));
     }
     if !wait_for_capacity {
         problems.extend(oversized(&spec, state));
@@ -122,6 +123,7 @@ pub(super) fn admit(
     keep_unchanged_services(&mut spec, &opted_out, state);
     advise(&spec, state, is_dev, &mut notices);
     unattended::add_notices(&mut context, &spec.name, state, &mut notices, is_old_client)?;
+    context.known_notices.extend(notices.known().filter(|_| state.version() >= KNOWN_NOTICES).take(NOTICES_KEPT));
     let command = match partial || source.is_some() || preview.is_some() || context != ApplyContext::default() {
         true => Command::PutRelease { spec, expected_release, omitted, source, preview, context: Box::new(context) },
         false => Command::PutProject { spec, expected_release, prune },
@@ -134,7 +136,7 @@ pub(super) fn admit(
         )));
     }
     if problems.is_empty() {
-        return Ok((command, notices.texts()));
+        return Ok((command, notices));
     }
     problems.extend(inadmissible(command, call.author(state.version()), state));
     Err(errors::invalid(problems))
@@ -270,7 +272,7 @@ fn readable_service(wire: v1::ServiceSpec) -> ServiceSpec {
 /// a preview.
 fn advise(spec: &ProjectSpec, state: &State, is_dev: bool, notices: &mut Notices) {
     if !is_dev && state.policy(&spec.name).protects_data {
-        notices.add(NoticeKind::Advice, copies::notices::uncopied_databases(state, spec));
+        notices.add(NoticeKind::AboutData, copies::notices::uncopied_databases(state, spec));
     }
     notices.add(NoticeKind::RouteProblem, gateway_ports::notice(state, spec));
 }

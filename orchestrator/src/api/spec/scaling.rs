@@ -1,8 +1,9 @@
-//! Checks canary updates and autoscaling for problems that a Compose file does not show.
+//! Checks updates and autoscaling for the problems that the engine's admission does not look for.
 
 use proto::id::{ServiceKey, ServiceName};
+use proto::image_name::is_data_image;
 use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD, FEATURE_MONITORS};
-use proto::spec::{ProjectSpec, ServiceSpec};
+use proto::spec::{ProjectSpec, RestartPolicy, ServiceSpec, overlap_problems};
 
 use crate::engine::State;
 use crate::engine::outcome::FieldProblem;
@@ -13,7 +14,38 @@ pub(super) fn check(spec: &ProjectSpec, state: &State) -> Vec<FieldProblem> {
         let (message, hint) = old_agent(state).or_else(|| volume_of_image(state, &key, service))?;
         Some(FieldProblem { field: format!("services.{name}.x-wherry.update"), message, hint })
     };
-    spec.services.iter().filter(|(_, service)| service.canary.is_some()).filter_map(problem).collect()
+    let of_canaries = spec.services.iter().filter(|(_, service)| service.canary.is_some()).filter_map(problem);
+    let of_overlap = overlap_problems(spec).into_iter();
+    let of_overlap =
+        of_overlap.map(|found| FieldProblem { field: found.field(), message: found.message, hint: found.hint });
+    of_canaries.chain(of_overlap).collect()
+}
+
+/// For new services that look like a bot or a scheduler, which Compose never runs twice: they have a `container_name`,
+/// and nothing connects to them.
+pub(super) fn runs_twice(spec: &ProjectSpec, state: &State) -> Option<String> {
+    let is_alone = |(name, service): &(&ServiceName, &ServiceSpec)| {
+        let is_reached = !service.ports.is_empty()
+            || !service.routes.is_empty()
+            || !service.expose.is_empty()
+            || is_data_image(&service.container.image)
+            || spec.services.values().any(|other| other.depends_on.contains_key(*name));
+        let is_decided = service.update.order.is_some()
+            || service.overlap_writers
+            || service.container.written().is_some()
+            || service.failover.lease_ms().is_some();
+        let stays_up = service.job.is_none() && service.restart != RestartPolicy::No;
+        let is_new = state.service(&ServiceKey { project: spec.name.clone(), service: (*name).clone() }).is_none();
+        service.container.container_name.is_some() && stays_up && is_new && !is_reached && !is_decided
+    };
+    let names = Vec::from_iter(spec.services.iter().filter(is_alone).map(|(name, _)| format!("`{name}`")));
+    (!names.is_empty()).then(|| {
+        format!(
+            "in an update of {}, the old and the new container run side by side for a while. If a service must \
+             never run twice, like a bot or a scheduler, set `deploy: {{update_config: {{order: stop-first}}}}`",
+            names.join(", ")
+        )
+    })
 }
 
 /// Autoscaling is only held back by such a node.

@@ -13,7 +13,7 @@ use crate::access::Caller;
 use crate::engine::State;
 use crate::engine::apply::limit_warnings;
 use crate::engine::command::ApplyContext;
-use crate::engine::notice::{NoticeKind, Notices};
+use crate::engine::notice::{NOTICES_KEPT, NoticeKind, Notices};
 
 pub(super) fn context(
     request: &v1::ApplyProjectRequest,
@@ -31,6 +31,7 @@ pub(super) fn context(
         variables_revision: request.variables_revision.filter(|_| has_changes).map(Revision),
         leftovers: leftovers.collect::<Result<_, _>>()?,
         source_warnings: matches!(caller, Caller::Source { .. }).then(|| request.source_warnings.clone()),
+        known_notices: request.known_notices.iter().take(NOTICES_KEPT).copied().collect(),
     })
 }
 

@@ -139,3 +139,7 @@ pub const ISSUERS: u32 = 13;
 pub const MAINTENANCE: u32 = 13;
 /// A path that has worked and now fails is an incident, and an incident records the app's own 503 with `Retry-After`.
 pub const BROKEN_PATHS: u32 = 13;
+/// An update can overlap although the service writes data.
+pub const OVERLAPPING_WRITERS: u32 = 13;
+/// A project remembers the notices of its last apply, and those about data come first.
+pub const KNOWN_NOTICES: u32 = 13;

@@ -13,6 +13,7 @@ mod hooks;
 mod isolation;
 mod job;
 mod kernel;
+mod overlap_rules;
 mod placement;
 mod ports;
 #[cfg(any(test, feature = "samples"))]
@@ -50,6 +51,7 @@ pub use hooks::{Hook, Hooks};
 pub use isolation::{Device, DeviceRequest, Isolation, Namespace};
 pub use job::{Concurrency, Cron, JOB_RETRIES_MAX, JOB_SCHEDULES_MAX, JobSchedule, JobSpec};
 pub use kernel::{BlockIo, CpuTuning, DeviceRate, Kernel, MemoryTuning, Ulimit};
+pub use overlap_rules::{is_database_directory, overlap_problems};
 pub use placement::{Affinity, Constraint, PlacementSpec, Reservations};
 pub use ports::{ExposedPort, PortMode, PortRange, PortSpec, Protocol};
 pub use scale::{ScaleMetric, ScaleSpec};
@@ -175,6 +177,9 @@ pub struct ServiceSpec {
     /// Once one replica is updated, each further one begins when the one before it is ready, if a node has the capacity.
     #[serde(default, skip_serializing_if = "is_default")]
     pub overlap_updates: bool,
+    /// In an update, the old and the new container may write to its named volumes and host paths at the same time.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub overlap_writers: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     pub failover: Failover,
     /// Host paths, and volumes by the manifest's names, that hold the same data on every node that has them.
@@ -252,8 +257,12 @@ impl ServiceSpec {
             MountSource::Volume { name, .. } if !m.read_only => Some(Collision::Volume(name.clone())),
             _ => None,
         });
-        let fixed = self.ports.iter().find(|p| p.mode == PortMode::Host && p.published != 0);
-        written.or_else(|| fixed.map(|p| Collision::HostPort(p.published))).or_else(|| self.shared_path())
+        let port = self.fixed_host_port().map(Collision::HostPort);
+        if self.overlap_writers { port } else { written.or(port).or_else(|| self.shared_path()) }
+    }
+
+    fn fixed_host_port(&self) -> Option<u16> {
+        self.ports.iter().find(|p| p.mode == PortMode::Host && p.published != 0).map(|p| p.published)
     }
 
     /// A path of the host where it may keep data. Several replicas have it at once anyway.
@@ -475,6 +484,7 @@ impl Default for ServiceSpec {
             drain_ms: DRAIN_DEFAULT_MS,
             drain_fixed: false,
             overlap_updates: false,
+            overlap_writers: false,
             shared_storage: BTreeSet::new(),
             routes: Vec::new(),
             job: None,

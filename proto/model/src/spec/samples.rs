@@ -280,6 +280,7 @@ pub fn service() -> ServiceSpec {
         }),
         drain_fixed: true,
         overlap_updates: true,
+        overlap_writers: true,
         job: Some(job()),
         scale: Some(scale()),
         canary: Some(CanarySpec { steps: vec![10, 50], each_ms: 7, manual: true, reject_4xx: true }),

@@ -6,7 +6,7 @@
 use serde_json::Value;
 
 use super::ProjectSpec;
-use crate::compat::versions::{BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP};
+use crate::compat::versions::{BUILD_INPUTS, FILE_TIMES, INCIDENTS, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS};
 
 /// The version that brought names of services with capitals and dots.
 const NAMES: u32 = 10;
@@ -58,6 +58,7 @@ const ADDED: &[(&str, u32)] = &[
     ("services.*.job", 11),
     ("services.*.links", 10),
     ("services.*.overlap_updates", OVERLAP),
+    ("services.*.overlap_writers", OVERLAPPING_WRITERS),
     ("services.*.ports.among", 10),
     ("services.*.restart.unless_complete", 10),
     ("services.*.restart.unless_stopped", UNLESS_STOPPED),

@@ -20,7 +20,7 @@ pub(crate) fn notices(state: &State, spec: &ProjectSpec, notices: &mut Notices) 
     let new = all.iter().filter(|one| one.is_changed && one.need.tie == Tie::Node && named.insert(&one.need.name));
     notices.add(NoticeKind::Information, compose::notices(state, spec));
     notices.add(NoticeKind::OtherData, other_data(state, spec));
-    notices.add(NoticeKind::Information, new.filter_map(|one| location(state, spec, one)));
+    notices.add(NoticeKind::AboutData, new.filter_map(|one| location(state, spec, one)));
 }
 
 fn location(state: &State, spec: &ProjectSpec, one: &Wanted<'_>) -> Option<String> {
