@@ -10,8 +10,8 @@ LINK = "https://app--wiki-pr-7.apps.test"
 
 
 def test_a_project_lists_its_previews(cluster, ada):
-    route = {"x-wherry": {"drain": "100ms", "http": {"host": "wiki.test", "port": 80}}}
-    project = {"name": "wiki", "services": {"app": service(**route)}}
+    route = {"x-wherry": {"drain": "100ms", "http": {"host": "wiki.test", "port": 8080}}}
+    project = {"name": "wiki", "services": {"app": service("httpd -f -p 8080", **route)}}
     (cluster.home / "preview.json").write_text(json.dumps(project))
     with cluster.running(project):
         cluster.ctl("preview enable wiki --domain apps.test")

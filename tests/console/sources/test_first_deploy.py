@@ -63,6 +63,7 @@ def read_why_a_commit_has_failed(ada):
     push(MARKUP, MARKUP)
     steer(ada, "Sync")
     expect(ada.role("region", "Status")).to_contain_text(re.compile("was not deployed: .*exit code: 1"))
+    expect(ada.role("region", "Status")).to_contain_text("read the log below; then push a fix, or choose Sync")
     ada.go("/").role("link", "the source of shop cannot deploy its newest commit").click()
     for place in ada.role("log"), ada.role("table", "Attempts"):
         expect(place).to_contain_text(MARKUP)

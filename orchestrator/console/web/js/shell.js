@@ -4,9 +4,9 @@ import { projectAddress } from "./core/address.js";
 import { h } from "./core/dom.js";
 import { count, timeOfDay } from "./core/format.js";
 import { cluster, isOutage } from "./data/cluster.js";
-import { problemsOf, withHiddenFailures } from "./data/problems.js";
+import { clusterProblems } from "./data/problems.js";
 import { rolesOf, signOut } from "./data/session.js";
-import { toneOf } from "./data/states.js";
+import { toneOf, topProjects } from "./data/states.js";
 import { current, mayOpen } from "./router.js";
 import { icon } from "./ui/icons.js";
 import { loading } from "./ui/layout.js";
@@ -46,9 +46,9 @@ function setMenu(isOpen) {
 
 /** @param {Api.GetCallerResponse} caller */
 export function shell(caller) {
-  const snapshot = cluster.snapshot && withHiddenFailures(cluster.snapshot);
+  const { snapshot } = cluster;
   const isInTabs = Boolean(document.activeElement?.closest(".tabs"));
-  const problems = snapshot ? problemsOf(snapshot).filter((problem) => toneOf(problem.state) !== "busy").length : 0;
+  const problems = snapshot ? clusterProblems(snapshot).filter((one) => toneOf(one.state) !== "busy").length : 0;
   const content = snapshot && current.view ? current.view(snapshot) : [h("h1.unseen", "Console"), loading()];
   return h(
     "div.shell",
@@ -107,7 +107,9 @@ function sidebar(caller, problems) {
 function navigation(problems) {
   /** @param {string} href */
   const isWithin = (href) => `#${current.path}/`.startsWith(`${href}/`);
-  const projects = cluster.snapshot?.projects.slice(0, PROJECTS_MAX).map(({ name }) => name) ?? [];
+  const all = cluster.snapshot ? topProjects(cluster.snapshot) : [];
+  const projects = all.slice(0, PROJECTS_MAX).map(({ name }) => name);
+  const more = all.length - projects.length;
   const addresses = [...projects.map(projectAddress), ...SECTIONS.map(([path]) => `#${path}`)];
   const here = addresses.find(isWithin);
   /** @param {string} href @param {Child[]} content */
@@ -123,6 +125,7 @@ function navigation(problems) {
         h(
           "div.nested",
           projects.map((name) => entry(projectAddress(name), h("span.clip", name))),
+          more > 0 && h("a", { key: "more", href: "#/projects" }, `and ${more} more`),
         ),
     ]),
   );

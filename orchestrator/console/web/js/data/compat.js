@@ -5,7 +5,3 @@ export const isRollback = (release) => Number(release.rollback_of) > 0 || releas
 
 /** @param {Api.Release | Api.ProjectRelease} release */
 export const isRestart = (release) => release.restart || release.what === "restarted";
-
-/** @param {Api.Service} service */
-export const isReasonRolloutCause = ({ reason, reason_is_rollout_cause: isCause, rollout }) =>
-  isCause || (rollout !== undefined && reason.includes(rollout.cause));

@@ -3,7 +3,7 @@
 import { hostAddress, projectAddress, serviceAddress, sourceAddress, withFilters } from "../core/address.js";
 import { ctl, fullName } from "../core/format.js";
 import { query } from "./query.js";
-import { findNode, isSettled, servicesOf, uniqueName, worstFirst } from "./states.js";
+import { findNode, findService, isSettled, nestedPreviews, servicesOf, uniqueName, worstFirst } from "./states.js";
 
 /**
  * @typedef {object} Problem
@@ -18,9 +18,6 @@ import { findNode, isSettled, servicesOf, uniqueName, worstFirst } from "./state
  * @property {Api.Service} [service]
  * @property {Api.Alert} [alert]
  */
-
-/** The alerts that a service can have while its state is `running`. */
-export const HIDDEN_FAILURES = ["crash-loop", "out-of-memory", "port-closed"];
 
 /** How long the overview lists an incident that has ended. */
 export const RECENT_MS = 86_400_000;
@@ -39,22 +36,12 @@ export function watchProblems(signal) {
 const openAlerts = () => alerts.value?.alerts.filter(({ state }) => state !== "ending") ?? [];
 
 /**
- * A service is `running` between two crashes, and must not look healthy then. It gets its alert's kind as its state.
+ * Those of the whole cluster. Previews raise no alerts, so what concerns one is only on its own pages.
  * @param {Api.Snapshot} snapshot
- * @returns {Api.Snapshot}
  */
-export function withHiddenFailures(snapshot) {
-  const failures = openAlerts().filter(({ kind }) => HIDDEN_FAILURES.includes(kind));
-  const kinds = new Map(failures.map(({ subject, kind }) => [subject, kind]));
-  const services = snapshot.services.map((service) => {
-    const kind = service.state === "running" && kinds.get(fullName(service.key));
-    return kind ? { ...service, state: kind } : service;
-  });
-  const projects = snapshot.projects.map((project) => {
-    const isFailing = project.state === "running" && failures.some((alert) => alert.project === project.name);
-    return isFailing ? { ...project, state: "degraded" } : project;
-  });
-  return { ...snapshot, services, projects };
+export function clusterProblems(snapshot) {
+  const previews = new Set(nestedPreviews(snapshot).map(({ name }) => name));
+  return problemsOf(snapshot).filter(({ project = "" }) => !previews.has(project));
 }
 
 /**
@@ -89,7 +76,8 @@ export function problemsOf(snapshot) {
 /** @param {Api.Snapshot} snapshot @param {Api.Alert} alert @param {Api.Service} [subject] @returns {Problem} */
 function ofAlert(snapshot, alert, subject) {
   const isOfData = /^(standby|backup|restore-test)-/.test(alert.kind);
-  const service = alert.kind === "rolled-back" ? rolledBack(snapshot, alert) : isOfData ? undefined : subject;
+  // Servers up to 0.4.0 name the service only as the subject.
+  const service = alert.service ? findService(snapshot, alert.service) : isOfData ? undefined : subject;
   let address = "#/hosts";
   if (service) address = serviceAddress(service.key);
   else if (alert.kind.startsWith("source-")) address = sourceAddress(alert.subject);
@@ -99,14 +87,6 @@ function ofAlert(snapshot, alert, subject) {
   else if (alert.project) address = projectAddress(alert.project);
   return { ...alert, id: `${alert.kind} ${alert.subject}`, state: alert.severity, address, service, alert };
 }
-
-/**
- * The alert is about a project, and its command names the service that has failed.
- * @param {Api.Snapshot} snapshot
- * @param {Api.Alert} alert
- */
-const rolledBack = (snapshot, alert) =>
-  snapshot.services.find(({ key }) => alert.command.endsWith(` ${fullName(key)}`));
 
 /** @param {Api.Snapshot} snapshot @param {Api.Node} node @returns {Problem} */
 function ofNode(snapshot, node) {

@@ -2,8 +2,7 @@
 
 /** @type {Record<Tone, string>} The worst comes first. */
 const STATES = {
-  bad: `critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out
-    crash-loop out-of-memory port-closed`,
+  bad: `critical failed down host-down lost missing unavailable refused unhealthy backing-off silent timed-out`,
   warn: `warning degraded paused rolling-back rolled-back behind skipped missed abandoned unknown overridden
     interrupted`,
   busy: `starting waiting updating pending preparing prepared stopping deleting draining removing locked joining begun
@@ -43,6 +42,21 @@ export const findService = (snapshot, key) => snapshot.services.find((service) =
  */
 export const servicesOf = (snapshot, project = "") =>
   snapshot.services.filter(({ key, job, one_off }) => !job && !one_off && (!project || key.project === project));
+
+/**
+ * The previews that are listed under their project. One whose project the caller cannot see stands on its own.
+ * @param {Api.Snapshot} snapshot
+ */
+export function nestedPreviews({ projects }) {
+  const names = new Set(projects.map(({ name }) => name));
+  return projects.filter((project) => names.has(project.preview_of));
+}
+
+/** @param {Api.Snapshot} snapshot */
+export function topProjects(snapshot) {
+  const nested = new Set(nestedPreviews(snapshot));
+  return snapshot.projects.filter((project) => !nested.has(project));
+}
 
 /** @param {Api.Snapshot} snapshot */
 export const nodesByName = ({ nodes }) =>

@@ -64,16 +64,22 @@ function serviceBox(service, row) {
     : { ...box, kind: "service", note: `${ready} of ${replicas} ready`, state: service.state };
 }
 
+/** @param {Api.RouteStatus} route */
+const namesOf = ({ urls, name }) =>
+  urls.length > 0 ? [...new Set(urls.map((url) => url.replace(/^https?:\/\/|\/$/g, "")))] : [name];
+
 /** @param {Api.RouteStatus[]} routes @param {Api.Service[]} services @returns {Box[]} */
 function routeBoxes(routes, services) {
-  return routes.map((route) => ({
-    kind: "route",
-    name: route.urls[0]?.replace(/^https?:\/\/|\/$/g, "") ?? route.name,
-    note: `to ${route.service.service}:${route.port}`,
-    state: route.state,
-    href: withFilters("#/routes", { q: fullName(route.service) }),
-    links: rowsOf(services, ({ key }) => key.service === route.service.service),
-  }));
+  return routes.flatMap((route) =>
+    namesOf(route).map((name) => ({
+      kind: "route",
+      name,
+      note: `to ${route.service.service}:${route.port}`,
+      state: route.state,
+      href: withFilters("#/routes", { q: fullName(route.service) }),
+      links: rowsOf(services, ({ key }) => key.service === route.service.service),
+    })),
+  );
 }
 
 /** @param {Api.Service} service @param {number} row @returns {Box[]} */

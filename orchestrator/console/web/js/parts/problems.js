@@ -2,7 +2,6 @@
 
 import { currentPath, filter, serviceAddress, setFilters, withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
-import { isReasonRolloutCause } from "../data/compat.js";
 import { toneOf } from "../data/states.js";
 import { button } from "../ui/controls.js";
 import { icon } from "../ui/icons.js";
@@ -48,26 +47,13 @@ export const whyCard = (why, state, commandLine) =>
     why.detail,
   );
 
-/**
- * A service has one alert at a time, so a stuck update may be reported as a crash loop or as missing replicas.
- * @param {Problem} problem
- */
-function isAboutFailedUpdate({ alert, service }) {
-  if (!alert || alert.kind === "requests-failing") return false;
-  if (alert.kind === "rolled-back" || alert.kind === "rollout-stuck") return true;
-  // The log of a rollback is that of the release before it.
-  if (!service?.rollout?.cause || Number(service.rollout.failed_release) > 0) return false;
-  return isReasonRolloutCause(service);
-}
-
 /** @param {Problem} problem @param {string[]} detail */
 function problemCard(problem, detail = []) {
   const { alert, service, address } = problem;
   const tone = toneOf(problem.state);
-  const isOfUpdate = isAboutFailedUpdate(problem);
+  const removed = alert?.log_is_of_update ? "1" : "";
   const summary = prose(problem.summary);
-  const logs =
-    service && !service.job && withFilters(`${serviceAddress(service.key)}/logs`, { removed: isOfUpdate ? "1" : "" });
+  const logs = service && !service.job && withFilters(`${serviceAddress(service.key)}/logs`, { removed });
   const elsewhere = address !== `#${currentPath()}` && address;
   return h(
     "article.card.problem",
@@ -82,7 +68,7 @@ function problemCard(problem, detail = []) {
       Cause: prose(problem.cause),
       Next: prose(problem.next ?? ""),
       Affects: lines(alert?.affected.map(prose) ?? [], AFFECTED_MAX),
-      Output: isOfUpdate && excerpt(service?.rollout?.log ?? []),
+      Output: excerpt(alert?.log ?? []),
       Detail: excerpt(detail),
     }),
     h(

@@ -37,7 +37,19 @@ export function projectCard(snapshot, project) {
     h("div.title", h("h3.grow", link(projectAddress(project.name), project.name)), state(project.state)),
     h("div.chips", services.slice(0, SERVICES_MAX).map(serviceChip), more > 0 && h("small", `and ${more} more`)),
     h("small", readiness(services), ` · release ${project.release}, `, age(project.applied_at_unix_ms)),
+    previewSummary(snapshot, project),
   );
+}
+
+/**
+ * Such as `3 previews: 1 degraded, 2 running`.
+ * @param {Api.Snapshot} snapshot
+ * @param {Api.Project} project
+ */
+function previewSummary({ projects }, { name }) {
+  const previews = worstFirst(projects.filter((project) => project.preview_of === name));
+  const states = [...Map.groupBy(previews, (preview) => preview.state)].map(([word, all]) => `${all.length} ${word}`);
+  return previews.length > 0 && h("small", `${count(previews.length, "preview")}: ${states.join(", ")}`);
 }
 
 /** @param {Api.Service} service */

@@ -4,9 +4,9 @@ import { serviceAddress, withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { count, fullName } from "../core/format.js";
 import { cluster, isOutage, now } from "../data/cluster.js";
-import { alerts, gateway, problemsOf, RECENT_MS } from "../data/problems.js";
+import { alerts, clusterProblems, gateway, RECENT_MS } from "../data/problems.js";
 import { query } from "../data/query.js";
-import { isSettled, nodesByName, servicesOf, toneOf, worstFirst } from "../data/states.js";
+import { isSettled, nodesByName, servicesOf, toneOf, topProjects, worstFirst } from "../data/states.js";
 import { hostMeters } from "../parts/meters.js";
 import { problemList } from "../parts/problems.js";
 import { noProjects, projectCard, readiness } from "../parts/projects.js";
@@ -25,11 +25,13 @@ export function open({ signal }) {
   const releases = query("Console/GetReleases", { limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
   const meters = hostMeters(signal);
   return (snapshot) => {
-    const { projects, nodes } = snapshot;
-    const problems = problemsOf(snapshot);
-    const [tone, words] = verdict(snapshot, problems);
+    const [projects, { nodes }] = [topProjects(snapshot), snapshot];
+    const names = new Set(projects.map(({ name }) => name));
+    const services = servicesOf(snapshot).filter(({ key }) => names.has(key.project));
+    const problems = clusterProblems(snapshot);
+    const [tone, words] = verdict({ ...snapshot, projects }, problems);
     const error = !isOutage() && (alerts.error || gateway.error);
-    const sizes = [count(projects.length, "project"), count(nodes.length, "host"), readiness(servicesOf(snapshot))];
+    const sizes = [count(projects.length, "project"), count(nodes.length, "host"), readiness(services)];
     const cards = worstFirst(projects)
       .slice(0, PROJECTS_MAX)
       .map((project) => projectCard(snapshot, project));
@@ -51,7 +53,7 @@ export function open({ signal }) {
       section(
         "Projects",
         cards.length > 0 ? h("ul.projects", cards) : noProjects(),
-        projects.length > PROJECTS_MAX && link("#/projects", `All ${projects.length} projects`),
+        projects.length > PROJECTS_MAX && link("#/projects", `All ${snapshot.projects.length} projects`),
       ),
       h(
         "div.halves",

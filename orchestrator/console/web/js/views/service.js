@@ -4,7 +4,7 @@ import { withFilters } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { ctl, fullName, shellLine, shorten } from "../core/format.js";
 import { watchTasks } from "../data/cluster.js";
-import { gateway, HIDDEN_FAILURES, problemsOf } from "../data/problems.js";
+import { gateway, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { isSameService, isSettled } from "../data/states.js";
 import { serviceFrame } from "../parts/frame.js";
@@ -34,7 +34,7 @@ export function open(page) {
   const incidents = serviceIncidents(key, signal);
   return (snapshot) =>
     serviceFrame(snapshot, page, (service) => [
-      isSettled(service.state) || HIDDEN_FAILURES.includes(service.state)
+      isSettled(service.state)
         ? problemList(problemsOf(snapshot).filter((problem) => problem.service === service || problem.id === name))
         : loaded(why, (answer) => whyCard(answer, service.state, ctl("why", name))),
       hasUpdate(service) && section("Update", rolloutCard(service)),
@@ -70,8 +70,8 @@ function definition(service, container) {
       Command: literal(shellLine([...entrypoint, ...command])),
       User: literal(user),
       Routes: lines(
-        routesOf(service.key).map((route) =>
-          h("div.title", externalLink(route.urls[0] ?? route.rule), state(route.state)),
+        routesOf(service.key).flatMap(({ urls, rule, state: word }) =>
+          (urls.length > 0 ? urls : [rule]).map((url) => h("div.title", externalLink(url), state(word))),
         ),
       ),
       Ports: lines([...new Set(ports)]),

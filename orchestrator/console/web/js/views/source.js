@@ -75,18 +75,28 @@ function logs(project, signal) {
 }
 
 /** @param {Api.Snapshot} snapshot @param {Api.SourceSummary} source */
-function status(snapshot, { project, cause, next }) {
+function status(snapshot, source) {
+  const { project, cause } = source;
   const address = projectAddress(project);
   return h(
     "section.card.padded",
     { "aria-label": "Status" },
-    facts({ Cause: prose(cause), Next: prose(next) }),
+    facts({ Cause: prose(cause), Next: prose(nextStep(source)) }),
     h(
       "div.actions",
       snapshot.projects.some(({ name }) => name === project) && h("a.button", { href: address }, "Go to the project"),
       may("Projects/GetSettings", project) && h("a.button", { href: `${address}/variables` }, "Variables"),
     ),
   );
+}
+
+/**
+ * The server's words name commands for what this page has itself: the log, and a button.
+ * @param {Api.SourceSummary} source
+ */
+function nextStep({ project, next, awaits_fix: awaitsFix }) {
+  const hasBoth = may("Sources/GetSourceLog", project) && may("Sources/SteerSource", project);
+  return awaitsFix && hasBoth ? "read the log below; then push a fix, or choose Sync to try the commit again" : next;
 }
 
 /** @param {Api.SourceSummary} source @param {ReturnType<typeof logs>} logOf */
