@@ -10,8 +10,8 @@
 //!
 //! 1. Data: `model`, `notice`, `outcome`, `words` and `state`; and `liveness`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
-//! 3. Rules, which answer questions about a State: `placement`, `networking`, `dependency`, `jobs`, `copies`, `load`
-//!    and `git`.
+//! 3. Rules, which answer questions about a State: `placement`, `networking`, `dependency`, `jobs`, `copies`, `load`,
+//!    `outages` and `git`.
 //! 4. `projection`, which computes what nodes are told.
 //! 5. What State may accept: `adoption`, `admission`, `shipping` and `pools`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
@@ -29,6 +29,7 @@ pub mod load;
 pub mod model;
 pub mod networking;
 pub mod notice;
+pub mod outages;
 pub mod outcome;
 pub mod placement;
 pub mod plan;

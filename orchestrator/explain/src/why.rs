@@ -3,13 +3,13 @@
 //! Pure. A task's status covers only its current run, so earlier exits come from the event log. Called by `api`.
 
 use proto_model::command;
-use proto_model::compat::causes::{Cause, has_command};
+use proto_model::compat::causes::Cause;
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::limits::RESTART_BACKOFF_MAX_MS;
 use proto_model::revision::Wall;
 use proto_model::spec::{DependencyCondition, RestartPolicy};
 use proto_model::states::{ServiceState, TaskState};
-use proto_model::task_state::{Phase, TaskStatus};
+use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
 use super::unplaced::{self, NoNode};
@@ -57,7 +57,7 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
     let mut loops = crashes::loops(state, service, now).peekable();
     let meant = loops.peek().and_then(|_| slot.or_else(|| first_troubled(state, service)));
     let Some(found) = loops.find(|found| meant.is_none_or(|slot| found.task.slot == slot)) else { return told };
-    if super::lost::is_lost(state, found.task) || has_command(&told.next.to_string()) {
+    if super::lost::is_lost(state, found.task) || has_own_remedy(state, service, slot, found.task) {
         return told;
     } else if told.next != Next::Nothing {
         return Explanation { next: format!("{}; {}", told.next, found.remedy()).into(), ..told };
@@ -77,6 +77,16 @@ fn with_crash_loop(state: &State, service: &Service, slot: Option<Slot>, wall: W
         cause: format!("{name}: {cause}"),
         next: format!("the container {}; {}", found.what(), found.remedy()).into(),
     }
+}
+
+/// Whether the explanation of a looping task already gives the operator something else to do.
+fn has_own_remedy(state: &State, service: &Service, slot: Option<Slot>, task: &Task) -> bool {
+    let is_left_running = task.status.health == Health::Unhealthy && !task.was_ready && task.written().is_some();
+    !service.is_active()
+        || slot.is_none() && service.is_updating()
+        || is_left_running
+        || super::data::next(task).is_some()
+        || of_misplaced(state, task).is_some()
 }
 
 /// The hostname and error of a node of these tasks whose Docker is unusable, which makes their statuses stale.
@@ -176,8 +186,8 @@ fn first_troubled(state: &State, service: &Service) -> Option<Slot> {
 fn of_service(state: &State, service: &Service, wall: Wall) -> Explanation {
     let summary = summarize_service(state, service);
     let set = SlotSet::of(state, service);
-    let now =
-        format!("{} is {}: {} of {} ready", service.key, summary.state, counts(state, service).ready, set.count());
+    let word = super::unstable::service_at(state, service, wall).state;
+    let now = format!("{} is {word}: {} of {} ready", service.key, counts(state, service).ready, set.count());
     if !set.has_any() {
         let next = "the task is scheduled as soon as a node is eligible: label a node \
              (`ctl node label NODE KEY=VALUE`), or relax the service's requirements"

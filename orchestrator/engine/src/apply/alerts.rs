@@ -4,6 +4,7 @@
 //! An alert is marked as fired and queued for its channels by one command. So a new leader neither forgets it nor fires
 //! it again; it only repeats a delivery that its predecessor did not live to record.
 
+use proto_model::compat::versions::OUTAGES;
 use proto_model::id::{NodeId, ProjectName, ServiceKey, Slot};
 use proto_model::limits::{ALERT_CHANNELS_MAX, SILENCES_MAX};
 use proto_model::revision::Wall;
@@ -17,6 +18,7 @@ use crate::model::{
     Alert, AlertChange, AlertChannel, AlertStep, Alerts, EventKind, EventSubject, Notification, Origin, Release, Task,
     TrackedAlert,
 };
+use crate::outages;
 use crate::outcome::{Outcome, Rejection};
 use crate::state::{ALERTS, State};
 use crate::words::span;
@@ -187,12 +189,13 @@ pub(super) fn count_failure(state: &mut State, before: &Task, task: &Task) {
         return;
     }
     let (now, key) = (state.clock, (task.service.clone(), task.slot));
+    let since = (state.version >= OUTAGES).then(|| outages::failures(state, task, now).map_or(now, |(first, _)| first));
     let failures = &mut state.alerts.failures;
     let mut last =
         failures.remove(&key).filter(|known| known.spec_hash == task.spec_hash).map_or(Vec::new(), |known| known.last);
     last.push((now, lost_child || task.status.oom_killed));
     last.drain(..last.len().saturating_sub(FAILURES_COUNTED));
-    failures.insert(key, RecentFailures { spec_hash: task.spec_hash.clone(), last });
+    failures.insert(key, RecentFailures { spec_hash: task.spec_hash.clone(), last, since });
 }
 
 /// Called for an apply that makes no release: whoever has reverted the file has dealt with the rollback.

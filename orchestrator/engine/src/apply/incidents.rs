@@ -1,13 +1,15 @@
 //! Records when a service's requests begin and cease to fail, and rolls back an update that has made them fail.
 
+use proto_model::compat::versions::OUTAGES;
 use proto_model::id::{ProjectName, ServiceKey, Slot};
 use proto_model::revision::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::rollout;
-use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT};
-use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin};
+use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT, UPDATE_WATCHED_MS};
+use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin, Outage, Service};
+use crate::outages;
 use crate::reason::Reason;
 use crate::state::State;
 use crate::words::span;
@@ -23,17 +25,19 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
     let before = |ms: &u64| Wall(wall.0.saturating_sub(*ms));
     match (step, state.alerts.open_incident(key).cloned()) {
         (ErrorStep::Begin { ago_ms, figures }, None) if service.is_active() => {
-            begin(state, key, before(ago_ms), figures)
+            begin(state, &service, before(ago_ms), figures)
         }
         (ErrorStep::Revise(figures), Some(open)) => {
             let rank = |figures: &FailedRequests| (!figures.is_of_paths, figures.percent());
             let worst = if rank(figures) > rank(&open.worst) { figures } else { &open.worst }.clone();
-            replace_open(state, key, Incident { latest: figures.clone(), worst, ..open });
+            let outages = with_later_outages(state, &service, open.began, &open.outages);
+            replace_open(state, key, Incident { latest: figures.clone(), worst, outages, ..open });
         }
         (ErrorStep::End { ago_ms }, Some(open)) => {
             let ended = before(ago_ms).max(open.began);
             state.record(key, EventKind::ErrorsEnded, format!("requests failed for {}", span(ended.0 - open.began.0)));
-            replace_open(state, key, Incident { ended: Some(ended), ..open });
+            let outages = with_later_outages(state, &service, open.began, &open.outages);
+            replace_open(state, key, Incident { ended: Some(ended), outages, ..open });
             forget_oldest(state);
         }
         (ErrorStep::RollBack { since, figures }, _) if service.guarded_rollout().is_some_and(|r| r.since == *since) => {
@@ -45,23 +49,41 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
     }
 }
 
-fn begin(state: &mut State, key: &ServiceKey, began: Wall, figures: &FailedRequests) {
-    let release = release_before(state, &key.project, began);
-    let with = release.map(|number| format!("; this began with release {number}")).unwrap_or_default();
+fn begin(state: &mut State, service: &Service, began: Wall, figures: &FailedRequests) {
+    let (key, outages) = (&service.key, with_later_outages(state, service, began, &[]));
+    let (release, after_ms) = release_before(state, &key.project, began).unzip();
+    let is_after_release = state.version >= OUTAGES && after_ms.is_some_and(|ms| ms > UPDATE_WATCHED_MS);
+    let with = match (outages.first(), release) {
+        (Some(outage), _) => format!("; this began when {outage}"),
+        (None, Some(number)) if is_after_release => format!("; this began after release {number}"),
+        (None, Some(number)) => format!("; this began with release {number}"),
+        (None, None) => String::new(),
+    };
     state.record(key, EventKind::ErrorsBegan, format!("{figures}{with}"));
-    let incident = Incident { began, ended: None, release, latest: figures.clone(), worst: figures.clone() };
+    let (latest, worst) = (figures.clone(), figures.clone());
+    let incident = Incident { began, ended: None, release, latest, worst, is_after_release, outages };
     state.alerts.incidents.entry(key.clone()).or_default().push(Arc::new(incident));
 }
 
-/// The release that was being rolled out at that time, or just before. It may have changed only another service.
-fn release_before(state: &State, project: &ProjectName, began: Wall) -> Option<u64> {
+/// An outage may be noticed only after the incident has been recorded.
+fn with_later_outages(state: &State, service: &Service, began: Wall, known: &[Outage]) -> Vec<Outage> {
+    if state.version < OUTAGES {
+        return Vec::new();
+    }
+    outages::merged(known, outages::around(state, service, outages::time_of(state, began), state.clock))
+}
+
+/// The release that was being rolled out at that time, or just before, and how long before. It may have changed only
+/// another service.
+fn release_before(state: &State, project: &ProjectName, began: Wall) -> Option<(u64, u64)> {
     let release = state.project(project)?.releases.iter().rfind(|release| {
         release.at.0 <= began.0.saturating_add(START_UNCERTAIN_MS) && !matches!(release.origin, Origin::Scaled { .. })
     })?;
     let rollouts = state.services_of(project).filter_map(|service| service.rollout.as_ref());
     let own = rollouts.filter(|rollout| rollout.release == release.number);
     let ended = own.filter_map(|rollout| rollout.ended_at.or(rollout.is_running().then_some(began))).max();
-    (began.0.saturating_sub(ended.unwrap_or(release.at).0) <= WITH_RELEASE_MS).then_some(release.number)
+    let after_ms = began.0.saturating_sub(ended.unwrap_or(release.at).0);
+    (after_ms <= WITH_RELEASE_MS).then_some((release.number, after_ms))
 }
 
 fn replace_open(state: &mut State, key: &ServiceKey, incident: Incident) {

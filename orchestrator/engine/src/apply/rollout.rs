@@ -1,5 +1,6 @@
 //! Applies rollout transitions from plans (fail, pause, roll back, finish) and operators (pause, resume).
 
+use proto_model::compat::versions::OUTAGES;
 use proto_model::id::{ServiceKey, Slot, TaskId};
 use proto_model::states::ReleaseOutcome;
 use proto_model::task_state::TaskStatus;
@@ -11,9 +12,10 @@ use super::{Refused, done};
 use crate::model::project::restore_service;
 use crate::model::service::volumes_used;
 use crate::model::{
-    Back, Canary, CanaryPhase, EventKind, EventSubject, Origin, Project, Rollout, RolloutState, Service, SlotFailure,
-    Task,
+    Back, Canary, CanaryPhase, EventKind, EventSubject, Origin, Outage, Project, Rollout, RolloutState, Service,
+    SlotFailure, Task,
 };
+use crate::outages;
 use crate::outcome::{Outcome, Rejection};
 use crate::placement::slot_set::SlotSet;
 use crate::reason::Reason;
@@ -43,8 +45,11 @@ pub(super) fn fail_slot(
 ) -> Result<(), Refused> {
     let log = task.and_then(|id| state.tasks.get(&id)).map(|t| log_of(t)).unwrap_or_default();
     let failure = SlotFailure { task, at: state.wall, cause: cause.to_owned(), log };
+    let service = state.service(key).filter(|_| state.version >= OUTAGES);
+    let found = service.map(|service| outages::around(state, service, state.clock, state.clock)).unwrap_or_default();
     edit(state, key, |rollout| {
         rollout.failed.insert(slot, failure);
+        rollout.outages = outages::merged(&rollout.outages, found);
     })?;
     state.record(EventSubject::slot(key, slot), EventKind::SlotFailed, cause.to_owned());
     Ok(())
@@ -191,7 +196,9 @@ pub(super) fn roll_back(state: &mut State, key: &ServiceKey, reason: &Reason) ->
     let release = project.release + 1;
     for service in changed {
         note_outcome(state, &service.key, back.of, ReleaseOutcome::RolledBack, None);
-        restore(state, &service, &back, release);
+        let mut outages = rollout.outages.clone();
+        outages.iter_mut().for_each(|outage| outage.is_dependency &= service.key == *key);
+        restore(state, &service, (&back, outages), release);
     }
     if revives {
         release::put_services(state, &spec, release, &[]);
@@ -259,7 +266,7 @@ fn volume_conflict(state: &State, spec: &proto_model::spec::ProjectSpec, changed
     })
 }
 
-fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64) {
+fn restore(state: &mut State, service: &Service, (back, outages): (&Arc<Back>, Vec<Outage>), release: u64) {
     let Some(from) = service.rollout.as_ref().and_then(|r| r.from.as_ref()) else { return };
     let replaces = from.spec_hash != service.spec_hash;
     let generation = service.generation + u64::from(replaces);
@@ -274,6 +281,7 @@ fn restore(state: &mut State, service: &Service, back: &Arc<Back>, release: u64)
         gates,
         rollout: Some(Rollout {
             back: Some(back.clone()),
+            outages,
             canary: service
                 .open_canary()
                 .map(|canary| Arc::new(Canary { phase: CanaryPhase::Rejected, percent: 0, ..canary.clone() })),
@@ -325,6 +333,9 @@ pub(super) fn resume(state: &mut State, service: &Service) -> Outcome {
     let _ = edit(state, key, |rollout| {
         rollout.state = RolloutState::Running;
         rollout.since = revision;
+        if rollout.back.is_none() {
+            rollout.outages.clear();
+        }
         rollout.failed.clear();
         rollout.unplaced.clear();
         rollout.ended_at = None;

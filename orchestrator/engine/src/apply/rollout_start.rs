@@ -62,6 +62,7 @@ pub(super) fn fresh(state: &State, from: Option<Arc<Earlier>>, to: u64, release:
         unplaced: BTreeMap::new(),
         ended_at: (!runs).then_some(state.wall),
         canary: None,
+        outages: Vec::new(),
     }
 }
 

@@ -5,7 +5,7 @@ use proto_model::revision::{Revision, Wall};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-use super::is_default;
+use super::{Outage, is_default};
 
 /// The ended incidents that State keeps of one project, and of all.
 pub const PROJECT_INCIDENTS_KEPT: usize = 50;
@@ -23,6 +23,12 @@ pub struct Incident {
     pub latest: FailedRequests,
     /// The figures with the highest share. Those of whole routes rank above those of single paths.
     pub worst: FailedRequests,
+    /// `release` had been rolled out for `UPDATE_WATCHED_MS` when this began. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_after_release: bool,
+    /// The services that were down when this began. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub outages: Vec<Outage>,
 }
 
 /// A sample of about a minute from the failing routes of a service.

@@ -17,6 +17,7 @@ pub mod job;
 mod lifecycle;
 pub mod network;
 pub mod node;
+pub mod outage;
 pub mod preview;
 pub mod project;
 mod project_settings;
@@ -46,6 +47,7 @@ pub use incident::{ErrorStep, FailedRequests, Incident};
 pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;
 pub use node::{Brake, Node, Reachability};
+pub use outage::{Fault, HostFault, Outage};
 pub use project::{Deletion, Origin, Project, Release};
 pub use project_settings::{
     ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, UnconfirmedVariables, VariablesChange,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::Canary;
+use super::{Canary, Outage};
 
 /// Progress of a service's last change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub struct Rollout {
     /// Since State version 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub canary: Option<Arc<Canary>>,
+    /// The services that were down when a slot failed, or the update that this rolls back. Since State version 13.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub outages: Vec<Outage>,
 }
 
 /// A previous version of a service, kept as a rollback target.

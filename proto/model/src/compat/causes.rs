@@ -121,11 +121,6 @@ pub fn refusal_prefix(host: &str) -> String {
     format!("node {host}: ")
 }
 
-/// Whether a message offers a command of ctl.
-pub fn has_command(message: &str) -> bool {
-    message.contains("`ctl ")
-}
-
 /// For a line that `wherry cluster install` has printed on another host.
 pub fn is_about_restic(line: &str) -> bool {
     line.contains("restic")

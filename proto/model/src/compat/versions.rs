@@ -143,3 +143,5 @@ pub const BROKEN_PATHS: u32 = 13;
 pub const OVERLAPPING_WRITERS: u32 = 13;
 /// A project remembers the notices of its last apply, and those about data come first.
 pub const KNOWN_NOTICES: u32 = 13;
+/// Incidents and failed updates record which services were down, and a crash loop records its start.
+pub const OUTAGES: u32 = 13;

@@ -219,6 +219,7 @@ fn keep_mixed_versions(state: &State, service: &mut Service, tasks: &[&Task]) {
         unplaced: BTreeMap::new(),
         ended_at: None,
         canary: None,
+        outages: Vec::new(),
     });
 }
 

@@ -1,0 +1,174 @@
+//! Finds the services of a project that were down when one service's trouble began.
+//!
+//! This is evidence, and `explain/causes` weighs it. State forgets an outage once it is over, so `apply` keeps what it
+//! finds with an incident or a failed rollout.
+
+use proto_model::id::{ServiceKey, ServiceName};
+use proto_model::revision::{Time, Wall};
+use proto_model::spec::DependencyCondition;
+use proto_model::task_state::{Health, Phase};
+use std::collections::BTreeSet;
+
+use crate::model::alert::FAILURES_WITHIN_MS;
+use crate::model::outage::OUTAGES_KEPT;
+use crate::model::{EventKind, Fault, HostFault, Node, Outage, Service, Task};
+use crate::state::State;
+
+/// How long before a trouble an outage may have begun, and how long after it one may have ended unrecorded.
+const NEAR_MS: u64 = 120_000;
+/// How long after a trouble its cause may be noticed: a node's lease or a health check has to run out first.
+const NOTICED_WITHIN_MS: u64 = 60_000;
+/// A task that has failed counts as serving once it has been ready for this long. A shorter gap is only a restart.
+const STEADY_MS: u64 = 10_000;
+
+/// The outages around `at`, the start of the service's trouble, with the likeliest cause first.
+pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outage> {
+    let needed = dependencies(state, service);
+    let outage = |other: &Service| {
+        let is_dependency = needed.contains(&other.key.service);
+        let is_ongoing = is_down(state, other, now);
+        let (fault, since) = match host_loss(state, other, at) {
+            None if other.key == service.key => return None,
+            None if other.is_stopped() => (Fault::Stopped, stopped_at(state, other, at)?),
+            None => (Fault::Failing, failing(state, other, at, is_ongoing, is_dependency)?),
+            Some(loss) => loss,
+        };
+        // An earlier outage counts only if the service has not been seen to start without that dependency.
+        let has_started_since = || state.tasks_of(&service.key).any(|task| task.was_ready && task.created > since);
+        let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && is_ongoing && !has_started_since();
+        let outage = Outage { service: other.key.service.clone(), fault, is_dependency, is_ongoing };
+        (is_near && since.since_ms(at) <= NOTICED_WITHIN_MS).then_some(outage)
+    };
+    let lasting = state.services_of(&service.key.project).filter(|other| !other.removing && !other.is_one_off());
+    let found = Vec::from_iter(lasting.filter_map(|other| outage(other)));
+    merged(&[], without_effects(state, service, found))
+}
+
+/// Adds the outages of further services, with the likeliest cause first.
+pub fn merged(known: &[Outage], found: Vec<Outage>) -> Vec<Outage> {
+    let mut all = known.to_vec();
+    all.extend(found.into_iter().filter(|new| known.iter().all(|old| old.service != new.service)));
+    all.sort_by_cached_key(|one| (!one.is_ongoing, !one.is_dependency, one.fault.clone()));
+    all.truncate(OUTAGES_KEPT);
+    all
+}
+
+/// Whether a service that should have tasks, or was stopped, has none that serves steadily.
+pub fn is_down(state: &State, service: &Service, now: Time) -> bool {
+    let is_steady = |task: &Task| {
+        let is_proven = task.setback.is_none() || task.ready_since.is_none_or(|at| now.since_ms(at) >= STEADY_MS);
+        task.is_satisfied() && (task.is_complete() || is_proven && is_reachable(state, task))
+    };
+    (service.is_stopped() || service.replicas() > 0) && !state.tasks_of(&service.key).any(|task| is_steady(task))
+}
+
+/// The first and the last of the recent failures in a task's slot.
+pub fn failures(state: &State, task: &Task, now: Time) -> Option<(Time, Time)> {
+    let failures = state.alerts().failures.get(&(task.service.clone(), task.slot))?;
+    let ((first, _), (last, _)) = (failures.last.first()?, failures.last.last()?);
+    let is_recent = failures.spec_hash == task.spec_hash && now.since_ms(*last) <= FAILURES_WITHIN_MS;
+    is_recent.then_some((failures.since.unwrap_or(*first), *last))
+}
+
+/// The cluster time of a wall time.
+pub fn time_of(state: &State, wall: Wall) -> Time {
+    Time(state.clock().0.saturating_add(wall.0).saturating_sub(state.wall().0))
+}
+
+pub fn host_fault(node: &Node) -> Option<HostFault> {
+    match node.is_up() {
+        false => Some(HostFault::Down),
+        true if node.conditions.dataplane_failed => Some(HostFault::Network),
+        true => node.conditions.is_engine_down().then_some(HostFault::Engine),
+    }
+}
+
+fn is_reachable(state: &State, task: &Task) -> bool {
+    !state.is_task_lost(task) && state.node(task.node).is_some_and(|node| !node.conditions.dataplane_failed)
+}
+
+/// The services that must run for this one. One that only has to complete, such as a migration, passes its own on.
+fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
+    let (mut needed, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![service]);
+    while let Some(one) = open.pop() {
+        for (name, dependency) in &one.spec.depends_on {
+            if dependency.condition != DependencyCondition::Completed {
+                needed.insert(name.clone());
+            }
+            if seen.insert(name) {
+                open.extend(sibling(state, service, name));
+            }
+        }
+    }
+    needed
+}
+
+/// Another service of the same project.
+pub fn sibling<'a>(state: &'a State, of: &Service, name: &ServiceName) -> Option<&'a Service> {
+    state.service(&ServiceKey { project: of.key.project.clone(), service: name.clone() }).map(|found| &**found)
+}
+
+/// Leaves out the failing services that depend on another one of the list.
+fn without_effects(state: &State, service: &Service, mut found: Vec<Outage>) -> Vec<Outage> {
+    let down = BTreeSet::from_iter(found.iter().map(|outage| outage.service.clone()));
+    found.retain(|outage| {
+        let failing = sibling(state, service, &outage.service).filter(|_| outage.fault == Fault::Failing);
+        failing.is_none_or(|failing| dependencies(state, failing).is_disjoint(&down))
+    });
+    found
+}
+
+/// The fault of a host that has interrupted one of the service's replicas, and since when that is known.
+fn host_loss(state: &State, service: &Service, at: Time) -> Option<(Fault, Time)> {
+    let is_served = |task: &Task| state.tasks_in(&service.key, task.slot).any(|one| has_served_since(state, one, at));
+    let loss = |task: &Task| {
+        let node = state.node(task.node)?;
+        let (fault, since) = match host_fault(node) {
+            Some(HostFault::Down) => (HostFault::Down, node.down_since()?),
+            Some(HostFault::Network) => (HostFault::Network, at),
+            Some(HostFault::Engine) => (HostFault::Engine, node.engine_down_since.filter(|_| state.is_stranded(task))?),
+            None => {
+                let is_near = |back: &Time| (at..=at.after_ms(NEAR_MS)).contains(back) && task.created < *back;
+                (HostFault::Down, node.returned.filter(is_near).map(|_| at)?)
+            }
+        };
+        Some((Fault::Host { fault, name: node.info.hostname.clone() }, since))
+    };
+    let tasks = state.tasks_of(&service.key).filter(|task| service.is_active() && !task.is_complete());
+    tasks.filter_map(|task| loss(task).filter(|_| task.was_ready && !is_served(task))).max_by_key(|(_, since)| *since)
+}
+
+fn has_served_since(state: &State, task: &Task, at: Time) -> bool {
+    let has_stayed = state.node(task.node).is_some_and(|node| node.returned.is_none_or(|back| back < at));
+    task.ready_since.is_some_and(|since| since <= at) && has_stayed && is_reachable(state, task)
+}
+
+fn stopped_at(state: &State, service: &Service, at: Time) -> Option<Time> {
+    let subject = service.key.to_string();
+    let mut recent = state.events().rev().take_while(|event| at.since_ms(time_of(state, event.at)) <= NEAR_MS);
+    let stop = recent.find(|event| event.kind == EventKind::ServiceStopped && event.subject == subject)?;
+    Some(time_of(state, stop.at))
+}
+
+/// Since when the service's tasks have failed, if none has served throughout. After an update of that service, the
+/// failures are its release's.
+fn failing(state: &State, service: &Service, at: Time, is_ongoing: bool, is_dependency: bool) -> Option<Time> {
+    let is_updated = service.rollout.as_ref().is_some_and(|rollout| {
+        let replaces =
+            rollout.back.is_some() || rollout.from.as_ref().is_some_and(|f| f.spec_hash != service.spec_hash);
+        replaces && at.since_ms(rollout.began) <= NEAR_MS
+    });
+    let tasks = || state.tasks_of(&service.key).filter(|task| task.is_wanted() && !task.is_complete());
+    if is_updated || !is_ongoing && tasks().any(|task| has_served_since(state, task, at)) {
+        return None;
+    }
+    let since = |task: &Task| {
+        // A failing health check has no time in State.
+        let is_sick = task.status.health == Health::Unhealthy && task.status.phase == Phase::Running;
+        let changed = if is_sick { at } else { task.phase_since };
+        let since = failures(state, task, at).map_or(changed, |(first, _)| first);
+        let has_lasted = task.ready_since.is_some_and(|ready| ready.since_ms(since) >= STEADY_MS);
+        (task.setback.is_some() && (is_ongoing || is_dependency || has_lasted)).then_some(since)
+    };
+    tasks().filter_map(|task| since(task)).min()
+}
