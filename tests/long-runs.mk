@@ -58,7 +58,7 @@ scaling: ## autoscaling, sleep and canaries on three hosts with their times, and
 	WHERRY_RELEASES=10000 WHERRY_SEEDS=400 \
 	  tests/scripts/test --profile long --test-threads 1 -E 'test(/^scaling(_sim)?::/) & package(tests*)'
 
-errors: ## 200 simulated weeks of ordinary traffic with deploys, and 1 000 simulated outages
+errors: ## 200 simulated weeks of ordinary traffic with deploys, each followed by a path that breaks, and 1 000 simulated outages
 	WHERRY_WEEKS=200 WHERRY_SEEDS=200 cargo test --workspace --test simulation errors_sim:: -- --nocapture
 
 stacks: ## clustered software on three hosts loses one; STACKS="redis postgres rabbitmq nats"; needs root

@@ -190,6 +190,7 @@ async fn to_service(
     of_monitor.into_iter().for_each(|asked| asked.answered(response.status()));
     if let Content::Task(_, lease) = response.body() {
         record.set_task(lease.backend.address);
+        route.paths.count_retry_after(&response);
     }
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
         let tunnel = tokio::spawn(tunnel(upgrade.ok_or(ErrorPage::BAD_ANSWER)?, hyper::upgrade::on(&mut response)));

@@ -29,6 +29,7 @@ pub mod dns;
 pub mod drain;
 pub mod dry_run;
 pub mod export;
+pub mod failed_requests;
 pub mod gateway_ports;
 mod global;
 pub mod host_loss;

@@ -19,6 +19,7 @@ impl World {
                 Ok(())
             }
             // Each second has one request for each `PATH=STATUS`, at the next node. A `*` makes the path a new one.
+            // The status `503+retry` is the app's own, with `Retry-After`.
             [span, name, ref requests @ ..] => {
                 let (service, requests) = (key(name)?.0, pairs(requests)?);
                 (0..ms(span)? / 1_000).try_for_each(|_| self.serve_second(&service, &requests))
@@ -31,7 +32,9 @@ impl World {
     fn serve_second(&mut self, service: &ServiceKey, requests: &[(&str, &str)]) -> Done {
         let (second, mut traffic) = (self.now.0 / 1_000, RouteTraffic::default());
         for (path, status) in requests {
-            traffic.paths.entry(path.replace('*', &second.to_string())).or_default().count(parse(status)?, 0);
+            traffic.retry_after += u64::from(status.ends_with("+retry"));
+            let status = parse(status.trim_end_matches("+retry"))?;
+            traffic.paths.entry(path.replace('*', &second.to_string())).or_default().count(status, 0);
         }
         let node = *self.nodes.values().cycle().nth(second as usize).ok_or("no node")?;
         let routes = vec![RouteResponses::of(service.clone(), "main".to_owned(), &traffic)];

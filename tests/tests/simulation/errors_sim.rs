@@ -80,12 +80,15 @@ fn a_scan_whose_paths_are_folded_into_one_is_no_incident() {
 }
 
 #[test]
-fn a_week_of_ordinary_traffic_with_deploys_raises_no_alert() {
+fn a_week_of_ordinary_traffic_with_deploys_raises_no_alert_until_a_path_breaks() {
     let week = |seed: u64| {
-        let mut site = Site::new(seed, [100, 10, 1_000, 30][seed as usize % 4]);
+        let visits = [100, 10, 1_000, 30][seed as usize % 4];
+        let mut site = Site::new(seed, visits);
         site.ordinary_hours(7 * 24).map_err(|why| format!("seed {seed}: {why}"))?;
         println!("seed {seed}: {} deploys, {} of {} requests failed", site.deploys, site.failures, site.requests);
         assert!(site.deploys > 50 && site.failures > 1_000);
+        let told_s = site.break_path(150 + 100_000 / visits).map_err(|why| format!("seed {seed}: {why}"))?;
+        println!("seed {seed}: with {visits} visits in 100 s, a broken path was told after {told_s} s");
         Ok::<_, String>(())
     };
     let false_alerts = Vec::from_iter((0..amount("WHERRY_WEEKS", 4)).filter_map(|seed| week(seed).err()));
@@ -116,4 +119,74 @@ fn an_outage_keeps_its_alert_while_the_fix_waits_for_a_migration() {
     let fix = "apply shop\n  migrate\n  web route=a.test image=app:2 needs=migrate:completed";
     let told = after_a_good_minute(&format!("requests 60s shop/web /=500\n{fix}\nalerts list"));
     assert!(told.contains("requests-failing") && !told.contains("no-ready-task"), "{told}");
+}
+
+#[test]
+fn a_visitor_who_makes_a_path_fail_for_itself_provokes_nothing() {
+    // The last hour is a night's, in which most successes cease.
+    for seed in 0..amount("WHERRY_WEEKS", 4).div_ceil(4) {
+        assert_eq!(Site::new(seed, 1_000).provoked_hours(17), Ok(()), "seed {seed}");
+    }
+}
+
+/// Requests for `/`, and for `/orders/:id` with these statuses.
+fn orders(span: &str, statuses: &[u16]) -> String {
+    let orders = String::from_iter(statuses.iter().map(|status| format!(" /orders/:id={status}")));
+    format!("requests {span} shop/web /=200 /=200{orders}\n")
+}
+
+const ORDERS_BROKEN: &str = "/orders/:id worked before, but 100% of requests for it";
+
+#[test]
+fn a_release_that_breaks_one_path_is_rolled_back_each_time() {
+    let (good, bad) = (orders("30s", &[200, 200]), orders("15s", &[500, 500]));
+    let (undone, again) = (orders("8s", &[200, 200]), UPDATE.replace("app:2", "app:3"));
+    let told = after_a_good_minute(&format!("{good}{good}{UPDATE}\n{bad}{undone}{again}\n{bad}{good}{good}"));
+    let rollbacks = told.lines().filter(|line| line.contains("rolling-back") && line.contains(ORDERS_BROKEN));
+    assert!(rollbacks.count() == 2 && !told.contains("errors-began"), "{told}");
+}
+
+#[test]
+fn a_path_that_broke_before_a_release_does_not_roll_it_back() {
+    let (good, bad) = (orders("60s", &[200, 200]), orders("60s", &[500]));
+    let early = orders("5s", &[500, 500]);
+    for before in [early, format!("{bad}elected\n")] {
+        let told = after_a_good_minute(&format!("{good}{before}{UPDATE}\n{bad}"));
+        assert!(told.contains(ORDERS_BROKEN) && !told.contains("errors rose"), "{told}");
+    }
+    // But its incident hides no greater damage.
+    let told = after_a_good_minute(&format!("{good}{bad}{UPDATE}\nrequests 20s shop/web /=500 /=500 /orders/:id=500"));
+    assert!(told.contains("errors rose"), "{told}");
+}
+
+#[test]
+fn a_path_is_broken_by_missing_successes_and_not_by_added_failures() {
+    let good = orders("400s", &[200, 200]);
+    let told = after_a_good_minute(&format!("{good}{}", orders("300s", &[200, 500])));
+    assert!(told.contains("/orders/:id worked before, but 50% of requests for it"), "{told}");
+    let provoked = orders("120s", &[200, 200, 500, 500, 500]);
+    // A flood of another path makes the successes look rarer.
+    let flooded = provoked.replace(" /=200", &" /=200".repeat(20));
+    for provoked in [provoked, flooded] {
+        let told = after_a_good_minute(&format!("{good}{UPDATE}\n{provoked}"));
+        assert!(!told.contains("State is written"), "{told}");
+    }
+}
+
+#[test]
+fn a_crawler_does_not_make_the_leader_forget_a_path() {
+    let crawl = format!("requests 60s shop/web{}\n", String::from_iter(('a'..='z').map(|c| format!(" /{c}*=200"))));
+    let told = after_a_good_minute(&format!("{}{crawl}{}", orders("60s", &[200]), orders("600s", &[500])));
+    assert!(told.contains(ORDERS_BROKEN), "{told}");
+}
+
+#[test]
+fn servers_of_state_12_are_told_of_neither_paths_nor_retry_after() {
+    let (start, good) = ("format 12\nnode n\napply shop\n  web route=a.test\n", orders("60s", &[200]));
+    let script = format!("{start}{good}{}requests 90s shop/web /=503+retry\n", orders("90s", &[500]));
+    let told = tests::scenario::play(&script).expect("a valid script");
+    assert!(
+        told.contains("errors-began") && !told.contains("worked before") && !told.contains("Retry-After"),
+        "{told}"
+    );
 }

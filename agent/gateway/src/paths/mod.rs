@@ -8,10 +8,12 @@ mod fold;
 #[cfg(test)]
 mod tests;
 
-use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::{Duration, Instant};
 
+use http::header::RETRY_AFTER;
+use http::{Response, StatusCode};
 use proto_route::traffic::{OTHER_PATHS, PathLimits, RequestCounts, RouteTraffic, is_refusal};
 use serde::{Deserialize, Serialize};
 
@@ -37,6 +39,7 @@ pub struct PathCounters {
     /// The route's share of `PATH_LIMITS`.
     limit: AtomicUsize,
     tables: PerWorker<Option<Box<PathTable>>>,
+    retry_after: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -84,6 +87,13 @@ impl PathCounters {
         table.counts_of(path, outcome, self.limit.load(Relaxed)).count(status, duration.as_micros() as u64);
     }
 
+    /// Notes whether a task asks its client to come back later. Only for a task's response, not the gateway's own.
+    pub fn count_retry_after<B>(&self, response: &Response<B>) {
+        if response.status() == StatusCode::SERVICE_UNAVAILABLE && response.headers().contains_key(RETRY_AFTER) {
+            self.retry_after.fetch_add(1, Relaxed);
+        }
+    }
+
     /// What was counted since the last call, if anything, and the age of the oldest count.
     pub fn take(&self) -> Option<(Duration, RouteTraffic)> {
         let (mut traffic, mut age, limit) = (RouteTraffic::default(), None, self.limit.load(Relaxed));
@@ -97,7 +107,9 @@ impl PathCounters {
             }
         }
         traffic.keep(limit);
-        Some((age?, traffic))
+        let age = age?;
+        traffic.retry_after = self.retry_after.swap(0, Relaxed);
+        Some((age, traffic))
     }
 }
 

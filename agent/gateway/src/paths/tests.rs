@@ -94,3 +94,15 @@ fn a_busy_path_keeps_its_memory_and_an_idle_route_has_none() {
     assert!(counters.take().is_none());
     assert!(counters.tables.own().is_none());
 }
+
+#[test]
+fn only_a_503_with_retry_after_is_counted_as_one() {
+    let counters = counters();
+    for (status, header) in [(503, "retry-after"), (503, "server"), (429, "retry-after"), (503, "retry-after")] {
+        counters.count_retry_after(&Response::builder().status(status).header(header, "60").body(()).unwrap());
+        count(&counters, "/", status);
+    }
+    assert_eq!(counters.take().unwrap().1.retry_after, 2);
+    count(&counters, "/", 200);
+    assert_eq!(counters.take().unwrap().1.retry_after, 0);
+}

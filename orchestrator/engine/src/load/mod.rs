@@ -28,7 +28,7 @@ use autoscaler::Autoscaler;
 use canary::CanaryWatch;
 pub use canary::PROLONGED_MAX;
 use errors::ErrorWatch;
-pub use errors::{ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX, UpdateErrors};
+pub use errors::{PATHS_REMEMBERED_MAX, ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX, UpdateErrors};
 pub use readings::VALUE_MAX;
 
 /// Keeps a command well below the limit of a log entry. The other decisions are made again.

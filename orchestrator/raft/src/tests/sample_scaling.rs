@@ -92,6 +92,15 @@ pub(super) fn overlapping_updates() -> Command {
     put
 }
 
+/// The kinds of failure that version 13 brought.
+pub(super) fn broken_path() -> Command {
+    let paths = vec!["/checkout".to_owned()];
+    let figures = FailedRequests { paths, is_of_paths: true, has_retry_after: true, ..Default::default() };
+    let step = Command::StepLoad { steps: vec![(web(), LoadStep::Errors(ErrorStep::Revise(figures)))] };
+    assert_eq!(step.version(), 13);
+    step
+}
+
 /// The commands about failing requests, which version 12 brought, and a State with an incident.
 pub(super) fn incidents() -> (Vec<(&'static str, Command)>, State) {
     let mut put = release("app:3");

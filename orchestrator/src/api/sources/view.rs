@@ -35,7 +35,11 @@ pub(super) fn summary(state: &State, project: &ProjectName, source: &Source, wal
         status_problem: source.status_problem.clone(),
         warnings: match source.is_of_deleted_project {
             true => Vec::new(),
-            false => crate::explain::warnings::of_project(state, project),
+            false => [
+                crate::explain::failed_requests::since_latest_release(state, project),
+                crate::explain::warnings::of_project(state, project),
+            ]
+            .concat(),
         },
         running_commit: running_commit(state, project, source)
             .ok()

@@ -27,6 +27,10 @@ const TICK_MS: u64 = 5_000 / NODES;
 const HOUR_S: u64 = 3_600;
 /// The first is the most popular.
 const PATHS: [&str; 6] = ["/", "/items/:id", "/app.js", "/cart", "/search", "/login"];
+/// It has never worked.
+const ALWAYS_BROKEN: &str = "/report";
+/// The one of `PATHS` that breaks, or that a visitor makes fail.
+const CART: usize = 3;
 
 /// What happens besides ordinary visits. Shares are in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,8 +38,12 @@ enum Episode {
     Calm,
     /// It asks for paths that do not exist, and the app fails on a few of them.
     Scanner,
-    /// A client retries each request for it.
-    BrokenPath(usize),
+    /// The links to this path lead to `ALWAYS_BROKEN` instead. A client retries each request for that.
+    WrongLink(usize),
+    /// `CART` fails for everybody.
+    BrokenPath,
+    /// One visitor keeps asking for `CART` with a query that makes it fail.
+    Provocation,
     Failing(u64),
 }
 
@@ -95,24 +103,52 @@ impl Site {
             self.pass(seconds, episode);
             let calm_s = self.rng.range(900, 1_800);
             self.pass(calm_s, Episode::Calm);
-            let regressed =
-                self.observer.errors_during(&self.state, &self.key.project, self.deploys, self.now).regressed;
-            if self.writes > 0 || !regressed.is_empty() || !self.alerts().is_empty() {
-                let incidents = &self.state.alerts().incidents;
-                return Err(format!(
-                    "{episode:?} before {:?}: {incidents:?} {regressed:?} {:?}",
-                    self.now,
-                    self.alerts()
-                ));
-            }
+            self.is_quiet_after(episode)?;
         }
         Ok(())
+    }
+
+    /// A visitor makes a working path fail for itself, again and again, and often from the start of an update.
+    pub fn provoked_hours(&mut self, hours: u64) -> Result<(), String> {
+        let end = self.now.after_ms(hours * HOUR_S * 1_000);
+        while self.now < end {
+            if self.rng.chance(500) {
+                self.put_release();
+            }
+            let (provoked_s, calm_s) = (self.rng.range(200, 600), self.rng.range(60, 600));
+            self.pass(provoked_s, Episode::Provocation);
+            self.pass(calm_s, Episode::Calm);
+            self.is_quiet_after(Episode::Provocation)?;
+        }
+        Ok(())
+    }
+
+    fn is_quiet_after(&self, episode: Episode) -> Result<(), String> {
+        let regressed = self.observer.errors_during(&self.state, &self.key.project, self.deploys, self.now).regressed;
+        if self.writes > 0 || !regressed.is_empty() || !self.alerts().is_empty() {
+            let incidents = &self.state.alerts().incidents;
+            return Err(format!("{episode:?} before {:?}: {incidents:?} {regressed:?} {:?}", self.now, self.alerts()));
+        }
+        Ok(())
+    }
+
+    /// Breaks a path that gets a seventh of the requests, and fixes it. Returns after how many seconds the alert came.
+    pub fn break_path(&mut self, within_s: u64) -> Result<u64, String> {
+        self.pass(2 * HOUR_S, Episode::Calm);
+        self.is_quiet_after(Episode::Calm)?;
+        let told_s = self.until_change(Episode::BrokenPath, within_s).ok_or("the broken path raised no alert")?;
+        let incident = self.state.alerts().open_incident(&self.key).expect("an alert has an incident");
+        if incident.latest.paths.first().is_none_or(|path| path != PATHS[CART]) {
+            return Err(format!("the broken path is not named: {incident:?}"));
+        }
+        self.until_change(Episode::Calm, within_s).ok_or("the alert outlasted the broken path")?;
+        Ok(told_s)
     }
 
     fn next_episode(&mut self) -> (Episode, u64) {
         match self.rng.range(0, 6) {
             0 => return (Episode::Scanner, self.rng.range(30, 600)),
-            1 => return (Episode::BrokenPath(self.rng.range(1, 5) as usize), self.rng.range(60, HOUR_S)),
+            1 => return (Episode::WrongLink(self.rng.range(1, 5) as usize), self.rng.range(60, HOUR_S)),
             // A database restarts.
             2 => return (Episode::Failing(1_000), self.rng.range(1, 15)),
             3 => self.elect(),
@@ -132,10 +168,14 @@ impl Site {
 
     /// Lets this share of requests fail. Returns after how many seconds the alert had come or gone, if it did.
     pub fn until_alert_changes(&mut self, share: u64, within_s: u64) -> Option<u64> {
+        self.until_change(Episode::Failing(share), within_s)
+    }
+
+    fn until_change(&mut self, episode: Episode, within_s: u64) -> Option<u64> {
         let is_alerting = |site: &Site| site.alerts().contains(&AlertKind::RequestsFailing);
         let before = is_alerting(self);
         (5..=within_s).step_by(5).find(|_| {
-            self.pass(5, Episode::Failing(share));
+            self.pass(5, episode);
             is_alerting(self) != before
         })
     }
@@ -146,6 +186,11 @@ impl Site {
     }
 
     fn deploy(&mut self) {
+        self.put_release();
+        self.pass(400, Episode::Calm);
+    }
+
+    fn put_release(&mut self) {
         (self.deploys, self.start_ms) = (self.deploys + 1, self.rng.range(0, 60_000));
         let (name, rule) = ("main".to_owned(), "Host(`shop.test`)".to_owned());
         let order = self.rng.chance(400).then_some(UpdateOrder::StopFirst);
@@ -160,7 +205,6 @@ impl Site {
         let (name, services) = (self.key.project.clone(), BTreeMap::from([(self.key.service.clone(), web)]));
         let spec = Box::new(ProjectSpec { name, services, volumes, networks, directories, copies });
         self.commit(Command::PutProject { spec, expected_release: None, prune: false });
-        self.pass(400, Episode::Calm);
     }
 
     fn set_lifecycle(&mut self, action: LifecycleAction) {
@@ -202,7 +246,8 @@ impl Site {
             let path = self.rng.range(0, 5).min(self.rng.range(0, 5)) as usize;
             let (status, times) = match episode {
                 _ if self.now.since_ms(self.was_down_at) < 5_000 => (503, 1),
-                Episode::BrokenPath(broken) if broken == path => (500, 4),
+                Episode::WrongLink(wrong) if wrong == path => (500, 4),
+                Episode::BrokenPath if path == CART => (500, 1),
                 Episode::Failing(share) if self.rng.chance(share) => (500, 1),
                 _ if self.rng.chance(self.background) => (500, 1),
                 _ if self.rng.chance(30) => (404, 1),
@@ -212,7 +257,11 @@ impl Site {
         }
         let mut traffic = RouteTraffic::default();
         for ((path, status), times) in counts {
-            self.count(&mut traffic, PATHS[path].to_owned(), status, times);
+            let path = if episode == Episode::WrongLink(path) { ALWAYS_BROKEN } else { PATHS[path] };
+            self.count(&mut traffic, path.to_owned(), status, times);
+        }
+        if episode == Episode::Provocation && self.now.since_ms(self.was_down_at) >= 5_000 {
+            self.count(&mut traffic, PATHS[CART].to_owned(), 500, 1);
         }
         for _ in 0..if episode == Episode::Scanner { 20 } else { 0 } {
             let (path, fails) = (format!("/p{}.php", self.rng.range(0, 99_999)), self.rng.chance(100));

@@ -1,7 +1,7 @@
 //! The limits on incidents, and on what the leader remembers of requests.
 
 use orchestrator::engine::Command;
-use orchestrator::engine::load::{Observer, ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX};
+use orchestrator::engine::load::{Observer, PATHS_REMEMBERED_MAX, ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX};
 use orchestrator::engine::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT};
 use orchestrator::engine::model::{ErrorStep, FailedRequests, LoadStep};
 use proto::id::{NodeId, ServiceKey};
@@ -49,7 +49,6 @@ fn routes_beyond_the_limit_are_judged_without_their_paths() {
     (0..=REPORTED_PATHS_MAX).for_each(|path| traffic.paths.entry(format!("/`{path}`")).or_default().count(500, 0));
     let all = cluster.state.services().flat_map(|one| one.spec.routes.iter().map(|route| (&one.key, &route.name)));
     let routes = Vec::from_iter(all.map(|(key, route)| RouteResponses::of(key.clone(), route.clone(), &traffic)));
-    assert_eq!(routes[0].paths.len(), REPORTED_PATHS_MAX);
     for _ in 0..10 {
         cluster.pass(5_000);
         let report = LoadReport { routes: routes.clone(), ..LoadReport::default() };
@@ -60,4 +59,29 @@ fn routes_beyond_the_limit_are_judged_without_their_paths() {
     let [a, b] = ["a", "b"].map(|one| &cluster.state.alerts().open_incident(&key(one)).unwrap().latest);
     assert_eq!((a.routes.len(), a.paths[0].as_str()), (ROUTES_NAMED_MAX, "/_0_"));
     assert_eq!((b.percent(), b.paths.len()), (100, 0));
+}
+
+#[test]
+fn the_paths_that_were_last_requested_longest_ago_are_forgotten() {
+    let (mut cluster, mut observer) = (Cluster::with_nodes(1), Observer::default());
+    cluster.accept(put(project("shop", [("web", ServiceSpec { routes: vec![route(0)], ..service(1) })])));
+    cluster.start();
+    let mut serve = |reports: usize, paths: &[usize], status: u16| {
+        let mut traffic = RouteTraffic::default();
+        (0..50).for_each(|_| traffic.paths.entry("/".to_owned()).or_default().count(200, 0));
+        for path in paths.iter().cycle().take(5 * paths.len()) {
+            traffic.paths.entry(format!("/p{path}")).or_default().count(status, 0);
+        }
+        for _ in 0..reports {
+            cluster.pass(5_000);
+            let routes = vec![RouteResponses::of(key("web"), route(0).name, &traffic)];
+            observer.report(&cluster.state, NodeId(1), LoadReport { routes, ..LoadReport::default() }, cluster.now);
+        }
+    };
+    (0..=PATHS_REMEMBERED_MAX).for_each(|path| serve(8, &[path], 200));
+    serve(1_500, &[0, PATHS_REMEMBERED_MAX], 500);
+    let steps = observer.steps(&cluster.state, cluster.now);
+    cluster.accept(Command::StepLoad { steps });
+    let figures = &cluster.state.alerts().open_incident(&key("web")).expect("an incident").latest;
+    assert_eq!(figures.paths, [format!("/p{PATHS_REMEMBERED_MAX}")]);
 }

@@ -1,10 +1,13 @@
 //! Decides from the responses that all gateways report whether a service's requests fail, and whether an update has
-//! made them fail. `route` and `window` judge one route.
+//! made them fail. `route` and `window` judge one route, and `paths` and `path` its single pages.
 //!
 //! # Guarantees
 //! Only the start of an incident, its end, and at most one revision a minute enter the log. A new leader keeps an open
-//! incident until it has seen the service recover, or has heard of no failure for `SILENCE_MS`.
+//! incident until it has seen the service recover, or has heard of no failure for `SILENCE_MS`, or for
+//! `PATH_SILENCE_MS` if only some paths fail.
 
+mod path;
+mod paths;
 mod route;
 mod tally;
 mod window;
@@ -17,9 +20,11 @@ use std::collections::BTreeMap;
 use crate::model::incident::UPDATE_WATCHED_MS;
 use crate::model::{ErrorStep, FailedRequests, Incident, Service};
 use crate::state::State;
+use path::PATH_SILENCE_MS;
+pub use paths::PATHS_REMEMBERED_MAX;
 use route::RouteWatch;
 pub use tally::ROUTES_NAMED_MAX;
-use tally::figures;
+use tally::{Tally, figures};
 use window::RouteWindow;
 
 /// Further routes of a project are judged by their totals alone, which bounds the leader's memory.
@@ -81,7 +86,7 @@ impl ErrorWatch {
             let release = own.or_else(|| *releases.entry(project).or_insert_with(of_any));
             let update = release.map(|release| Update { release, is_own: own.is_some() });
             let route = self.route(state, &service.key, &report.route, update, now);
-            route.add(report, threshold, now);
+            route.add(report, threshold, release, state.version(), now);
             let is_troubled = is_recent(route.last_failing_interval(), 2 * REPORT_MS, now);
             self.is_busy |= is_troubled;
         }
@@ -106,7 +111,11 @@ impl ErrorWatch {
         watch.routes.entry(route.to_owned()).or_insert_with(|| {
             let mut new = RouteWatch::new(ignores_paths);
             // A new leader has not seen the route work, and must not take an open incident for one broken URL.
-            new.pages.main_page = state.alerts().open_incident(key).and_then(|open| open.latest.paths.first().cloned());
+            match state.alerts().open_incident(key).map(|open| &open.latest) {
+                Some(open) if !open.is_of_paths => new.pages.main_page = open.paths.first().cloned(),
+                Some(open) if open.routes.iter().any(|name| name == route) => new.paths.resume(&open.paths, now),
+                _ => {}
+            }
             new
         })
     }
@@ -162,10 +171,12 @@ impl ServiceWatch {
         self.open = is_open.then(|| self.open.unwrap_or((now, now)));
         self.routes.retain(|name, route| {
             route.windows_mut().for_each(|window| window.expire(now));
+            route.paths.expire(now);
             if has_ended {
                 route.windows_mut().for_each(RouteWindow::forget_failures);
             }
-            threshold(service, name).is_some() && (has_ended || route.all.last_response().is_some())
+            let is_in_use = route.all.last_response().is_some() || !route.paths.is_empty();
+            threshold(service, name).is_some() && (has_ended || is_in_use)
         });
     }
 
@@ -173,13 +184,18 @@ impl ServiceWatch {
         self.routes.values().filter_map(RouteWatch::last_failing_interval).max()
     }
 
-    /// Since when some routes fail, and their figures.
+    /// Since when some routes fail, or else some paths, and their figures.
     fn failure(&self, now: Time) -> Option<(Time, FailedRequests)> {
-        let failing = Vec::from_iter(self.routes.iter().filter_map(|(name, route)| {
+        let of_routes = self.sum_of(|route| {
             let mut in_use =
                 route.windows().filter(|window| is_recent(window.last_failing_interval(), SILENCE_MS, now));
-            Some((name, in_use.find_map(RouteWindow::failure)?))
-        }));
+            in_use.find_map(RouteWindow::failure)
+        });
+        of_routes.or_else(|| self.sum_of(|route| route.paths.failure()).map(|(since, sum)| (since, of_paths(sum))))
+    }
+
+    fn sum_of(&self, failure: impl Fn(&RouteWatch) -> Option<(Time, Tally)>) -> Option<(Time, FailedRequests)> {
+        let failing = Vec::from_iter(self.routes.iter().filter_map(|(name, route)| Some((name, failure(route)?))));
         let since = failing.iter().map(|(_, (since, _))| *since).min()?;
         Some((since, figures(failing.into_iter().map(|(name, (_, tally))| (name, tally)))?))
     }
@@ -193,6 +209,8 @@ impl ServiceWatch {
         let ((_, new), old) = (self.failure(now)?, &open.latest);
         let is_material = new.percent().abs_diff(old.percent()) >= MATERIAL_PERCENT
             || new.routes != old.routes
+            || (new.is_of_paths, new.has_retry_after) != (old.is_of_paths, old.has_retry_after)
+            || new.is_of_paths && new.paths.iter().any(|path| !old.paths.contains(path))
             || new.statuses.first().is_some_and(|status| !old.statuses.contains(status))
             || new.paths != old.paths && !new.paths.iter().any(|path| old.paths.contains(path));
         is_material.then(|| {
@@ -203,7 +221,29 @@ impl ServiceWatch {
 
     fn end(&self, service: &Service, open: &Incident, now: Time) -> Option<ErrorStep> {
         let (seen, _) = self.open?;
-        let share = open.latest.percent().min(100) * 10;
+        let (has_recovered, last_failure) = match open.latest.is_of_paths {
+            true => (
+                self.have_paths_recovered(service, &open.latest, seen, now),
+                self.routes.values().filter_map(|route| route.paths.last_failure).max(),
+            ),
+            false => (self.have_routes_recovered(service, &open.latest, seen, now), self.last_failing_interval()),
+        };
+        let ago_ms = last_failure.map_or(0, |at| now.since_ms(at));
+        (has_recovered && self.failure(now).is_none()).then_some(ErrorStep::End { ago_ms })
+    }
+
+    /// A new leader does not know on which of the routes a path was broken, so one route that shows otherwise is enough.
+    fn have_paths_recovered(&self, service: &Service, open: &FailedRequests, seen: Time, now: Time) -> bool {
+        let watched = Vec::from_iter(open.routes.iter().filter(|name| threshold(service, name).is_some()));
+        let is_silent = now.since_ms(seen) >= PATH_SILENCE_MS;
+        let works = |path: &String| {
+            watched.iter().any(|name| self.routes.get(*name).map_or(is_silent, |route| !route.paths.is_broken(path)))
+        };
+        watched.is_empty() || open.paths.iter().all(works)
+    }
+
+    fn have_routes_recovered(&self, service: &Service, open: &FailedRequests, seen: Time, now: Time) -> bool {
+        let share = open.percent().min(100) * 10;
         let has_recovered = |route: &RouteWatch| {
             route.all.has_recovered(share)
                 && (route.pages.last_failing_interval().is_none() || route.pages.has_recovered(share))
@@ -214,19 +254,21 @@ impl ServiceWatch {
                 || route.is_some_and(has_recovered)
                 || !is_recent(route.and_then(RouteWatch::last_failing_interval).or(Some(seen)), SILENCE_MS, now)
         };
-        let ago_ms = self.last_failing_interval().map_or(0, |at| now.since_ms(at));
-        (open.latest.routes.iter().all(is_over) && self.failure(now).is_none()).then_some(ErrorStep::End { ago_ms })
+        open.routes.iter().all(is_over)
     }
 
     fn evaluate_update(&mut self, state: &State, service: &Service) -> Option<ErrorStep> {
         let update = self.update?;
         // A new leader has no responses from before the update, but State knows which routes failed then.
         let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
+        let earlier = earlier.filter(|open| !open.latest.is_of_paths);
         let routes =
             self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
         let regressed =
             routes.filter_map(|(name, route)| Some((name, route.windows().find_map(RouteWindow::regression)?)));
-        let figures = figures(regressed)?;
+        let broken =
+            self.routes.iter().filter_map(|(name, route)| Some((name, route.paths.regression(update.release)?)));
+        let figures = figures(regressed).or_else(|| figures(broken).map(of_paths))?;
         self.regression = Some((update.release, figures.clone()));
         let rollout = service.guarded_rollout().filter(|rollout| update.is_own && rollout.release == update.release)?;
         Some(ErrorStep::RollBack { since: rollout.since, figures })
@@ -238,14 +280,20 @@ impl ServiceWatch {
         let is_young = is_recent(new.filter_map(|task| task.ready_since).min(), 2 * REPORT_MS, now);
         let windows = self.routes.values().flat_map(RouteWatch::windows);
         let mut in_use = windows.filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
-        in_use.any(|window| match update {
-            Some(update) => {
-                window.may_show_regression()
-                    || is_young && !(update.is_own && window.has_enough_responses_since_update())
-            }
-            None => is_young,
-        })
+        let of_path = self.routes.values().any(|route| route.paths.may_show_regression(release));
+        of_path
+            || in_use.any(|window| match update {
+                Some(update) => {
+                    window.may_show_regression()
+                        || is_young && !(update.is_own && window.has_enough_responses_since_update())
+                }
+                None => is_young,
+            })
     }
+}
+
+fn of_paths(figures: FailedRequests) -> FailedRequests {
+    FailedRequests { is_of_paths: true, ..figures }
 }
 
 fn is_recent(at: Option<Time>, within_ms: u64, now: Time) -> bool {

@@ -1,9 +1,11 @@
 //! Judges a route twice: by all its requests, and by its pages alone. Either can show that it fails, so static files
-//! and health checks that still work do not hide an outage.
+//! and health checks that still work do not hide an outage. `paths` judges its pages one by one.
 
+use proto_model::compat::versions::BROKEN_PATHS;
 use proto_model::load::RouteResponses;
 use proto_model::revision::Time;
 
+use super::paths::PathWatch;
 use super::tally::Tally;
 use super::window::RouteWindow;
 
@@ -11,20 +13,41 @@ use super::window::RouteWindow;
 pub(super) struct RouteWatch {
     pub(super) all: RouteWindow,
     pub(super) pages: RouteWindow,
+    pub(super) paths: PathWatch,
     ignores_paths: bool,
 }
 
 impl RouteWatch {
     pub(super) fn new(ignores_paths: bool) -> RouteWatch {
-        RouteWatch { all: RouteWindow::default(), pages: RouteWindow::of_pages(), ignores_paths }
+        RouteWatch {
+            all: RouteWindow::default(),
+            pages: RouteWindow::of_pages(),
+            paths: PathWatch::default(),
+            ignores_paths,
+        }
     }
 
-    pub(super) fn add(&mut self, mut report: RouteResponses, threshold: u64, now: Time) {
+    /// `release` is the one that is being rolled out, and `version` that of State.
+    pub(super) fn add(
+        &mut self,
+        mut report: RouteResponses,
+        threshold: u64,
+        release: Option<u64>,
+        version: u32,
+        now: Time,
+    ) {
         if self.ignores_paths {
             report.paths.clear();
         }
+        if version < BROKEN_PATHS {
+            report.retry_after = 0;
+        }
+        let tally = Tally::of(&report);
+        if version >= BROKEN_PATHS {
+            self.paths.add(&report, &tally, threshold, release, now);
+        }
         self.windows_mut().for_each(|window| window.threshold = threshold);
-        self.all.add(&Tally::of(&report), now);
+        self.all.add(&tally, now);
         self.pages.add(&Tally::of_pages(&report), now);
     }
 
@@ -37,6 +60,6 @@ impl RouteWatch {
     }
 
     pub(super) fn last_failing_interval(&self) -> Option<Time> {
-        self.windows().filter_map(RouteWindow::last_failing_interval).max()
+        self.windows().filter_map(RouteWindow::last_failing_interval).chain(self.paths.last_failure).max()
     }
 }

@@ -22,6 +22,8 @@ pub(super) struct Tally {
     pub(super) all: Outcomes,
     pub(super) client_errors: u64,
     statuses: BTreeMap<u32, u64>,
+    /// Those among `statuses` that the app has sent as 503 with `Retry-After`.
+    retry_after: u64,
     /// Only the most frequent ones.
     pub(super) paths: BTreeMap<String, Outcomes>,
 }
@@ -50,14 +52,14 @@ impl Tally {
         let failures = report.failures.iter().filter(|one| (500..1000).contains(&one.status));
         let statuses = BTreeMap::from_iter(failures.map(|one| (one.status, u64::from(one.count))));
         let paths = report.paths.iter().take(REPORTED_PATHS_MAX).map(|one| {
-            // Any visitor chooses a path, and messages put commands between backticks.
-            let plain = one.path.chars().map(|c| if c.is_ascii_graphic() && c != '`' { c } else { '_' });
+            let plain = one.path.chars().map(|c| if is_shown(c) { c } else { '_' });
             (plain.take(PATH_CHARS).collect(), Outcomes { succeeded: one.succeeded.into(), failed: one.failed.into() })
         });
         Tally {
             all: Outcomes { succeeded: report.succeeded.into(), failed: statuses.values().sum() },
             client_errors: report.client_errors.into(),
             statuses,
+            retry_after: report.retry_after.into(),
             paths: paths.collect(),
         }
     }
@@ -73,13 +75,21 @@ impl Tally {
     pub(super) fn add(&mut self, other: &Tally) {
         self.all = self.all.plus(other.all);
         self.client_errors += other.client_errors;
-        other.statuses.iter().for_each(|(status, count)| *self.statuses.entry(*status).or_default() += count);
+        self.add_statuses(other, u64::MAX);
         for (path, outcomes) in &other.paths {
             match self.paths.get_mut(path) {
                 Some(known) => *known = known.plus(*outcomes),
                 None => _ = self.paths.insert(path.clone(), *outcomes),
             }
         }
+    }
+
+    /// Reports have no statuses by path. So for a path, each status counts at most as often as the path has failed.
+    pub(super) fn add_statuses(&mut self, other: &Tally, at_most: u64) {
+        for (status, count) in &other.statuses {
+            *self.statuses.entry(*status).or_default() += at_most.min(*count);
+        }
+        self.retry_after += at_most.min(other.retry_after);
     }
 
     /// The statuses stay those of all paths.
@@ -104,6 +114,16 @@ impl Tally {
     }
 }
 
+/// Any visitor chooses a path, and messages put commands between backticks.
+fn is_shown(c: char) -> bool {
+    c.is_ascii_graphic() && c != '`'
+}
+
+/// Whether a path can be shown as it is, as all that a gateway has folded can.
+pub(super) fn is_plain(path: &str) -> bool {
+    path.len() <= PATH_CHARS && path.chars().all(is_shown)
+}
+
 /// The sum of these routes; `None` if there are none.
 pub(super) fn figures<'a>(routes: impl Iterator<Item = (&'a String, Tally)>) -> Option<FailedRequests> {
     let (mut names, mut sum) = (Vec::new(), Tally::default());
@@ -116,9 +136,10 @@ pub(super) fn figures<'a>(routes: impl Iterator<Item = (&'a String, Tally)>) -> 
         routes: names,
         failed: sum.all.failed,
         requests: sum.all.total(),
+        is_of_paths: false,
+        has_retry_after: sum.retry_after * 2 > sum.statuses.values().sum::<u64>(),
         statuses: most_frequent(sum.statuses.into_iter()),
         paths: most_frequent(sum.paths.into_iter().map(|(path, outcomes)| (path, outcomes.failed))),
-        ..FailedRequests::default()
     })
 }
 

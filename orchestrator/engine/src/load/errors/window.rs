@@ -9,15 +9,15 @@ use std::collections::BTreeMap;
 use super::tally::{Outcomes, Tally};
 
 /// A little less than the time between two reports of a node.
-const INTERVAL_MS: u64 = 4_500;
+pub(super) const INTERVAL_MS: u64 = 4_500;
 /// The window has at least this many intervals, and this many responses, unless they are too old.
-const INTERVALS: usize = 12;
+pub(super) const INTERVALS: usize = 12;
 const RESPONSES: u64 = 50;
 const FORGOTTEN_AFTER_MS: u64 = 900_000;
 /// The paths that are remembered to have worked.
 const WORKING_PATHS: usize = 32;
 /// A scanner asks for a path less often than this.
-const REPEATED: u64 = 3;
+pub(super) const REPEATED: u64 = 3;
 /// A route has recovered when this many failures were to be expected, and have not come.
 const SPARED_FAILURES: u64 = 15;
 /// A page with this many failures, and this share of the requests for pages, is the main one even if it never worked.

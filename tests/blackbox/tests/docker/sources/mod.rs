@@ -1,6 +1,7 @@
 //! Promise: a push to a Git repository is built and rolled out, and can do no more than its project's deployer.
 
 mod addresses;
+mod broken_path;
 mod checkout;
 mod console;
 mod data;

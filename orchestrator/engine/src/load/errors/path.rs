@@ -1,0 +1,241 @@
+//! The history of one path, and whether it is broken: it has worked, and failures have replaced its successes.
+//!
+//! Failures alone prove nothing, since any visitor can add them with a bad query or id. But no visitor can take away
+//! the successes of others. So a path is broken only when so many of its usual successes are missing that chance cannot
+//! explain it, both for the time that has passed and for the route's other traffic. The first holds against a flood of
+//! other requests, and the second against a quiet night or a gateway that is away.
+
+use proto_model::revision::Time;
+
+use super::tally::{Outcomes, Tally};
+use super::window::{INTERVAL_MS, INTERVALS, REPEATED};
+
+/// A path has worked when it has had this many successes, over this time.
+const WORKED: (u64, u64) = (10, 15_000);
+/// The baseline is halved when it has this many successes, over this time.
+const BASELINE: (u64, u64) = (1_000, 600_000);
+/// How long a path that is not requested is remembered, if it has worked and if not.
+const REMEMBERED_MS: (u64, u64) = (7 * 86_400_000, 3_600_000);
+/// Failures are forgotten this long after the last one.
+pub(super) const PATH_SILENCE_MS: u64 = 600_000;
+/// A broken path has had at least this many.
+const FAILURES: u64 = 5;
+/// The logarithm of the likelihood ratio that a broken path needs, which is about the number of missing successes.
+const EVIDENCE: f64 = 20.0;
+/// Updates are rare, so chance has fewer tries in them.
+const EVIDENCE_IN_UPDATE: f64 = 12.0;
+/// A path has recovered when this many failures were to be expected, over this time, and have not come.
+const SPARED: (u64, u64) = (10, 10_000);
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Period {
+    ms: u64,
+    own: Outcomes,
+    /// The successes of the route's other paths.
+    others: u64,
+}
+
+/// A route at the time of a report.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Reading {
+    pub(super) at: Time,
+    /// All its successes so far.
+    pub(super) successes: u64,
+    /// In thousandths.
+    pub(super) threshold: u64,
+    /// The one that is being rolled out.
+    pub(super) release: Option<u64>,
+}
+
+#[derive(Debug)]
+pub(super) struct PathHistory {
+    baseline: Period,
+    /// Of the last report with this path.
+    last: Reading,
+    trouble: Option<Box<Trouble>>,
+}
+
+/// The time since a failure, for as long as successes are missing.
+#[derive(Debug, Default)]
+struct Trouble {
+    since: Time,
+    release: Option<u64>,
+    period: Period,
+    /// Only for the statuses.
+    failures: Tally,
+    /// The intervals with failures, and when the last one began.
+    intervals: (usize, Time),
+    /// The end of `period` that has had no notable failures.
+    clean: Period,
+    is_broken: bool,
+}
+
+impl Period {
+    fn add(&mut self, other: Period) {
+        *self = Period { ms: self.ms + other.ms, own: self.own.plus(other.own), others: self.others + other.others };
+    }
+
+    fn halve(&mut self) {
+        let own = Outcomes { succeeded: self.own.succeeded / 2, failed: self.own.failed / 2 };
+        *self = Period { ms: self.ms / 2, own, others: self.others / 2 };
+    }
+
+    /// How sure it is that successes have become rarer than in `baseline`; `None` unless a third of them are missing.
+    fn evidence_of_drop(&self, baseline: &Period) -> Option<f64> {
+        let (before, after) = (baseline.own.succeeded as f64, self.own.succeeded as f64);
+        let by = |earlier: u64, later: u64| {
+            let (earlier, later) = (earlier as f64, later as f64);
+            (3.0 * after * earlier < 2.0 * before * later)
+                .then(|| log_likelihood_ratio([before, earlier, after, later]))
+        };
+        Some(by(baseline.ms, self.ms)?.min(by(baseline.others, self.others)?))
+    }
+}
+
+/// Half the statistic of a G-test on the rows `a b` and `c d`.
+fn log_likelihood_ratio([a, b, c, d]: [f64; 4]) -> f64 {
+    let sum = |counts: &[f64]| counts.iter().filter(|n| **n > 0.0).map(|n| n * n.ln()).sum::<f64>();
+    sum(&[a, b, c, d, a + b + c + d]) - sum(&[a + b, c + d, a + c, b + d])
+}
+
+impl Trouble {
+    fn add(&mut self, period: Period, report: &Tally, now: Reading) {
+        self.period.add(period);
+        if period.own.failed == 0 || period.own.share() < now.threshold / 4 {
+            return self.clean.add(period);
+        }
+        self.clean = Period::default();
+        self.failures.add_statuses(report, period.own.failed);
+        if self.intervals.0 == 0 || now.at.since_ms(self.intervals.1) >= INTERVAL_MS {
+            self.intervals = (self.intervals.0 + 1, now.at);
+        }
+    }
+
+    /// The responses until the last notable failure.
+    fn outcomes(&self) -> Outcomes {
+        let (all, clean) = (self.period.own, self.clean.own);
+        Outcomes { succeeded: all.succeeded - clean.succeeded, failed: all.failed - clean.failed }
+    }
+
+    /// The failures that the clean end would have had at the earlier share.
+    fn spared(&self) -> u64 {
+        let share = Some(self.outcomes()).filter(|all| all.failed > 0).map_or(1000, Outcomes::share);
+        self.clean.own.total() * share / 1000
+    }
+}
+
+impl PathHistory {
+    pub(super) fn new(last: Reading) -> PathHistory {
+        // Its first report covers some time too.
+        PathHistory { baseline: Period { ms: INTERVAL_MS, ..Period::default() }, last, trouble: None }
+    }
+
+    /// For a path that an earlier leader has found broken.
+    pub(super) fn broken(now: Reading) -> PathHistory {
+        let trouble = Trouble { since: now.at, intervals: (INTERVALS, now.at), is_broken: true, ..Trouble::default() };
+        PathHistory { trouble: Some(Box::new(trouble)), ..PathHistory::new(now) }
+    }
+
+    /// `own` is this path's part of `report`.
+    pub(super) fn add(&mut self, own: Outcomes, report: &Tally, now: Reading) {
+        self.expire(now.at);
+        let last = std::mem::replace(&mut self.last, now);
+        let others = (now.successes - last.successes).saturating_sub(own.succeeded);
+        let period = Period { ms: now.at.since_ms(last.at), own, others };
+        // A stray failure, or one that has been fixed, must not hide what a new release does.
+        let is_past = |trouble: &Trouble| {
+            trouble.spared() >= REPEATED || !trouble.is_broken && trouble.period.own.failed < REPEATED
+        };
+        if now.release.is_some() && now.release != last.release && self.trouble.as_deref().is_some_and(is_past) {
+            self.end_trouble();
+        }
+        let has_worked = self.has_worked();
+        match &mut self.trouble {
+            Some(trouble) => trouble.add(period, report, now),
+            None if own.share() >= now.threshold && has_worked => {
+                // The successes of this report may have come before its failures.
+                self.baseline.add(Period { own: Outcomes { failed: 0, ..own }, ..period });
+                let mut trouble = Trouble { since: now.at, release: now.release, ..Trouble::default() };
+                trouble.add(Period { own: Outcomes { succeeded: 0, ..own }, ..Period::default() }, report, now);
+                self.trouble = Some(Box::new(trouble));
+            }
+            None => self.baseline.add(period),
+        }
+        self.judge(now.threshold);
+        if self.baseline.own.succeeded >= BASELINE.0 && self.baseline.ms >= BASELINE.1 {
+            self.baseline.halve();
+        }
+    }
+
+    fn judge(&mut self, threshold: u64) {
+        let has_baseline = self.has_worked();
+        let Some(trouble) = &mut self.trouble else { return };
+        let (own, evidence) = (trouble.period.own, trouble.period.evidence_of_drop(&self.baseline));
+        let successes_go_on = has_baseline && own.succeeded > 0 && evidence.is_none();
+        let is_over = match trouble.is_broken {
+            true => trouble.spared() >= SPARED.0 && trouble.clean.ms >= SPARED.1,
+            false => own.share() < (threshold + self.baseline.own.share() * 3 / 2).min(1000),
+        };
+        if successes_go_on || is_over {
+            return self.end_trouble();
+        }
+        let needed = if trouble.release.is_some() { EVIDENCE_IN_UPDATE } else { EVIDENCE };
+        let has_failed = trouble.clean.own.total() == 0 && own.failed >= FAILURES && trouble.intervals.0 >= 2;
+        trouble.is_broken |= has_failed && evidence.is_some_and(|evidence| evidence >= needed);
+    }
+
+    /// The time in which a path was broken says nothing about its usual traffic.
+    fn end_trouble(&mut self) {
+        if let Some(trouble) = self.trouble.take().filter(|trouble| !trouble.is_broken) {
+            self.baseline.add(trouble.period);
+        }
+    }
+
+    /// Returns whether the path is still worth remembering.
+    pub(super) fn expire(&mut self, now: Time) -> bool {
+        if self.trouble.as_ref().is_some_and(|trouble| now.since_ms(trouble.intervals.1) >= PATH_SILENCE_MS) {
+            self.end_trouble();
+        }
+        now.since_ms(self.last.at) < if self.has_worked() { REMEMBERED_MS.0 } else { REMEMBERED_MS.1 }
+    }
+
+    pub(super) fn has_worked(&self) -> bool {
+        self.baseline.own.succeeded >= WORKED.0 && self.baseline.ms >= WORKED.1
+    }
+
+    pub(super) fn successes(&self) -> u64 {
+        self.baseline.own.succeeded
+    }
+
+    pub(super) fn last_response(&self) -> Time {
+        self.last.at
+    }
+
+    pub(super) fn is_broken(&self) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken)
+    }
+
+    /// Whether it is broken, and the last report has shown that again.
+    pub(super) fn fails_now(&self) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken && trouble.clean.own.total() == 0)
+    }
+
+    /// Whether its present failures began during that release.
+    pub(super) fn has_failed_since(&self, release: u64) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.release == Some(release))
+    }
+
+    /// Whether it has been broken for long enough to be an incident.
+    pub(super) fn is_incident(&self) -> bool {
+        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken && trouble.intervals.0 >= INTERVALS)
+    }
+
+    /// Since when it has had failures, and its responses since then.
+    pub(super) fn failure(&self, path: &str) -> Option<(Time, Tally)> {
+        let trouble = self.trouble.as_ref().filter(|trouble| trouble.outcomes().failed > 0)?;
+        let mut tally = trouble.failures.clone();
+        tally.all = trouble.outcomes();
+        tally.paths.insert(path.to_owned(), tally.all);
+        Some((trouble.since, tally))
+    }
+}

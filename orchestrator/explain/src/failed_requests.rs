@@ -1,0 +1,36 @@
+//! The words for the kinds of failing requests: a whole route's, single paths', and the app's own 503 with `Retry-After`.
+
+use proto_model::command;
+use proto_model::id::{ProjectName, ServiceKey};
+
+use orchestrator_engine::model::FailedRequests;
+use orchestrator_engine::state::State;
+
+/// The title of the alert.
+pub fn summary(key: &ServiceKey, figures: &FailedRequests) -> String {
+    let paths = if figures.is_of_paths { format!(" for {}", figures.paths.join(", ")) } else { String::new() };
+    let share = format!("{}% of its requests{paths}", figures.percent());
+    match figures.has_retry_after {
+        true => format!("{key} answers 503 with Retry-After to {share}"),
+        false => format!("{key} fails {share}"),
+    }
+}
+
+/// Adds how to silence the alert to the next step, if the app itself asks its visitors to come back later.
+pub fn with_silence(next: String, key: &ServiceKey, figures: &FailedRequests) -> String {
+    if !figures.has_retry_after {
+        return next;
+    }
+    let silence = command!("ctl alert silence {} --for 1h", key);
+    format!("if this is planned maintenance, `{silence}` silences the alert. If not, the app may be overloaded; {next}")
+}
+
+/// For a Git source, whose attempt has succeeded: the open incidents that began with the project's latest release.
+pub fn since_latest_release(state: &State, project: &ProjectName) -> Vec<String> {
+    let Some(latest) = state.project(project).and_then(|project| project.releases.last()) else { return Vec::new() };
+    let warnings = state.services_of(project).filter(|service| service.is_active()).filter_map(|service| {
+        let open = state.alerts().open_incident(&service.key).filter(|open| open.release == Some(latest.number))?;
+        Some(format!("{}; see `{}`", summary(&service.key, &open.latest), command!("ctl why {}", service.key)))
+    });
+    warnings.collect()
+}
