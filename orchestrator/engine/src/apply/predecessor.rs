@@ -143,7 +143,7 @@ fn record_earlier_deletions(state: &mut State) {
     let is_deletion = |record: &&Arc<AuditRecord>| record.call == DELETION_CALL && record.outcome == AuditOutcome::Done;
     let audited = state.audit.after(0).filter(is_deletion);
     let mut deleters: BTreeMap<ProjectName, Option<String>> = audited
-        .filter_map(|it| it.project.parse().ok().map(|name| (name.clone(), deleter(state, &name, it))))
+        .filter_map(|it| it.project.parse().ok().map(|name: ProjectName| (name.clone(), deleter(state, &name, it))))
         .collect();
     for volume in state.volumes().filter(|volume| !volume.removing && volume.is_own()) {
         deleters.entry(volume.key.project.clone()).or_default();
