@@ -27,6 +27,7 @@ pub mod host;
 pub mod host_report;
 mod leading_options;
 pub mod manifest_loader;
+pub mod moment;
 pub mod name;
 pub mod notice;
 pub mod output;
@@ -135,7 +136,20 @@ pub async fn run_and_report(session: &mut Session, command: &Command) -> Exit {
     })
 }
 
+/// The command's `--since` and `--until`.
+fn period_of(command: &Command) -> [Option<&moment::Moment>; 2] {
+    match command {
+        Command::Logs(args) => [args.since.as_ref(), args.until.as_ref()],
+        Command::Top(args) => [args.since.as_ref(), args.until.as_ref()],
+        Command::Why(args) => [args.since.as_ref(), None],
+        Command::Events(args) => [args.since.as_ref(), None],
+        Command::Get(args) => [args.since.as_ref(), None],
+        _ => [None, None],
+    }
+}
+
 pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failure> {
+    session.terminal.notes(period_of(command).into_iter().flatten().filter_map(|moment| moment.note.as_ref()));
     match command {
         #[cfg(target_os = "linux")]
         Command::Dev(args) => Box::pin(command::dev::run(session, args)).await,
@@ -170,7 +184,7 @@ pub async fn run(session: &mut Session, command: &Command) -> Result<Exit, Failu
         Command::Run(args) => Box::pin(command::run::run(session, args)).await,
         Command::Top(args) => Box::pin(command::top::run(session, args)).await,
         Command::Restart(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Restart)).await,
-        Command::Stop(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Stop)).await,
+        Command::Stop(args) => Box::pin(command::lifecycle::stop(session, args)).await,
         Command::Start(args) => Box::pin(command::lifecycle::run(session, args, LifecycleAction::Start)).await,
         Command::Scale(args) => Box::pin(command::scale::run(session, args)).await,
         Command::Rollout(args) => Box::pin(command::rollout::run(session, args)).await,
@@ -291,6 +305,7 @@ fn usage(error: &clap::Error) -> ExitCode {
 
 /// Prints a failure to stderr, with its details and hints.
 pub fn report(terminal: &mut Terminal, failure: &Failure) {
+    terminal.finish_notices();
     if failure.message.is_empty() {
         return;
     }

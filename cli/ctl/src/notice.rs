@@ -1,4 +1,5 @@
-//! The kinds of the notes and warnings of `ctl apply`, `plan` and `check`, and what each does when a Git source deploys.
+//! The kinds of the notes and warnings of `ctl apply`, `plan` and `check`, when each is printed, and what it does
+//! when a Git source deploys.
 
 use proto::source::Unattended;
 
@@ -52,7 +53,54 @@ pub enum NoticeKind {
     NoFailover,
 }
 
+/// When `ctl apply` prints a notice.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Weight {
+    /// Each time, and before the file's other notices. Data may be lost, or left without protection.
+    Data,
+    /// Each time. It is about this apply, or about something that is broken.
+    Always,
+    /// At once, so that there is time to press Ctrl-C, unless the last release had it too.
+    Warning,
+    /// After the servers' notices, unless the last release had it too.
+    Minor,
+}
+
 impl NoticeKind {
+    /// The match has no wildcard, so that each new kind needs a decision.
+    #[rustfmt::skip]
+    pub fn weight(self) -> Weight {
+        use NoticeKind::*;
+        use builder::NoticeKind::*;
+        use compose::NoticeKind::*;
+        match self {
+            // A misspelt key of ours may be a backup that is never made.
+            Compose(MisplacedSetting) | LocalDevice | HostPathMissing | VolumeUnmounted | VolumeReused
+            | ChangesNotUploaded | DataInAnonymousVolume | NoFailover => Weight::Data,
+            Compose(
+                UnsetVariable | RouteRejectsRequests | SourceHostUnusable | StoredVariableOverridden | UnknownProfile
+                | EnvFileIgnored,
+            )
+            | Build(Retried) | Obstacle | OldCluster | FlagIgnored | TakeOver | StoredVariablesUnread
+            | ChangedForPreview | PreviewWithoutLink | PreviewLikeProduction | NotFetched | NotFetchedButUsed
+            | NotFetchedButNeeded | UploadMayHoldSecrets | LinkNotUploaded | LoginUnreadable | RegistrySilent
+            | LocalImageUnused | ImageNotRebuilt | ImagePlanned | JobImageMissing | BuildsOnNode | BasesNotPulled
+            | Server | AwaitsExit | Canary | NetworkProblem | RouteProblem | RequestsFail | TaskKilled => Weight::Always,
+            Compose(
+                IgnoredSetting | LikelyMistake | StartFirstIgnored | LabelsWithoutRoute | LabelsWithoutJob
+                | VariableWithoutValue | ValueReadAsComment | UnquotedValue | OnlyInIgnoredEnvFile
+                | IgnoredEnvFileMounted | DependencyIgnored | SurprisingContent | SourceHostOverridden | NotReachable
+                | JobNeverStarts | ErrorsNotWatched | BuildPrerequisite | AnonymousVolume | HomePathOnNode,
+            )
+            | Build(OptionIgnored | CopiesGit) | BuildUnlimited => Weight::Warning,
+            Compose(
+                NoEffect | Reinterpreted | NotPortable | LogsDiscarded | SocketWithoutLogins | JobFromLabels
+                | Typography | DuplicateEntry | NothingToReset | InactiveProfile | DefaultRestartPolicy
+                | GatewayPrerequisite | ComposeProjectLabel | LabelsNotRead | FromSource,
+            ) => Weight::Minor,
+        }
+    }
+
     /// A person sees a notice and can press Ctrl-C, but nobody reads the log of an attempt that succeeds. A source that
     /// is not `is_strict` is from before some of these stopped one, and keeps deploying.
     ///

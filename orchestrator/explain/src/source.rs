@@ -43,6 +43,12 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
             format!("{followed} cannot be read (first failure {}): {}", ago(problem.since, wall), problem.text),
             format!("polling continues; to try now, run `{}`", command!("ctl source sync {}", project)),
         ),
+        (Some(BranchHead { commit, status: DeployStatus::Overridden(_), .. }), _)
+            if source.sync.is_none() && is_applied_by_hand(state, project, commit) =>
+        {
+            let cause = format!("commit {commit:.7} was applied from a clone");
+            (SourceState::UpToDate, cause, "the next commit will be deployed".to_owned())
+        }
         (Some(BranchHead { commit, status: DeployStatus::Overridden(how), .. }), _) if source.sync.is_none() => (
             SourceState::Overridden,
             format!("{how} since commit {commit:.7} was seen on {branch}"),
@@ -65,6 +71,16 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
         _ => (SourceState::Waiting, format!("{followed} is being read"), "its newest commit is deployed".to_owned()),
     };
     SourceStatus { state: word, cause, next }
+}
+
+/// Whether all services come from a clean checkout of this commit, and nothing has been undone or removed since.
+fn is_applied_by_hand(state: &State, project: &ProjectName, commit: &str) -> bool {
+    state.project(project).and_then(|project| project.releases.last()).is_some_and(|release| {
+        let is_of_commit =
+            |name| release.source_of(name).is_some_and(|from| from.commit == commit && from.dirty == Some(false));
+        matches!(release.origin, Origin::Applied | Origin::Scaled { .. } | Origin::Restarted { .. })
+            && release.spec.services.keys().all(is_of_commit)
+    })
 }
 
 /// For a source that is `Failed`: whether nothing of its newest commit runs, so that only a push or a sync helps.

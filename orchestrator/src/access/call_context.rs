@@ -195,6 +195,11 @@ impl CallContext {
         self.path.rsplit('/').next().unwrap_or(&self.path)
     }
 
+    /// What the call does, after "may not".
+    pub(super) fn deed(&self) -> String {
+        rights::deed(&self.path)
+    }
+
     /// The caller as recorded in the audit log.
     pub fn asker(&self) -> Asker {
         Asker { who: self.caller.to_string(), from: self.from.clone(), project: None }

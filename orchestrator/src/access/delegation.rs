@@ -171,7 +171,7 @@ mod tests {
         let (is_known, why) = refused(&requester("operator/ada", None), &state);
         assert!(is_known && why.contains("have changed"), "it was held to no project there: {why}");
         let (is_known, why) = refused(&requester("operator/bob", None), &known("bob", OperatorRole::Viewer, None));
-        assert!(is_known && why.contains("a viewer may not call ApplyProject"), "{why}");
+        assert!(is_known && why.contains("a viewer may not do this (applying the project)"), "{why}");
         assert!(refused(&requester("nobody", None), &state).1.contains("certificate"));
     }
 }

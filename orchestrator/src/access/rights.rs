@@ -1,7 +1,7 @@
 //! What the table in `proto::calls` allows a caller, and in which projects. Pure.
 
 use proto::calls::Right::{self, No, Yes};
-use proto::calls::{METRICS, TABLE, row};
+use proto::calls::{METRICS, Retry, TABLE, row};
 use proto::identity::OperatorRole;
 use std::collections::BTreeSet;
 use tonic::Status;
@@ -69,6 +69,14 @@ pub fn right(caller: &Caller, call: &str) -> Right {
     }
 }
 
+/// What a person was refused, after "may not". Only the calls that ctl retries have words of their own.
+pub(super) fn deed(call: &str) -> String {
+    match row(call).filter(|row| row.retry != Retry::Never) {
+        Some(row) => format!("do this ({})", row.what),
+        None => format!("call {} in the API", call.rsplit('/').next().unwrap_or(call)),
+    }
+}
+
 pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
     if right(caller, call) != No {
         return Ok(());
@@ -88,8 +96,8 @@ pub fn allow(caller: &Caller, call: &str) -> Result<(), Status> {
         _ if let Some(role) = caller.roles().strongest() => {
             let role = role.as_str();
             Status::permission_denied(format!(
-                "{caller} is a {role}, and a {role} may not call {name} in the API; ask an admin for a role \
-                 that allows this"
+                "{caller} is a {role}, and a {role} may not {}; ask an admin for a role that allows this",
+                deed(call)
             ))
         }
         other => Status::permission_denied(format!("{other} may not call {name}")),

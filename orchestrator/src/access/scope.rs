@@ -86,7 +86,7 @@ fn confine(call: &CallContext, about: About<'_>) -> Result<Option<ProjectName>, 
 }
 
 fn denial(call: &CallContext, project: &str) -> Status {
-    let (caller, name) = (call.caller(), call.name());
+    let (caller, deed) = (call.caller(), call.deed());
     let roles = caller.roles();
     if let Some(withheld) = project.parse().ok().filter(|_| call.projects_of_roles().has(project)) {
         return Status::permission_denied(State::why_withheld(&withheld));
@@ -94,7 +94,7 @@ fn denial(call: &CallContext, project: &str) -> Status {
     Status::permission_denied(match (roles.0.as_slice(), roles.in_project(project).map(|role| role.as_str())) {
         ([only], _) => format!("{caller} may only see and change project {}; ask an admin", only.project_name()),
         (_, Some(role)) if !project.is_empty() => format!(
-            "{caller} is a {role} of project {project:.80}, and a {role} may not call {name} in the API; check that \
+            "{caller} is a {role} of project {project:.80}, and a {role} may not {deed}; check that \
              you meant this project (your roles: {roles}), or ask an admin for a role that allows this"
         ),
         _ => format!("the roles of {caller} ({roles}) do not allow this; ask an admin"),

@@ -105,7 +105,10 @@ async fn an_operator_on_another_host_uses_a_context() {
     assert_eq!(exit, 1, "{notes}");
     let (exit, _, notes) = ctl(laptop.path(), "token create agent").await;
     assert_eq!(exit, 1);
-    assert!(notes.contains("operator/alice is a deployer, and a deployer may not call CreateToken"), "{notes}");
+    assert!(
+        notes.contains("operator/alice is a deployer, and a deployer may not do this (creating a token)"),
+        "{notes}"
+    );
     let (exit, list, _) = ctl(site.dir.path(), "operator list").await;
     assert!(exit == 0 && list.contains("alice") && list.contains("deployer"), "{list}");
     assert_eq!(ctl(site.dir.path(), "operator revoke alice").await.0, 0);

@@ -492,7 +492,12 @@ fn an_order_that_cannot_be_had_is_said() {
     };
     let said = notices(&loaded(&manifest("    volumes: [\"data:/data\"]\nvolumes: {data: {}}\n")));
     let told = "6:9: `order: start-first` is ignored: an update stops the old container before it starts the new one, because both containers write to volume `data`";
-    assert!(said.contains(told), "{said}");
+    assert!(said.contains(told) && said.contains("{overlap: true}"), "{said}");
+    let database = notices(&loaded(&manifest("    volumes: [\"data:/var/lib/mysql\"]\nvolumes: {data: {}}\n")));
+    assert!(database.contains(told) && !database.contains("overlap"), "{database}");
+    let asked = "    volumes: [\"data:/data\"]\n    x-wherry: {update: {overlap: true}}\nvolumes: {data: {}}\n";
+    assert!(noticed(&loaded(&manifest(asked)), NoticeKind::StartFirstIgnored).is_empty());
+    check("x-wherry: {update: {overlap: true}}", "/overlap_writers", json!(true));
     let read_only = loaded(&manifest("    volumes: [\"data:/data:ro\"]\nvolumes: {data: {}}\n"));
     assert!(noticed(&read_only, NoticeKind::StartFirstIgnored).is_empty());
 }

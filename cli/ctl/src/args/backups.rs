@@ -6,7 +6,7 @@ use clap::{Args as ClapArgs, Subcommand};
 use proto::id::ProjectName;
 use proto::v1;
 
-use super::options::{ListArgs, Output};
+use super::options::{DataOutput, ListArgs, Output};
 use crate::name::kind::NameKind;
 
 #[derive(Debug, ClapArgs)]
@@ -29,6 +29,8 @@ pub enum BackupCommand {
         /// The project or volume to back up [default: all volumes with a `backup` setting, and the cluster's state]
         #[arg(value_name = "PROJECT[/VOLUME]", value_parser = subject, add = NameKind::Backups)]
         subject: Option<BackupSubject>,
+        #[command(flatten)]
+        output: DataOutput,
     },
     /// Restore volumes from a snapshot, and keep a copy of their previous content
     Restore(BackupRestoreArgs),

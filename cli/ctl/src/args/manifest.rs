@@ -35,6 +35,9 @@ pub struct ApplyArgs {
     /// Record this text with the release, beside its Git commit
     #[arg(long, short, value_name = "TEXT")]
     pub message: Option<String>,
+    /// Also print the notes that are unchanged since the last release
+    #[arg(long)]
+    pub notes: bool,
     #[command(flatten)]
     pub ship: ShipArgs,
     #[command(flatten)]

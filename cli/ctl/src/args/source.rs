@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args as ClapArgs, Subcommand};
 
+use super::options::DataOutput;
 use super::project::SettingsListArgs;
 use crate::name::kind::NameKind;
 
@@ -33,6 +34,8 @@ pub enum SourceCommand {
         /// Return as soon as the cluster has accepted the request
         #[arg(long)]
         no_wait: bool,
+        #[command(flatten)]
+        output: DataOutput,
     },
     /// Show the log of an attempt to deploy a commit
     Logs {

@@ -16,6 +16,7 @@ use crate::args::{ApplyArgs, DataFormat, ManifestArgs, ShipArgs, Waiting};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::notice::NoticeKind;
+use crate::output::notices::Brevity;
 use crate::output::style::{BOLD, DIM, GOOD, MOVING, paint};
 use crate::output::{data_notes, jobs, views};
 use crate::session::Session;
@@ -28,6 +29,7 @@ pub async fn run(session: &mut Session, args: &ApplyArgs) -> Result<Exit, Failur
     if args.dry_run {
         return super::plan::run(session, &args.plan()).await;
     }
+    session.terminal.brevity = Brevity::of_apply(!args.notes && args.output.format.is_none());
     let manifest = args.ship.with_profiles(&args.manifest);
     let (loaded, client, preview_id) = match &args.preview {
         Some(name) => Box::pin(open_preview(session, &manifest, name, args.waiting)).await?,

@@ -21,7 +21,7 @@ pub fn say(terminal: &mut Terminal, spec: &ProjectSpec, answer: &v1::ApplyProjec
         let change = answer.services.iter().find(|one| one.service == name.as_str()).and_then(|one| one.change());
         let applied = Applied { spec, snapshot, name, service };
         if matches!(change, Some(ServiceChange::Created | ServiceChange::Replaced)) {
-            applied.say_anonymous(terminal);
+            applied.say_anonymous(terminal, change == Some(ServiceChange::Replaced));
         }
         if change == Some(ServiceChange::Created) {
             applied.say_named(terminal);
@@ -55,12 +55,21 @@ impl Applied<'_> {
         })
     }
 
-    fn say_anonymous(&self, terminal: &mut Terminal) {
+    fn say_anonymous(&self, terminal: &mut Terminal, is_update: bool) {
         let service = self.name;
+        let own = self.snapshot.services.iter().find(|one| {
+            one.key
+                .as_ref()
+                .is_some_and(|key| key.project == self.spec.name.as_str() && key.service == service.as_str())
+        });
+        // A volume from before this update has had its notes.
+        let update =
+            own.and_then(|own| own.rollout.as_ref()).filter(|_| is_update && terminal.brevity.hides_unchanged());
+        let since_ms = update.map_or(0, |update| update.began_at_unix_ms);
         let is_told = |v: &&v1::Volume| {
             let is_named = |other: &v1::Volume| other.service.is_none() && other.docker_name == v.docker_name;
             let is_own = v.service.as_ref().is_some_and(|key| key.service == service.as_str());
-            is_own && v.slot == 1 && !self.snapshot.volumes.iter().any(is_named)
+            is_own && v.slot == 1 && v.created_at_unix_ms >= since_ms && !self.snapshot.volumes.iter().any(is_named)
         };
         for volume in self.volumes().filter(is_told) {
             let (path, name) = (&volume.path, &volume.docker_name);

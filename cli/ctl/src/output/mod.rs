@@ -6,6 +6,7 @@ pub mod data_notes;
 pub mod findings;
 pub mod jobs;
 pub mod json;
+pub mod notices;
 pub mod paths;
 pub mod plan;
 pub mod port_runs;
@@ -26,7 +27,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::notice::NoticeKind;
 use crate::platform::terminal;
-use style::{BOLD, DIM, paint};
+use style::{BOLD, paint};
 
 /// A command's stdout and stderr, and the capabilities of the terminal.
 pub struct Terminal {
@@ -46,6 +47,9 @@ pub struct Terminal {
     pub has_printed: bool,
     /// The notices that have been given.
     pub noticed: Vec<(NoticeKind, String)>,
+    pub brevity: notices::Brevity,
+    /// Stdout is kept for one document, so all else that is printed goes to stderr.
+    pub is_diverted: bool,
 }
 
 impl std::fmt::Debug for Terminal {
@@ -89,6 +93,8 @@ impl Terminal {
             can_ask: io::stdin().is_terminal() && err_is_terminal,
             has_printed: false,
             noticed: Vec::new(),
+            brevity: Default::default(),
+            is_diverted: false,
             out: Box::new(anstream::AutoStream::auto(io::stdout())),
             err: Box::new(anstream::AutoStream::auto(io::stderr())),
         }
@@ -119,11 +125,17 @@ impl Terminal {
             can_ask: false,
             has_printed: false,
             noticed: Vec::new(),
+            brevity: Default::default(),
+            is_diverted: false,
         }
     }
 
     /// Writes to stdout and flushes.
     pub fn print(&mut self, text: &str) -> io::Result<()> {
+        if self.is_diverted {
+            self.say_inline(text);
+            return Ok(());
+        }
         self.has_printed = true;
         self.out.write_all(text.as_bytes())?;
         self.out.flush()
@@ -148,28 +160,6 @@ impl Terminal {
     /// Prints a `note:` line to stderr for each item. An apply uses `notice` instead.
     pub fn notes(&mut self, notes: impl IntoIterator<Item: Display>) {
         notes.into_iter().for_each(|note| self.say_wrapped(&paint(BOLD, "note: "), &note.to_string()));
-    }
-
-    /// Prints a notice to stderr, and records it.
-    pub fn notice(&mut self, kind: NoticeKind, text: impl Display) {
-        let text = text.to_string();
-        match kind {
-            NoticeKind::Server | NoticeKind::RegistrySilent => self.say_wrapped(&paint(DIM, "note: "), &text),
-            NoticeKind::Build(_) => self.say(&format!("{} {text}", paint(BOLD, "note:"))),
-            NoticeKind::RequestsFail => self.say(&format!("warning: {text}")),
-            NoticeKind::ChangedForPreview => self.say_wrapped("  ", &text),
-            NoticeKind::TaskKilled => self.say(&text),
-            _ => self.notes([&text]),
-        }
-        self.noticed.push((kind, text));
-    }
-
-    pub fn notices(&mut self, kind: NoticeKind, texts: impl IntoIterator<Item: Display>) {
-        texts.into_iter().for_each(|text| self.notice(kind, text));
-    }
-
-    pub fn server_notes<'n>(&mut self, notes: impl IntoIterator<Item = &'n String>) {
-        self.notices(NoticeKind::Server, notes);
     }
 
     /// Prints `head` and `text` to stderr, word-wrapped with a hanging indent if stdout is a terminal. Container log

@@ -41,6 +41,8 @@ pub struct Deployment {
     pub settings_owner: String,
     /// A release with more bytes of configs and secrets is refused.
     pub files_max_bytes: Option<u64>,
+    /// The hashes of the notices that came with the last release.
+    pub known_notices: BTreeSet<u64>,
 }
 
 #[derive(Debug, Clone)]
@@ -92,6 +94,7 @@ impl Deployment {
             is_preview: answer.preview.is_some(),
             settings_owner: if answer.preview.is_some() { settings.project } else { project.to_string() },
             files_max_bytes: Some(answer.files_max_bytes).filter(|bytes| *bytes > 0),
+            known_notices: answer.known_notices.into_iter().collect(),
         })
     }
 

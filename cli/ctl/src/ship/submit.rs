@@ -7,7 +7,7 @@ use super::policy::ShipPolicy;
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Loaded;
-use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, OVERLAP, RELEASE_SOURCES};
+use proto::compat::versions::{CONTENTS, DNS_ZONE, LAST_DAY, OVERLAP, OVERLAPPING_WRITERS, RELEASE_SOURCES};
 use proto::id::BlobDigest;
 use proto::needs::Grants;
 use proto::release_source::ReleaseSource;
@@ -128,11 +128,14 @@ pub async fn prepare(
 ) -> Result<Prepared, Failure> {
     let (whole, selected) = (loaded, selection::of_project(loaded, &args.services, args.no_deps)?);
     let (loaded, partial) = (&*selected, !args.services.is_empty());
-    loaded.notices.iter().for_each(|notice| session.terminal.notice(NoticeKind::Compose(notice.kind), notice));
+    let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
+    session.terminal.brevity.begin(&cluster.known_notices);
+    // After the wait, `data_notes` says more of it.
+    let is_said_later = |kind| kind == compose::NoticeKind::AnonymousVolume && purpose == Purpose::Apply && !may_wait;
+    session.terminal.file_notices(loaded.notices.iter().filter(|notice| !is_said_later(notice.kind)));
     if purpose == Purpose::Apply {
         timetable::of(&loaded.spec, crate::time::now_ms()).iter().for_each(|entry| session.terminal.say(&entry.line()));
     }
-    let mut cluster = Deployment::of(client, &loaded.spec.name).await?;
     let policy = ShipPolicy::of(&cluster, args);
     cluster.nodes.iter_mut().for_each(|node| node.is_here &= policy.may_use_host);
     let cluster = &cluster;
@@ -196,7 +199,11 @@ pub async fn prepare(
         paths: reports,
         grants,
         noted,
-        context: v1::ApplyProjectRequest { source_warnings: judge_notices(session, policy)?, ..context },
+        context: v1::ApplyProjectRequest {
+            source_warnings: judge_notices(session, policy)?,
+            known_notices: session.terminal.brevity.hashes(),
+            ..context
+        },
         takes_source: cluster.state_version >= RELEASE_SOURCES,
     })
 }
@@ -258,9 +265,11 @@ async fn check_fields_are_known(
     let has_error_keys = spec.services.values().any(|service| {
         service.update.rollback_on_errors || service.routes.iter().any(|route| route.error_percent.is_some())
     });
+    let has_overlap = spec.services.values().any(|service| service.overlap_writers);
     let lacks_host = spec.services.values().flat_map(|service| &service.routes).any(proto::zone::is_automatic);
     // An older server may ignore that updates overlap: they only take longer.
     let what = match spec.clone().for_version(OVERLAP - 1).version() {
+        _ if has_overlap && cluster.state_version < OVERLAPPING_WRITERS => "`update.overlap`",
         _ if lacks_host && cluster.state_version < DNS_ZONE => "routes without a `host`",
         Some(needed) if has_error_keys && cluster.state_version < needed => "`error_threshold` and `on_errors`",
         Some(needed) if has_gateway_keys && cluster.state_version < needed => "`reject_4xx` and `scale.monitor`",

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::compat::causes::Cause;
-use proto::states::{NodeState, RolloutStatus, ServiceState, TaskState};
+use proto::states::{NodeState, RolloutStatus, ServiceState, SlotState, TaskState};
 use proto::v1;
 
 use crate::output::progress::{Line, NOT_CREATED};
@@ -182,8 +182,15 @@ impl ReadinessCheck {
         let name = &service.key.as_ref().expect("found by its key").service;
         let settled = self.settled(snapshot, name, now_ms);
         let complete = service.state() == Some(ServiceState::Complete);
-        let ready = service.ready.min(service.replicas);
-        let count = if complete { String::new() } else { format!("{ready}/{}", service.replicas) };
+        let count = match (service.state(), &service.rollout) {
+            _ if complete => String::new(),
+            // The old tasks keep the number of ready ones at its maximum.
+            (Some(ServiceState::Updating | ServiceState::RollingBack), Some(rollout)) => {
+                let done = rollout.slots.iter().filter(|slot| slot.state() == Some(SlotState::Done)).count();
+                format!("{done}/{}", service.replicas)
+            }
+            _ => format!("{}/{}", service.ready.min(service.replicas), service.replicas),
+        };
         let awaits_exit = self.goal.once.contains(name) && service.state() == Some(ServiceState::Running);
         let reason = match service.reason.as_str() {
             _ if settled => "",

@@ -310,6 +310,18 @@ fn rolling(mut service: v1::Service, state: &str, change: impl FnOnce(&mut v1::R
 }
 
 #[test]
+fn the_progress_of_an_update_counts_the_replicas_that_are_done() {
+    let count = |state: &str, slots: [&str; 3]| {
+        let slots = slots.map(|state| v1::RolloutSlot { state: state.into(), ..Default::default() });
+        let web = rolling(service("shop/web", state, 3, 3), "running", |rollout| rollout.slots = slots.into());
+        ReadinessCheck::new(goal(&[("web", 3)])).lines(&shop(vec![web], Vec::new()), 0).remove(0).count
+    };
+    assert_eq!(count("updating", ["begun", "waits", "waits"]), "0/3");
+    assert_eq!(count("updating", ["done", "done", "ready"]), "2/3");
+    assert_eq!(count("rolling-back", ["done", "begun", "waits"]), "1/3");
+}
+
+#[test]
 fn a_rollout_is_waited_for_and_its_troubles_are_the_servers_to_judge() {
     let mut assess = ReadinessCheck::new(goal(&[("web", 1)]));
     let updating = rolling(service("shop/web", "updating", 1, 1), "running", |_| {});

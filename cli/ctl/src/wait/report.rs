@@ -5,7 +5,9 @@ use serde_json::{Value, json};
 
 use super::WaitOutcome;
 use super::readiness::{Trouble, WaitGoal};
-use crate::args::{Command, DataFormat, Format, RolloutCommand, Waiting};
+use crate::args::{
+    BackupArgs, BackupCommand, Command, DataFormat, Format, RolloutCommand, SourceArgs, SourceCommand, Waiting,
+};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::output::Terminal;
@@ -112,7 +114,10 @@ fn format_of(command: &Command) -> Option<DataFormat> {
     };
     match command {
         Command::Apply(args) => args.output.format,
-        Command::Restart(args) | Command::Stop(args) | Command::Start(args) => args.output.format,
+        Command::Restart(args) | Command::Start(args) => args.output.format,
+        Command::Stop(args) => args.lifecycle.output.format,
+        Command::Source(SourceArgs { command: SourceCommand::Sync { output, .. }, .. })
+        | Command::Backup(BackupArgs { command: BackupCommand::Run { output, .. }, .. }) => output.format,
         Command::Plan(args) => data(args.output.format),
         Command::Rollout(args) => match &args.command {
             RolloutCommand::Status(args) | RolloutCommand::History(args) => data(args.output.format),

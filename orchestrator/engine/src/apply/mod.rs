@@ -49,6 +49,8 @@ mod names;
 mod node;
 #[cfg(test)]
 mod node_tests;
+#[cfg(test)]
+mod notice_tests;
 mod one_off;
 mod partial;
 mod plan;

@@ -37,7 +37,8 @@ pub fn of(state: &State, spec: &ProjectSpec, all: &mut Notices) {
                 ));
             } else if backup::target(state, &spec.name, &policy.target).is_ok() {
                 notices.push(format!(
-                    "volume `{key}` starts empty; if you want its earlier data from the backup target `{}`, run `{}`",
+                    "volume `{key}` starts empty; only if an earlier deployment has left snapshots of it in the backup \
+                     target `{}`, restore them with `{}`",
                     policy.target,
                     command!("ctl backup restore {}/{}", spec.name, key)
                 ));

@@ -3,7 +3,7 @@
 use proto_model::compat::versions::SOURCES;
 use proto_model::id::{BlobDigest, NodeId, ProjectName, ServerId};
 use proto_model::node::FEATURE_SOURCES;
-use proto_model::release_source::SOURCE_TEXT_MAX_BYTES;
+use proto_model::release_source::{ReleaseSource, SOURCE_TEXT_MAX_BYTES};
 use proto_model::revision::Wall;
 use proto_model::source::ATTEMPTS_KEPT;
 use proto_model::spec::{BlobKind, ContainerSpec, ProjectSpec, ServiceSpec};
@@ -13,6 +13,7 @@ use std::sync::Arc;
 use crate::alerts::{Moment, conditions};
 use crate::source::status;
 use orchestrator_engine::apply::world::{World, stamped};
+use orchestrator_engine::command::Omitted;
 use orchestrator_engine::git::sources::{
     BUILDING_PER_NODE_MAX, INTERRUPTIONS_MAX, PROBLEM_MAX_BYTES, build_nodes, is_news, retry_in_ms,
 };
@@ -172,6 +173,29 @@ fn a_person_wins_over_polls_and_new_settings_until_the_next_commit() {
     assert!(lab.change(SourceChange::Pause) && lab.change(SourceChange::Resume) && !lab.poll("a"));
     assert_eq!(lab.state(), SourceState::Overridden);
     assert!(lab.poll("b"));
+}
+
+#[test]
+fn a_clean_clone_of_the_newest_commit_overrides_nothing() {
+    let mut lab = Lab::new();
+    assert!(lab.poll("a") && lab.end(Ending::Failed) && lab.apply("operator/ada".to_owned()));
+    let cases = [
+        ("a", false, SourceState::UpToDate),
+        ("a", true, SourceState::Overridden),
+        ("b", false, SourceState::Overridden),
+    ];
+    for (commit, dirty, expected) in cases {
+        let command = Command::PutRelease {
+            spec: Box::new((**lab.world.0.project(&lab.project).unwrap().spec()).clone()),
+            expected_release: None,
+            omitted: Omitted::Kept,
+            source: Some(ReleaseSource { commit: commit.to_owned(), dirty: Some(dirty), ..ReleaseSource::default() }),
+            preview: None,
+            context: Box::default(),
+        };
+        assert!(lab.by("operator/ada".to_owned(), command));
+        assert_eq!(lab.state(), expected, "commit {commit}, dirty: {dirty}");
+    }
 }
 
 #[test]

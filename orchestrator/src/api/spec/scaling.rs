@@ -95,3 +95,39 @@ fn volume_of_image(state: &State, key: &ServiceKey, service: &ServiceSpec) -> Op
         ),
     ))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proto::spec::{ContainerSpec, Mount, MountSource, UpdateOrder};
+    use std::sync::Arc;
+
+    fn project(container: ContainerSpec, edit: impl FnOnce(&mut ServiceSpec)) -> ProjectSpec {
+        let mut service = ServiceSpec { container: Arc::new(container), ..ServiceSpec::default() };
+        edit(&mut service);
+        let (services, (volumes, networks, directories, copies)) =
+            ([("a".parse().unwrap(), service)], Default::default());
+        ProjectSpec { name: "p".parse().unwrap(), services: services.into(), volumes, networks, directories, copies }
+    }
+
+    #[test]
+    fn a_new_bot_is_told_that_updates_overlap() {
+        let bot = || ContainerSpec { container_name: Some("the-bot".to_owned()), ..ContainerSpec::default() };
+        let notice = |spec: ProjectSpec| runs_twice(&spec, &State::empty());
+        assert!(notice(project(bot(), |_| {})).is_some_and(|text| text.contains("order: stop-first")));
+        assert_eq!(notice(project(bot(), |bot| bot.update.order = Some(UpdateOrder::StopFirst))), None);
+        assert_eq!(notice(project(bot(), |bot| bot.routes.push(Default::default()))), None);
+        assert_eq!(notice(project(ContainerSpec::default(), |_| {})), None);
+    }
+
+    #[test]
+    fn the_api_refuses_overlapping_databases_too() {
+        let problems = |image: &str| {
+            let source = MountSource::Volume { name: "data".to_owned(), nocopy: false, subpath: None };
+            let mounts = vec![Mount { source, target: "/data".to_owned(), read_only: false, selinux: None }];
+            let container = ContainerSpec { image: image.to_owned(), mounts, ..ContainerSpec::default() };
+            check(&project(container, |service| service.overlap_writers = true), &State::empty()).len()
+        };
+        assert_eq!((problems("redis:7"), problems("shop:7")), (1, 0));
+    }
+}

@@ -6,11 +6,12 @@ mod restore;
 mod target;
 
 use proto::v1;
+use serde_json::json;
 
 use super::delete::agree;
-use super::volume::copy_progress::{follow, too_old};
-use crate::args::{BackupCommand, BackupSubject, TargetCommand};
-use crate::client::copies::CopyCall;
+use super::volume::copy_progress::{attempt, follow, too_old};
+use crate::args::{BackupCommand, BackupSubject, DataFormat, TargetCommand};
+use crate::client::copies::{CopyCall, CopyEnd};
 use crate::exit::{Exit, Failure};
 use crate::session::Session;
 
@@ -28,12 +29,27 @@ pub async fn run(session: &mut Session, command: &BackupCommand) -> Result<Exit,
             let client = session.client().await?;
             follow(session, &client, CopyCall::Test(v1::TestBackupsRequest { project, volume })).await
         }
-        BackupCommand::Run { subject } => {
-            let BackupSubject { project, volume } = subject.clone().unwrap_or_default();
-            let client = session.client().await?;
-            follow(session, &client, CopyCall::Backup(v1::RunBackupRequest { project, volume, detach: false })).await
+        BackupCommand::Run { subject, output } => {
+            back_up(session, subject.clone().unwrap_or_default(), output.format).await
         }
     }
+}
+
+async fn back_up(session: &mut Session, subject: BackupSubject, format: Option<DataFormat>) -> Result<Exit, Failure> {
+    let (client, BackupSubject { project, volume }) = (session.client().await?, subject);
+    let call = CopyCall::Backup(v1::RunBackupRequest { project, volume, detach: false });
+    session.terminal.is_diverted = format.is_some();
+    let ended = attempt(session, &client, call).await;
+    session.terminal.is_diverted = false;
+    let result = match ended? {
+        CopyEnd::Done(result) => result,
+        CopyEnd::Unsupported(said) => return Err(too_old().lines([said])),
+    };
+    if let Some(format) = format {
+        let document = json!({"kind": "Backup", "state": "done", "results": Vec::from_iter(result.lines())});
+        session.terminal.print(&format.render(&document))?;
+    }
+    Ok(Exit::Done)
 }
 
 async fn adopt(session: &mut Session, yes: bool) -> Result<Exit, Failure> {

@@ -56,11 +56,12 @@ async fn settings(session: &mut Session, changes: &[(String, String)], output: D
     }
     let client = session.client().await?;
     let before = if changes.contains_key(ZONE) { client.gateway("", "").await? } else { Default::default() };
+    let changed = Vec::from_iter(changes.keys().cloned());
     if !changes.is_empty() {
         client.call(v1::ConfigureGatewayRequest { request: None, settings: changes }).await?;
     }
     let gateway = client.gateway("", "").await?;
-    show_settings(session, &gateway, output)?;
+    show_settings(session, &gateway, &changed, output)?;
     session.terminal.notes(zone::notes_on_leaving(&before, &gateway));
     session.terminal.server_notes(gateway.zone.iter().flat_map(|zone| &zone.warnings));
     if gateway.zone.iter().flat_map(|zone| &zone.name_servers).any(|server| !server.delegated) {
@@ -72,14 +73,22 @@ async fn settings(session: &mut Session, changes: &[(String, String)], output: D
     Ok(())
 }
 
-fn show_settings(session: &mut Session, gateway: &v1::GetGatewayResponse, output: DataOutput) -> Result<(), Failure> {
+/// After a change, the table has only the settings that were named.
+fn show_settings(
+    session: &mut Session,
+    gateway: &v1::GetGatewayResponse,
+    changed: &[String],
+    output: DataOutput,
+) -> Result<(), Failure> {
     if let Some(format) = output.format {
         let mut all = serde_json::json!({"kind": "GatewaySettings", "settings": gateway.settings});
         gateway.zone.iter().for_each(|status| all["zone"] = zone::to_json(status));
         return Ok(session.terminal.print(&format.render(&all))?);
     }
     let mut table = Table::new(&["SETTING", "VALUE"]);
-    for (name, value) in gateway.settings.clone() {
+    for (name, value) in
+        gateway.settings.clone().into_iter().filter(|(name, _)| changed.is_empty() || changed.contains(name))
+    {
         table.row(vec![name.into(), if value.contains('\n') { "(PEM)".into() } else { value.into() }]);
     }
     let records = gateway.zone.iter().filter(|status| !status.name_servers.is_empty()).map(zone::records);

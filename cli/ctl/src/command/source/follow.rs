@@ -6,6 +6,7 @@ use proto::states::{AttemptState, SourceState};
 use proto::{command, v1};
 use tokio::time::{Instant, sleep};
 
+use crate::args::DataFormat;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::output::table::one_line;
@@ -46,12 +47,26 @@ pub(super) async fn logs(
     Ok(Exit::Done)
 }
 
+/// With a `format`, the log goes to stderr, and the source is printed as `ctl source list` has it afterwards.
 pub(super) async fn sync(
     session: &mut Session,
     project: &str,
     keep_commit: bool,
     no_wait: bool,
+    format: Option<DataFormat>,
 ) -> Result<Exit, Failure> {
+    session.terminal.is_diverted = format.is_some();
+    let ended = Box::pin(deploy(session, project, keep_commit, no_wait)).await;
+    session.terminal.is_diverted = false;
+    if let Some(format) = format.filter(|_| ended.is_ok()) {
+        let mut document = super::list::item(&source_of(&session.client().await?, project).await?);
+        document["kind"] = "Source".into();
+        session.terminal.print(&format.render(&document))?;
+    }
+    ended
+}
+
+async fn deploy(session: &mut Session, project: &str, keep_commit: bool, no_wait: bool) -> Result<Exit, Failure> {
     let client = session.client().await?;
     let before = match source_of(&client, project).await {
         Err(failure) if keep_commit => return Err(failure),

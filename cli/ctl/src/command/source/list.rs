@@ -42,7 +42,7 @@ pub(super) async fn run(session: &mut Session, args: &SettingsListArgs) -> Resul
 }
 
 /// Stable: fields may be added, but never renamed or removed.
-fn item(source: &v1::SourceSummary) -> Value {
+pub(super) fn item(source: &v1::SourceSummary) -> Value {
     let attempt = |one: &v1::SourceAttempt| {
         json!({
             "number": one.number, "commit": one.commit, "subject": one.subject, "state": one.state, "cause": one.cause,

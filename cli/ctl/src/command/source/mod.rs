@@ -23,8 +23,8 @@ pub async fn run(session: &mut Session, command: &SourceCommand) -> Result<Exit,
         SourceCommand::Add(args) => return Box::pin(add::run(session, args)).await,
         SourceCommand::List(args) => return Box::pin(list::run(session, args)).await,
         SourceCommand::Set(args) => return Box::pin(set::run(session, args)).await,
-        SourceCommand::Sync { of, keep_commit, no_wait } => {
-            return Box::pin(follow::sync(session, &of.project, *keep_commit, *no_wait)).await;
+        SourceCommand::Sync { of, keep_commit, no_wait, output } => {
+            return Box::pin(follow::sync(session, &of.project, *keep_commit, *no_wait, output.format)).await;
         }
         SourceCommand::Logs { of, attempt, follow } => {
             return Box::pin(follow::logs(session, &of.project, *attempt, *follow)).await;

@@ -6,6 +6,7 @@ mod contents;
 mod faults;
 mod interruptions;
 mod library;
+mod overlap;
 mod own_snapshots;
 mod postgres;
 mod rehearsals;

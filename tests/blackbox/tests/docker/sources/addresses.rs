@@ -69,7 +69,7 @@ fn a_source_follows_the_tag_with_the_highest_version() {
     add(host, &gitea, &shop, "--tag 'v*'");
     until_attempt(host, "shop", &first, "deployed");
     let [newest, ..] = ["v1.10.0", "v2.0.0-rc1", "v1.9.1"].map(tagged);
-    host.ok("ctl source sync shop");
+    assert_eq!(host.ok("ctl source sync shop -o json | jq -r .kind,.state"), "Source\nup-to-date");
     assert_eq!(source(host, "shop")["head"], newest);
     assert_eq!(host.ok("ctl exec shop/web -- sh -c 'echo $VERSION'"), "v1.10.0");
     host.refuses("ctl source set shop --branch v1.9.0", "--tag v1.9.0");

@@ -116,6 +116,8 @@ fn add(draw: &Draw<'_>, project: &mut ProjectSpec, kind: &str) {
             project.volumes.insert("data".to_owned(), VolumeSpec { docker_name, external, ..VolumeSpec::default() });
             project.copies.extend(is_new.then(|| ("data".to_owned(), copies(draw))));
             spec.failover.on_lost = draw.maybe(200, || OnLost::Replace);
+            spec.overlap_writers =
+                draw.state.version() >= proto::compat::versions::OVERLAPPING_WRITERS && draw.chance(300);
         }
         "files" => container.mounts.push(mount(match draw.flip() {
             true => MountSource::Anonymous,

@@ -110,7 +110,11 @@ fn release(draw: &Draw<'_>, project: &ProjectName) -> Command {
     };
     spec.services.retain(|_, _| draw.chance(850));
     let source = Some(ReleaseSource { commit: attempt.commit.clone(), dirty: Some(false), ..Default::default() });
-    let context = Box::new(ApplyContext { source_warnings: Some(vec![draw.text()]), ..Default::default() });
+    let context = Box::new(ApplyContext {
+        source_warnings: Some(vec![draw.text()]),
+        known_notices: [attempt.number].into(),
+        ..Default::default()
+    });
     Command::PutRelease { spec, expected_release: None, omitted: Omitted::Kept, source, preview: None, context }
 }
 

@@ -101,7 +101,9 @@ pub fn edit(rng: &mut Rng, file: &mut ProjectSpec, hostnames: &[String]) -> Opti
             Trouble::Constrained
         }
         _ => {
-            container(file, &service).image = format!("app:{}", rng.range(1, 999));
+            let version = rng.range(1, 999);
+            container(file, &service).image = format!("app:{version}");
+            file.services.get_mut(&service)?.overlap_writers = version.is_multiple_of(3);
             Trouble::ImageChanged
         }
     })

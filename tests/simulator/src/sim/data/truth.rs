@@ -6,6 +6,7 @@
 //! - `empty_start`: a task starts only on the copy that holds its data. Data that is gone is not created again, and
 //!   one of several copies is not picked, unless an operator says so.
 //! - `undeclared_writer`: a writer starts only beside writers that a file declares with it, or that an admin allows.
+//!   It starts beside another version of itself only if its file has `update.overlap`.
 //! - `named_deleted`: the cluster deletes only what it was asked to, and neither it nor a prune deletes named data.
 //!
 //! # Assumptions
@@ -39,6 +40,8 @@ struct Data {
     declared: BTreeMap<ProjectName, bool>,
     /// The pairs of writers that files have declared, each with the next task id at the last moment that they did.
     writers: BTreeMap<(ServiceKey, ServiceKey), TaskId>,
+    /// The same for the writers that have had `update.overlap`.
+    overlapping: BTreeMap<ServiceKey, TaskId>,
     /// A service that mounts it has had a placement constraint, which is a way to choose between copies.
     is_constrained: bool,
     is_shared: bool,
@@ -72,6 +75,9 @@ impl Truth {
         for (service, mounted) in &named {
             let data = self.of(&mounted.name);
             data.is_constrained |= !service.spec.placement.constraints.is_empty();
+            if mounted.writes && service.spec.overlap_writers {
+                data.overlapping.insert(service.key.clone(), state.next_task());
+            }
             for (other, _) in named.iter().filter(|(_, m)| mounted.writes && m.writes && m.name == mounted.name) {
                 if other.key != service.key || service.spec.replicas > 1 {
                     data.writers.insert((service.key.clone(), other.key.clone()), state.next_task());
@@ -249,6 +255,10 @@ impl Data {
         let new = &new.shown;
         let others = docker.containers.values().filter(|c| c.is_running() && c.writes(name) && c.shown.id != new.id);
         let undeclared = others.map(|other| &other.shown).find(|other| {
+            let overlaps_until = self.overlapping.get(&new.service).filter(|_| new.service == other.service);
+            if overlaps_until.is_some_and(|next| new.task.max(other.task) < *next) {
+                return false;
+            }
             let until = self.writers.get(&(new.service.clone(), other.service.clone()));
             let is_declared = until.is_some_and(|next| new.task.min(other.task) < *next);
             // Replicas that share a host path may overlap during an update, as the file has several writers anyway.

@@ -6,7 +6,7 @@ use proto::spec::{
     CanarySpec, Concurrency, Connectivity, Constraint, ContainerSpec, Cron, Dependency, DependencyCondition,
     FailureAction, HealthCheck, HealthSpec, Hook, JobSchedule, JobSpec, Mount, MountSource, NetworkAttachment, OnLost,
     PortMode, PortSpec, Probe, ProjectSpec, Protocol, RestartPolicy, ScaleSpec, ServiceMode, ServiceSpec,
-    StandbyPolicy, UpdateOrder, UpdateSpec,
+    StandbyPolicy, UpdateOrder, UpdateSpec, overlap_problems,
 };
 use std::fmt;
 use std::sync::Arc;
@@ -124,7 +124,14 @@ impl Edit {
             feature if feature <= Feature::Quota => self.set_placement(&project, &mut service),
             _ => self.set_life(&mut service),
         }?;
+        let writes =
+            matches!(self.feature, Feature::Volume | Feature::Standby | Feature::HostPath | Feature::SharedStorage);
+        service.overlap_writers |= writes && service.job.is_none() && self.one([false, true]);
         project.services.insert(name(self.service), service);
+        // The key gives way, so that it keeps no other feature out.
+        for refused in overlap_problems(&project) {
+            project.services.get_mut(&refused.service)?.overlap_writers = false;
+        }
         let users = || project.services.values().filter(|service| mounts_path(service));
         let agree = users().all(has_portable_paths) || !users().any(has_portable_paths);
         agree.then_some(project)
@@ -327,6 +334,7 @@ pub fn describe(service: &ServiceSpec) -> String {
         container.platform.clone().into_iter().chain(container.isolation.privileged.then(|| "privileged".into())),
     );
     words.extend(service.failover.on_lost.map(|on_lost| format!("{on_lost:?}")));
+    words.extend(service.overlap_writers.then(|| "overlap".to_owned()));
     words.extend(service.update.order.map(|order| format!("{order:?}")));
     words.join(", ")
 }
