@@ -22,11 +22,11 @@ GATEWAY = HOSTS["pi-2"]
 T = TypeVar("T")
 
 
-def until(what: str, ask: Callable[[], T]) -> T:
+def until(what: str, ask: Callable[[], T], within_s: int = PATIENCE_S) -> T:
     """Asks until the answer is truthy."""
-    end = time.monotonic() + PATIENCE_S
+    end = time.monotonic() + within_s
     while not (answer := ask()):
-        assert time.monotonic() < end, f"not within {PATIENCE_S} s: {what}"
+        assert time.monotonic() < end, f"not within {within_s} s: {what}"
         time.sleep(POLL_S)
     return answer
 

@@ -22,23 +22,24 @@ pub struct AlertLog<'a> {
 
 /// `None` if the alert is not about a service.
 pub fn of<'a>(state: &'a State, alert: &Alert, now: Time) -> Option<AlertLog<'a>> {
-    let project = alert.project.as_ref()?;
+    let project = state.project(alert.project.as_ref()?)?;
     match alert.kind {
         // Their subject is a volume, which may have the name of a service.
         AlertKind::StandbyStale | AlertKind::BackupFailed | AlertKind::RestoreTestFailed => None,
         AlertKind::RolledBack => {
-            let (of, cause) = state.project(project)?.releases.iter().rev().find_map(|one| match &one.origin {
+            let (of, cause) = project.releases.iter().rev().find_map(|one| match &one.origin {
                 Origin::RolledBack { of, cause, .. } => Some((*of, cause)),
                 _ => None,
             })?;
-            let service = state.services_of(project).find(|one| is_failure_of(cause, one.key.service.as_str()))?;
+            let service =
+                state.services_of(&project.name).find(|one| is_failure_of(cause, one.key.service.as_str()))?;
             let back = service.rollout.as_ref().and_then(|rollout| rollout.back.as_ref()).filter(|back| back.of == of);
             let lines = back.map(|back| back.log.as_slice()).unwrap_or_default();
             Some(AlertLog { service: &service.key, lines, is_of_update: true })
         }
         kind => {
             let name = alert.subject.split_once('/')?.1.parse().ok()?;
-            let service = state.service(&ServiceKey { project: project.clone(), service: name })?;
+            let service = state.service(&ServiceKey { project: project.name.clone(), service: name })?;
             let (lines, is_of_update) = of_service(state, service, kind, now).unwrap_or_default();
             Some(AlertLog { service: &service.key, lines, is_of_update })
         }

@@ -105,6 +105,9 @@ impl World {
             ));
             lines.extend([&alert.cause, &alert.next, &alert.command].map(|line| format!("  {line}")));
             lines.extend(alert.affected.values().flatten().map(|line| format!("  - {line}")));
+            if let Some(log) = orchestrator::explain::alert_log::of(&self.state, alert, moment.now) {
+                lines.extend(log.lines.iter().map(|line| format!("  {} | {line}", log.service)));
+            }
         }
         self.say(if lines.is_empty() { "no alerts".to_owned() } else { lines.join("\n") });
         Ok(())

@@ -44,7 +44,7 @@ impl World {
     pub(super) fn services(&mut self) -> Done {
         let mut lines = Vec::new();
         for service in self.state.services() {
-            let judged = explain::service(&self.state, service);
+            let judged = explain::unstable::service_at(&self.state, service, Wall(self.now.0));
             let counts = explain::counts(&self.state, service);
             let replicas = SlotSet::of(&self.state, service).count();
             let reason = if judged.reason.is_empty() { String::new() } else { format!(" ({})", judged.reason) };

@@ -110,9 +110,12 @@ function hostList(snapshot, meters) {
         h(
           "li",
           { key: node.info.id },
-          h("div.grow", hostLink(snapshot, node.info.id), h("small", count(node.tasks, "task"))),
-          meters.cpu(node, "CPU"),
-          meters.memory(node, "RAM"),
+          h(
+            "div.grow",
+            hostLink(snapshot, node.info.id),
+            h("small", count(node.tasks, "task")),
+            h("div.meters", meters.cpu(node, "CPU"), meters.memory(node, "RAM"), meters.disk(node, "Disk")),
+          ),
           h("div.end", state(node.state)),
         ),
       ),

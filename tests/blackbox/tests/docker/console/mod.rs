@@ -19,10 +19,15 @@ const SIMULATED_NODES: u64 = 24;
 #[test]
 fn a_browser_shows_and_steers_three_hosts() {
     if std::env::var_os("WHERRY_CONSOLE_FIGURES").is_none() {
-        return on_three_hosts("--ignore=figures --ignore=sources");
+        return on_three_hosts("--ignore=figures --ignore=sources --ignore=verdicts");
     }
     on_three_hosts("figures/test_real_hosts.py");
     on_simulated_hosts("figures/test_many_tasks.py");
+}
+
+#[test]
+fn ctl_and_the_overview_name_real_problems_and_no_others() {
+    on_three_hosts("verdicts");
 }
 
 /// The browser runs on the hosts' switch, and so reaches nothing else.
