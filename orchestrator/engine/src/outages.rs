@@ -6,10 +6,8 @@
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::revision::{Time, Wall};
 use proto_model::spec::DependencyCondition;
-use proto_model::task_state::{Health, Phase};
 use std::collections::BTreeSet;
 
-use crate::model::alert::FAILURES_WITHIN_MS;
 use crate::model::outage::OUTAGES_KEPT;
 use crate::model::{EventKind, Fault, HostFault, Node, Outage, Service, Task};
 use crate::state::State;
@@ -20,6 +18,8 @@ const NEAR_MS: u64 = 120_000;
 const NOTICED_WITHIN_MS: u64 = 60_000;
 /// A task that has failed counts as serving once it has been ready for this long. A shorter gap is only a restart.
 const STEADY_MS: u64 = 10_000;
+/// Failures that are further apart than this are not one series. It is three times the longest backoff.
+const SERIES_GAP_MS: u64 = 180_000;
 
 /// The outages around `at`, the start of the service's trouble, with the likeliest cause first.
 pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outage> {
@@ -33,9 +33,10 @@ pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outa
             None => (Fault::Failing, failing(state, other, at, is_ongoing, is_dependency)?),
             Some(loss) => loss,
         };
-        // An earlier outage counts only if the service has not been seen to start without that dependency.
-        let has_started_since = || state.tasks_of(&service.key).any(|task| task.was_ready && task.created > since);
-        let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && is_ongoing && !has_started_since();
+        // An earlier outage of a dependency counts too, unless the service has since started well without it.
+        let is_well = |task: &Task| task.created > since && task.setback.is_none() && has_stayed_ready(task, now);
+        let does_without = || is_ongoing && state.tasks_of(&service.key).any(|task| is_well(task));
+        let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && !does_without();
         let outage = Outage { service: other.key.service.clone(), fault, is_dependency, is_ongoing };
         (is_near && since.since_ms(at) <= NOTICED_WITHIN_MS).then_some(outage)
     };
@@ -56,18 +57,27 @@ pub fn merged(known: &[Outage], found: Vec<Outage>) -> Vec<Outage> {
 /// Whether a service that should have tasks, or was stopped, has none that serves steadily.
 pub fn is_down(state: &State, service: &Service, now: Time) -> bool {
     let is_steady = |task: &Task| {
-        let is_proven = task.setback.is_none() || task.ready_since.is_none_or(|at| now.since_ms(at) >= STEADY_MS);
+        let is_proven = task.setback.is_none() || has_stayed_ready(task, now);
         task.is_satisfied() && (task.is_complete() || is_proven && is_reachable(state, task))
     };
     (service.is_stopped() || service.replicas() > 0) && !state.tasks_of(&service.key).any(|task| is_steady(task))
 }
 
-/// The first and the last of the recent failures in a task's slot.
+/// The first and the last failure of the present series in a task's slot.
 pub fn failures(state: &State, task: &Task, now: Time) -> Option<(Time, Time)> {
     let failures = state.alerts().failures.get(&(task.service.clone(), task.slot))?;
     let ((first, _), (last, _)) = (failures.last.first()?, failures.last.last()?);
-    let is_recent = failures.spec_hash == task.spec_hash && now.since_ms(*last) <= FAILURES_WITHIN_MS;
+    let is_recent = failures.spec_hash == task.spec_hash && now.since_ms(*last) <= SERIES_GAP_MS;
     is_recent.then_some((failures.since.unwrap_or(*first), *last))
+}
+
+/// Like `failures`, for a task that has failed in any way. The time of a failed health check is only in its event.
+pub fn failure_times(state: &State, task: &Task, now: Time) -> Option<(Time, Time)> {
+    failures(state, task, now).or_else(|| {
+        let setback = task.setback.as_ref()?;
+        let at = time_of(state, state.events().rev().find(|event| event.revision <= setback.revision)?.at);
+        Some((at, at))
+    })
 }
 
 /// The cluster time of a wall time.
@@ -81,6 +91,10 @@ pub fn host_fault(node: &Node) -> Option<HostFault> {
         true if node.conditions.dataplane_failed => Some(HostFault::Network),
         true => node.conditions.is_engine_down().then_some(HostFault::Engine),
     }
+}
+
+fn has_stayed_ready(task: &Task, now: Time) -> bool {
+    task.ready_since.is_some_and(|since| now.since_ms(since) >= STEADY_MS)
 }
 
 fn is_reachable(state: &State, task: &Task) -> bool {
@@ -128,7 +142,8 @@ fn host_loss(state: &State, service: &Service, at: Time) -> Option<(Fault, Time)
             Some(HostFault::Network) => (HostFault::Network, at),
             Some(HostFault::Engine) => (HostFault::Engine, node.engine_down_since.filter(|_| state.is_stranded(task))?),
             None => {
-                let is_near = |back: &Time| (at..=at.after_ms(NEAR_MS)).contains(back) && task.created < *back;
+                // The tasks of a host that is back may still have to start.
+                let is_near = |back: &Time| back.0.abs_diff(at.0) <= NEAR_MS && task.created < *back;
                 (HostFault::Down, node.returned.filter(is_near).map(|_| at)?)
             }
         };
@@ -163,12 +178,9 @@ fn failing(state: &State, service: &Service, at: Time, is_ongoing: bool, is_depe
         return None;
     }
     let since = |task: &Task| {
-        // A failing health check has no time in State.
-        let is_sick = task.status.health == Health::Unhealthy && task.status.phase == Phase::Running;
-        let changed = if is_sick { at } else { task.phase_since };
-        let since = failures(state, task, at).map_or(changed, |(first, _)| first);
+        let (since, _) = failure_times(state, task, at)?;
         let has_lasted = task.ready_since.is_some_and(|ready| ready.since_ms(since) >= STEADY_MS);
-        (task.setback.is_some() && (is_ongoing || is_dependency || has_lasted)).then_some(since)
+        (is_ongoing || is_dependency || has_lasted).then_some(since)
     };
     tasks().filter_map(|task| since(task)).min()
 }

@@ -7,8 +7,10 @@ use proto_model::revision::Wall;
 use proto_model::route::Route;
 use proto_schedule::{rfc3339, utc};
 
-use super::{Explanation, Next, counts};
+use super::causes::{self, Cause, present_incident, words};
+use super::{Explanation, Next, failed_requests};
 use orchestrator_engine::model::{FailedRequests, Incident, Service};
+use orchestrator_engine::outages::time_of;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{ago, span};
 
@@ -17,20 +19,14 @@ const MENTIONED_MS: u64 = 86_400_000;
 /// How long after an update it mentions a rise of errors that has not become an incident.
 const RISE_MENTIONED_MS: u64 = 120_000;
 
-/// The open incident, unless the service has since been stopped or has gone down, which then explains it.
-pub fn present<'a>(state: &'a State, service: &Service) -> Option<&'a Incident> {
-    let incident = state.alerts().open_incident(&service.key)?;
-    (service.is_active() && !service.is_asleep() && counts(state, service).ready > 0).then_some(incident)
-}
-
-/// The share, the statuses, the paths, the start and the release.
+/// The share, the statuses, the paths, the start, and what else happened then.
 pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
     let figures = if incident.ended.is_some() { &incident.worst } else { &incident.latest };
-    let routes = state.service(key).map(|service| on_routes(service, figures)).unwrap_or_default();
-    let release = incident.release.zip(state.project(&key.project));
-    let release =
-        release.map(|(number, project)| format!(" with {}", project.release_in_words(number))).unwrap_or_default();
-    format!("{figures}{routes}; this began at {}{release}", utc(incident.began.0))
+    let (routes, circumstances) = state.service(key).map_or_else(Default::default, |service| {
+        let causes = causes::of_incident(state, service, incident, state.clock());
+        (on_routes(service, figures), words::circumstances(state, service, &causes))
+    });
+    format!("{figures}{routes}; this began at {}{circumstances}", utc(incident.began.0))
 }
 
 /// Says where the requests fail, unless that is on all routes of the service.
@@ -52,13 +48,21 @@ pub fn command(key: &ServiceKey, incident: &Incident) -> CommandLine {
     command!("ctl why {} --since {}", key, rfc3339(incident.began.0))
 }
 
-pub(super) fn next(service: &Service, incident: &Incident) -> String {
+pub(super) fn next(state: &State, service: &Service, incident: &Incident) -> String {
     let look = format!("`{}` shows the failing paths and the log lines", command(&service.key, incident));
-    with_undo(look, service, incident.release)
+    let causes = causes::of_incident(state, service, incident, state.clock());
+    steps(state, service, &causes, &incident.latest, look)
 }
 
-/// Adds the command that undoes `release`, if that is the service's latest update.
-fn with_undo(look: String, service: &Service, release: Option<u64>) -> String {
+fn steps(state: &State, service: &Service, causes: &[Cause], figures: &FailedRequests, look: String) -> String {
+    // An app that asks its visitors to come back later may be doing what its release is meant to do.
+    let own = if figures.has_retry_after { look } else { with_undo(look, service, causes) };
+    failed_requests::with_silence(words::steps(state, service, causes, own, state.clock()), &service.key, figures)
+}
+
+/// Adds the command that undoes the release to blame, if that is the service's latest update.
+fn with_undo(look: String, service: &Service, causes: &[Cause]) -> String {
+    let release = causes::blamed_release(causes);
     let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
     match rollout.filter(|rollout| rollout.back.is_none() && rollout.from.is_some()) {
         Some(_) => {
@@ -71,18 +75,18 @@ fn with_undo(look: String, service: &Service, release: Option<u64>) -> String {
 /// The cause and the next step, if this route's requests fail.
 pub(super) fn of_route(state: &State, key: &ServiceKey, route: &Route) -> Option<(String, String)> {
     let service = state.service(key)?;
-    let incident = present(state, service).filter(|incident| incident.latest.routes.contains(&route.name))?;
-    Some((cause(state, key, incident), next(service, incident)))
+    let incident = present_incident(state, service).filter(|incident| incident.latest.routes.contains(&route.name))?;
+    Some((cause(state, key, incident), next(state, service, incident)))
 }
 
 /// Failing requests are the cause if nothing else is wrong, and otherwise a detail.
 pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, wall: Wall) {
     let key = &service.key;
-    match present(state, service) {
+    match present_incident(state, service) {
         Some(open) if told.next == Next::Nothing => {
-            (told.cause, told.next) = (cause(state, key, open), next(service, open).into())
+            (told.cause, told.next) = (cause(state, key, open), next(state, service, open).into())
         }
-        Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(service, open))),
+        Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(state, service, open))),
         None => told.detail.extend(last_ended(state, key, wall)),
     }
 }
@@ -106,8 +110,10 @@ pub fn add_regression_warning(
     }
     if let Some((_, figures)) = regressed(latest.release).into_iter().find(|(of, _)| of == key) {
         let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
-        told.cause = format!("errors rose during the update: {figures}");
-        told.next = with_undo(look, service, Some(latest.release)).into();
+        let causes = causes::of_rising_errors(state, service, latest, time_of(state, wall));
+        let when = causes.first().and_then(words::when).map(|when| format!(", {when}")).unwrap_or_default();
+        told.cause = format!("errors rose during the update{when}: {figures}");
+        told.next = steps(state, service, &causes, &figures, look).into();
     }
 }
 

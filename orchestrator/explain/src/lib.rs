@@ -5,7 +5,7 @@
 use orchestrator_engine::placement::data::DataRules;
 use proto_model::assignment::Desired;
 use proto_model::command;
-use proto_model::compat::causes::{self, Cause, WAITS_FOR_NODE};
+use proto_model::compat::causes::{Cause, WAITS_FOR_NODE, lacks_address};
 use proto_model::id::{ServiceKey, Slot};
 use proto_model::node::ForwardStatus;
 use proto_model::states::{ServiceState, TaskState};
@@ -22,6 +22,7 @@ use orchestrator_engine::words::{describe_exit, span};
 pub mod alert_log;
 pub mod alerts;
 pub mod canary;
+pub mod causes;
 pub mod copies;
 mod crashes;
 mod data;
@@ -47,7 +48,7 @@ pub mod rollout;
 pub mod route;
 pub mod scaling;
 pub mod source;
-mod stopped;
+pub mod stopped;
 #[cfg(test)]
 mod tests;
 pub mod tokens;
@@ -212,7 +213,8 @@ fn running(status: &TaskStatus) -> Summary<TaskState> {
             Summary::new(TaskState::Starting, "no health check has succeeded yet")
         }
         Health::Starting => {
-            Summary::new(TaskState::Starting, format!("no health check has succeeded yet: {}", status.message))
+            let output = if let Cause::CheckFailed(output) = status.cause() { output } else { &status.message };
+            Summary::new(TaskState::Starting, format!("no health check has succeeded yet: {output}"))
         }
         Health::Unhealthy => Summary::new(TaskState::Unhealthy, status.unhealthy_words()),
     }
@@ -257,7 +259,7 @@ pub fn counts(state: &State, service: &Service) -> Counts {
 /// A service's status and reason.
 pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     let summary = by_tasks(state, service);
-    match incidents::present(state, service).filter(|_| summary.state == ServiceState::Running) {
+    match causes::present_incident(state, service).filter(|_| summary.state == ServiceState::Running) {
         Some(incident) => Summary::new(ServiceState::Degraded, incident.latest.to_string()),
         None => summary,
     }
@@ -265,7 +267,7 @@ pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
 
 /// Whether the service would be `running` if its requests did not fail.
 pub fn only_requests_fail(state: &State, service: &Service) -> bool {
-    incidents::present(state, service).is_some() && by_tasks(state, service).state == ServiceState::Running
+    causes::present_incident(state, service).is_some() && by_tasks(state, service).state == ServiceState::Running
 }
 
 fn by_tasks(state: &State, service: &Service) -> Summary<ServiceState> {
@@ -490,7 +492,7 @@ pub fn describe_unmet_dependencies(state: &State, service: &Service) -> String {
 
 /// The published ports of a node, without those on an address that another node has, or has not reported on yet.
 pub fn forwards_of<'a>(state: &'a State, node: &'a Node) -> impl Iterator<Item = &'a ForwardStatus> {
-    let lacks_address = |status: &ForwardStatus| causes::lacks_address(&status.problem);
+    let lacks_address = |status: &ForwardStatus| lacks_address(&status.problem);
     let all_lack_it = move |wanted: &ForwardStatus| {
         let agrees = |f: &ForwardStatus| f.service == wanted.service && f.port == wanted.port && lacks_address(f);
         state.nodes().filter(|other| other.is_up()).all(|other| other.conditions.forwards.iter().any(agrees))

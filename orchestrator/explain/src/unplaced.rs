@@ -6,9 +6,12 @@ use proto_model::id::{NodeId, Slot};
 
 use super::Explanation;
 use orchestrator_engine::model::{Node, Service};
+use orchestrator_engine::placement::holders::{self, Reader};
 use orchestrator_engine::placement::preemption::{self, Claim};
 use orchestrator_engine::placement::{FreeCapacity, Refusal, filter};
 use orchestrator_engine::state::State;
+
+const NODES_WITH_HOLDERS: usize = 5;
 
 /// The nodes that one scheduler filter rejected.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -146,7 +149,24 @@ pub(super) fn explain(state: &State, service: &Service, slots: &[Slot]) -> Optio
              service's reservations"
         }
     };
-    Some(Explanation { now, cause: none.one_line(), next: next.into(), detail: none.by_filter() })
+    let detail = [none.by_filter(), holders(state, service, None)].concat();
+    Some(Explanation { now, cause: none.one_line(), next: next.into(), detail })
+}
+
+/// A line for each of the first nodes that lack CPU or memory because it is reserved, with the services that hold it.
+pub(super) fn holders(state: &State, service: &Service, only: Option<NodeId>) -> Vec<String> {
+    let free = FreeCapacity::of(state);
+    let wanted = match only {
+        Some(node) => filter::TaskRequirements::on(state, service, node),
+        None => filter::TaskRequirements::of(state, service),
+    };
+    let line = |node: &Node| {
+        let refusal = filter::check_node(state, &free, &wanted, node).err()?;
+        let held = holders::reserved_by(state, service, node.info.id, &free, &refusal, Reader::OfProject)?;
+        Some(format!("on {}, the rest is reserved by {held}", node.info.hostname))
+    };
+    let nodes = state.nodes().filter(|node| only.is_none_or(|id| id == node.info.id));
+    nodes.filter_map(|node| line(node)).take(NODES_WITH_HOLDERS).collect()
 }
 
 fn is_constrained(service: &Service, node: &Node) -> bool {

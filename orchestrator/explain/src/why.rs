@@ -12,12 +12,14 @@ use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
+use super::causes::{self, Kind, words};
 use super::unplaced::{self, NoNode};
 use super::{
     Explanation, Next, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
     service as summarize_service, span,
 };
-use orchestrator_engine::model::{Event, EventKind, Rollout, Service, Task};
+use orchestrator_engine::model::{Event, EventKind, Service, Task};
+use orchestrator_engine::outages::time_of;
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::placement::{self, FreeCapacity};
 use orchestrator_engine::state::State;
@@ -31,7 +33,7 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
     let service = state.service(key)?;
     let mut explained = match service.removing {
         true => of_removed(state, service),
-        false => with_crash_loop(state, service, slot, wall, from_last_statuses(state, service, slot, wall)),
+        false => of_present(state, service, slot, wall),
     };
     super::incidents::add_to(&mut explained, state, service, wall);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
@@ -49,6 +51,25 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         },
         None => explained,
     })
+}
+
+/// Explains a service by its rollout or its tasks, and names an outage behind their failures first.
+fn of_present(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
+    let now = state.clock().max(time_of(state, wall));
+    let of_update = of_rollout(state, service, slot, wall);
+    let (causes, retry) = match of_update.as_ref().map(|_| causes::of_rollout(state, service, now)) {
+        Some(causes) if !causes.is_empty() => (causes, words::retry(service)),
+        _ => (causes::of_tasks(state, service, now), None),
+    };
+    // Without a failing task, these causes can only be those of an earlier rollback.
+    let is_present = of_update.is_some() || causes.iter().any(|cause| cause.kind == Kind::Tasks);
+    let told = of_update.unwrap_or_else(|| from_last_statuses(state, service, slot, wall));
+    let told = with_crash_loop(state, service, slot, wall, told);
+    let Some(when) = causes.first().and_then(words::when).filter(|_| is_present && told.next != Next::Nothing) else {
+        return told;
+    };
+    let next = words::steps(state, service, &causes, retry.unwrap_or_else(|| told.next.to_string()), now);
+    Explanation { cause: format!("it failed {when}: {}", told.cause), next: next.into(), ..told }
 }
 
 /// Between two failures a looping replica is ready, but there is still something to do.
@@ -99,6 +120,17 @@ fn unusable_engine<'a>(state: &'a State, service: &Service, slot: Option<Slot>) 
     Some((&node.info.hostname, &node.conditions.engine_problem))
 }
 
+/// `None` unless the service's rollout explains it.
+fn of_rollout(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Option<Explanation> {
+    let is_idle = service.is_stopped() || service.is_asleep() && port_problem(state, &service.key).is_none();
+    let rollout = service.rollout.as_ref().filter(|_| !is_idle && slot.is_none())?;
+    // A finished rollback explains a service only while nothing else has happened to it.
+    let has_failed_since = |task: &Arc<Task>| task.setback.as_ref().is_some_and(|s| s.revision > rollout.since);
+    let is_well = || first_troubled(state, service).is_none() && summarize_service(state, service).reason.is_empty();
+    let is_present = !rollout.is_done() || is_well() && !state.tasks_of(&service.key).any(has_failed_since);
+    if is_present && SlotSet::of(state, service).has_any() { super::rollout::why(state, service, wall) } else { None }
+}
+
 fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
     if service.is_stopped() {
         return super::stopped::why(state, service);
@@ -106,17 +138,6 @@ fn from_last_statuses(state: &State, service: &Service, slot: Option<Slot>, wall
         return super::scaling::why_asleep(state, service, wall);
     }
     let troubled = first_troubled(state, service);
-    let is_about_all = slot.is_none() && SlotSet::of(state, service).has_any();
-    let rollout = service.rollout.as_ref().filter(|_| is_about_all);
-    // A finished rollback explains a service only while nothing else has happened to it.
-    let is_present = |rollout: &&Rollout| {
-        let has_failed_since = |task: &Arc<Task>| task.setback.as_ref().is_some_and(|s| s.revision > rollout.since);
-        let is_well = || troubled.is_none() && summarize_service(state, service).reason.is_empty();
-        !rollout.is_done() || is_well() && !state.tasks_of(&service.key).any(has_failed_since)
-    };
-    if let Some(told) = rollout.filter(is_present).and_then(|_| super::rollout::why(state, service, wall)) {
-        return told;
-    }
     let Some(first) = slot.or(troubled) else {
         return of_service(state, service, wall);
     };
@@ -484,11 +505,12 @@ fn of_empty_slot(state: &State, service: &Service, slot: Slot, alike: &[Slot]) -
 fn away_from_its_data(state: &State, service: &Service, slot: Slot) -> Option<Explanation> {
     let required_node = state.volume_node(service, slot)?;
     let why = placement::place_on(state, &FreeCapacity::of(state), service, required_node).err()?;
-    Some(Explanation::new(
-        format!("{}.{slot} has no node", service.key),
-        why.to_string(),
-        "the task is scheduled as soon as the node that has its data can run it",
-    ))
+    Some(Explanation {
+        now: format!("{}.{slot} has no node", service.key),
+        cause: why.to_string(),
+        next: "the task is scheduled as soon as the node that has its data can run it".into(),
+        detail: unplaced::holders(state, service, Some(required_node)),
+    })
 }
 
 /// Detail lines on why each dependency has not met its condition yet.

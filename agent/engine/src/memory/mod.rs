@@ -33,6 +33,8 @@ const INCARNATION_GAP: u32 = 4;
 const INCARNATION_MARGIN: u32 = 1_000;
 /// Maximum length of a status message, in bytes.
 const MESSAGE_MAX: usize = 1_000;
+/// The first health checks of most containers fail, so their output is not reported.
+const QUIET_START_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
@@ -279,16 +281,20 @@ impl Memory {
         let Effective::Check(check) = health::effective(&assignment.health, image_check.as_ref()) else { return };
         task.history = health::evaluate(check, &task.history, sample);
         let health = task.with_hooks(assignment, task.history.health);
+        let age_ms = task.started.map_or(0, |started| now.since_ms(started));
+        let failure = format!("{CHECK_FAILED}{}", sample.output);
+        // Each new message is a write to the cluster's log, and many outputs contain a duration.
+        let is_news = age_ms >= QUIET_START_MS && !is_alike(&shortened(failure.clone()), &task.status.message);
         let message = match (sample.passed, task.history.health) {
             (true, _) => task.hooks_message(assignment).to_owned(),
-            (false, Health::Unhealthy) => format!("{CHECK_FAILED}{}", sample.output),
+            (false, Health::Unhealthy) => failure,
+            (false, Health::Starting) if is_news && task.hooks_message(assignment).is_empty() => failure,
             (false, _) => task.status.message.clone(),
         };
         task.change(|status| {
             status.health = health;
             status.message = shortened(message);
         });
-        let age_ms = task.started.map_or(0, |started| now.since_ms(started));
         let writes = task.writes_data(assignment);
         let may_end = task.history.ever_passed || !writes && is_past_start_deadline(assignment, check, age_ms);
         if task.history.health == Health::Unhealthy && assignment.restart != RestartPolicy::No && may_end {
@@ -462,6 +468,12 @@ fn stays_stopped(policy: RestartPolicy, failures: u32) -> bool {
 /// Converts a wall clock time to the agent's monotonic clock, capped at `now`.
 fn to_monotonic(at: Wall, now: Time, wall: Wall) -> Time {
     Time(now.0.saturating_sub(wall.0.saturating_sub(at.0)))
+}
+
+/// Whether two messages differ only in their digits.
+fn is_alike(one: &str, other: &str) -> bool {
+    let is_kept = |c: &char| !c.is_ascii_digit();
+    one.chars().filter(is_kept).eq(other.chars().filter(is_kept))
 }
 
 /// Truncates a message to `MESSAGE_MAX` bytes at a char boundary.

@@ -1,5 +1,6 @@
 //! Who was never healthy has the time for its start, and all the time if it writes to a volume. The check counts two failures.
 
+use super::super::health::Sample;
 use super::super::world::World;
 use super::{made_for, task};
 use proto_model::spec::{ContainerSpec, Mount, MountSource};
@@ -51,4 +52,20 @@ fn one_that_writes_to_a_volume_is_reported_and_left_alone_until_it_was_healthy()
     );
     let ended = [true, false, false].map(|passed| is_ended(&mut world, 10_000, passed));
     assert_eq!(ended, [false, false, true]);
+}
+
+#[test]
+fn a_starting_task_reports_the_output_of_its_check_but_not_each_new_duration() {
+    let mut world = running(false);
+    let mut fail = |after_ms, output: &str| {
+        world.now = world.now.after_ms(after_ms);
+        let sample = Sample { passed: false, counts: false, output: output.to_owned() };
+        world.memory.sample(&world.set, task("t1"), 1, &sample, world.now);
+        let status = &world.memory.tasks[&task("t1")].status;
+        format!("{}: {}", status.health.as_str(), status.message)
+    };
+    assert_eq!(fail(1_000, "refused after 1 ms"), "starting: ");
+    assert_eq!(fail(5_000, "refused after 2 ms"), "starting: health check failed: refused after 2 ms");
+    assert_eq!(fail(1_000, "refused after 13 ms"), "starting: health check failed: refused after 2 ms");
+    assert_eq!(fail(1_000, "no such table"), "starting: health check failed: no such table");
 }

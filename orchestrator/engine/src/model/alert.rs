@@ -102,7 +102,7 @@ pub struct RecentFailures {
     pub spec_hash: String,
     /// Oldest first, each with whether it was for lack of memory. At most `FAILURES_COUNTED`.
     pub last: Vec<(Time, bool)>,
-    /// The first failure after `FAILURES_WITHIN_MS` without one. Since State version 13.
+    /// When the present series of failures began. Since State version 13.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub since: Option<Time>,
 }

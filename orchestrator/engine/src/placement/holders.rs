@@ -31,7 +31,22 @@ pub fn describe(
     refusal: &Refusal,
     reader: Reader,
 ) -> String {
-    let Some(amount_of) = lacking(&Err(refusal.clone())) else { return refusal.to_string() };
+    match reserved_by(state, service, node, free, refusal, reader) {
+        Some(held) => format!("{refusal}; the rest is reserved by {held}"),
+        None => refusal.to_string(),
+    }
+}
+
+/// The services that hold what the node lacks, each with its amount; `None` if none does.
+pub fn reserved_by(
+    state: &State,
+    service: &Service,
+    node: NodeId,
+    free: &FreeCapacity,
+    refusal: &Refusal,
+    reader: Reader,
+) -> Option<String> {
+    let amount_of = lacking(&Err(refusal.clone()))?;
     let own = state.rank(&service.key.project);
     let staying = state.tasks_on(node).filter(|t| t.is_wanted() && !gives_way(state, t, own, Evict::LowerPriority));
     let present = staying.map(|task| (&task.service, amount_of(&task.reservations)));
@@ -51,8 +66,5 @@ pub fn describe(
             _ => format!("{name} ({})", Bytes(*amount)),
         }
     });
-    match held.is_empty() {
-        true => refusal.to_string(),
-        false => format!("{refusal}; the rest is reserved by {}", first_few(named, NAMES_SHOWN)),
-    }
+    (!held.is_empty()).then(|| first_few(named, NAMES_SHOWN))
 }

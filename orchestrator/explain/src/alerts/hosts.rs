@@ -5,9 +5,9 @@ use proto_model::states::AlertKind::{Certificate, DiskFilling, DiskFull, EngineD
 use proto_model::states::Severity::{Critical, Warning};
 
 use super::{Condition, Conditions, Moment, PATIENT_MS, SHORT_MS, Words};
+use crate::causes::reported_fault;
 use crate::node::why;
-use orchestrator_engine::model::{Node, Server};
-use orchestrator_engine::placement::moves::active_on;
+use orchestrator_engine::model::{HostFault, Node, Server};
 use orchestrator_engine::state::State;
 
 pub(super) fn key(host: &str) -> String {
@@ -39,15 +39,11 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
 
 fn outage(state: &State, node: &Node, moment: &Moment) -> Option<Condition> {
     let (id, host) = (node.info.id, &node.info.hostname);
-    let (kind, summary) = match node.is_up() {
-        false => (NodeDown, format!("host {host} is down")),
-        true if node.conditions.dataplane_failed => (NodeDown, format!("the network of host {host} has failed")),
-        true if node.conditions.is_engine_down() => (EngineDown, format!("Docker on {host} is down")),
-        true => return None,
+    let (kind, summary) = match reported_fault(state, node)? {
+        HostFault::Down => (NodeDown, format!("host {host} is down")),
+        HostFault::Network => (NodeDown, format!("the network of host {host} has failed")),
+        HostFault::Engine => (EngineDown, format!("Docker on {host} is down")),
     };
-    if node.draining && active_on(state, id).next().is_none() {
-        return None;
-    }
     let told = why(state, id, moment.wall)?;
     let words = Words { summary, cause: told.cause, next: told.next.to_string(), command: command(host) };
     let delay_ms = if node.is_shutting_down() { PATIENT_MS } else { SHORT_MS };

@@ -1,11 +1,13 @@
 //! What needs a person now: a pure function of State, in the words of `ctl why`, with one condition for each cause.
 //!
-//! `hosts` and `services` find the conditions; `timing` decides when one becomes an alert, and when that is over.
+//! `hosts` and `services` find the conditions, and `origins` combines those with one cause. `timing` decides when one
+//! becomes an alert, and when that is over.
 
 mod certificates;
 mod exports;
 mod grouping;
 mod hosts;
+mod origins;
 mod restore;
 mod schedules;
 mod services;

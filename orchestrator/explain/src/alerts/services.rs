@@ -1,19 +1,18 @@
-//! The conditions of services and releases. One that a host or another service causes becomes a line of that one's.
+//! The conditions of services and releases.
 
 use proto_model::command;
-use proto_model::id::ServiceKey;
+use proto_model::compat::causes::is_failure_of;
 use proto_model::states::AlertKind::{
     self, CrashLoop, NoReadyTask, OutOfMemory, PortClosed, PortTaken, ReplicasMissing, RolledBack, RolloutStuck,
 };
 use proto_model::states::ServiceState;
 use proto_model::states::Severity::{self, Critical, Warning};
-use std::collections::BTreeMap;
 
-use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, SHORT_MS, Words, hosts};
-use crate::{Next, crashes, incidents, lost, ports};
-use orchestrator_engine::model::alert::service_alert_key as key;
-use orchestrator_engine::model::{Node, Origin, Project, Release, RolloutState, Service, Task};
-use orchestrator_engine::placement::filter::check_eligible;
+use super::origins::{self, Troubled};
+use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, SHORT_MS, Words};
+use crate::causes::{self, words};
+use crate::{Next, crashes, failed_requests, incidents, lost, ports};
+use orchestrator_engine::model::{Origin, Project, Release, RolloutState, Service, Task};
 use orchestrator_engine::placement::slot_set::SlotSet;
 use orchestrator_engine::state::State;
 
@@ -29,32 +28,15 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     found.extend(
         state
             .projects()
-            .filter_map(|project| Some((format!("release/{}", project.name), rolled_back(state, project)?))),
+            .filter_map(|project| Some((format!("release/{}", project.name), rolled_back(state, project, moment)?))),
     );
     let watched = state.services().filter(|service| service.is_active() && !service.is_one_off());
     let watched = watched.filter(|service| state.policy(&service.key.project).raises_alerts);
-    let troubled: BTreeMap<&ServiceKey, (&Service, Condition)> =
-        watched.filter_map(|service| Some((&service.key, (&**service, condition(state, service, moment)?)))).collect();
-    let mut effects = Vec::new();
-    for (service, condition) in troubled.values() {
-        // Its requests fail on tasks that run, whatever its next version waits for.
-        let is_own = condition.alert.kind == AlertKind::RequestsFailing;
-        let root = if is_own { *service } else { root_cause(service, &troubled) };
-        let is_of_host = matches!(troubled[&root.key].1.alert.kind, NoReadyTask | ReplicasMissing);
-        let host = Some(root).filter(|_| is_of_host).and_then(|root| failed_host(state, root, found));
-        match host {
-            Some((key, node)) => effects.push((key, service, condition, node.is_shutting_down())),
-            None if root.key != service.key => effects.push((key(&root.key), service, condition, true)),
-            None => _ = found.insert(key(&service.key), condition.clone()),
-        }
-    }
-    for (cause, service, effect, keeps_delay) in effects {
-        if let Some(cause) = found.get_mut(&cause) {
-            cause.absorb(&service.key.project, effect);
-            cause.is_expected &= effect.delay_ms >= PATIENT_MS;
-            cause.delay_ms = if keeps_delay { cause.delay_ms } else { cause.delay_ms.min(effect.delay_ms) };
-        }
-    }
+    let troubled = watched.filter_map(|service| {
+        let (condition, causes) = (condition(state, service, moment)?, causes::rank(state, service, moment.now));
+        Some((&service.key, Troubled { service, condition, causes }))
+    });
+    origins::combine(state, moment, &troubled.collect(), found);
 }
 
 fn condition(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
@@ -101,14 +83,15 @@ fn is_starting_normally(state: &State, service: &Service, delay_ms: u64, moment:
 
 /// It has no delay, because an incident has lasted for a while when it is recorded.
 fn failing_requests(state: &State, service: &Service, moment: &Moment) -> Option<Condition> {
-    let incident = incidents::present(state, service).filter(|_| crash_loop(state, service, moment).is_none())?;
+    let incident = causes::present_incident(state, service).filter(|_| crash_loop(state, service, moment).is_none())?;
     let key = &service.key;
     let closed_port = ports::closed_in(state, key, None).into_iter().next();
     let routes = incidents::on_routes(service, &incident.latest);
     let words = Words {
-        summary: format!("{key} fails {}% of its requests{routes}", incident.latest.percent()),
+        summary: format!("{}{routes}", failed_requests::summary(key, &incident.latest)),
         cause: incidents::cause(state, key, incident),
-        next: closed_port.map_or_else(|| incidents::next(service, incident), |why| format!("{why}; {}", ports::REMEDY)),
+        next: closed_port
+            .map_or_else(|| incidents::next(state, service, incident), |why| format!("{why}; {}", ports::REMEDY)),
         command: incidents::command(key, incident).into(),
     };
     Some(Condition::new((AlertKind::RequestsFailing, Critical, AT_ONCE), key.to_string(), Some(&key.project), words))
@@ -172,52 +155,8 @@ fn port(state: &State, service: &Service) -> Option<Trouble> {
     Some(((PortTaken, Warning, PATIENT_MS), format!("cannot publish port {}", problem.port.published)))
 }
 
-/// The service itself, or the troubled one that it waits for in the end. Admission refuses cycles.
-fn root_cause<'a>(mut service: &'a Service, troubled: &BTreeMap<&ServiceKey, (&'a Service, Condition)>) -> &'a Service {
-    for _ in 0..troubled.len() {
-        let key = |name| ServiceKey { project: service.key.project.clone(), service: name };
-        match service.unmet_dependencies().find_map(|(name, _)| troubled.get(&key(name.clone()))) {
-            Some((dependency, _)) => service = dependency,
-            None => break,
-        }
-    }
-    service
-}
-
-/// The host whose condition explains all that the service lacks, with the key of that condition.
-fn failed_host<'a>(state: &'a State, service: &'a Service, found: &Conditions) -> Option<(String, &'a Node)> {
-    let of_node = |node: &'a Node| {
-        let is_full = !node.conditions.disk_problem.is_empty();
-        let outage = Some(hosts::key(&node.info.hostname))
-            .filter(|key| found.get(key).is_some_and(|c| c.alert.kind != AlertKind::ServerDown));
-        Some((outage.or_else(|| is_full.then(|| hosts::disk_key(&node.info.hostname)))?, node))
-    };
-    let of_task = |task: &Task| of_node(state.node(task.node)?);
-    let set = SlotSet::of(state, service);
-    let mut cause = None;
-    for slot in set.iter() {
-        let wanted = || state.tasks_in(&service.key, slot).filter(|task| task.is_wanted());
-        if wanted().any(|task| task.is_satisfied() && !state.is_task_lost(task)) {
-            continue;
-        }
-        cause = Some(match (wanted().last(), state.volume_node(service, slot).or(set.node_of(slot))) {
-            (Some(newest), _) => of_task(newest)?,
-            (None, Some(node)) => of_node(state.node(node)?)?,
-            (None, None) => only_eligible(state, service, of_node)?,
-        });
-    }
-    // A global service has no slots on lost nodes.
-    cause.or_else(|| only_eligible(state, service, of_node))
-}
-
-/// A failed host, if all hosts on which the service may run have failed.
-fn only_eligible<'a, T>(state: &'a State, service: &Service, failed: impl Fn(&'a Node) -> Option<T>) -> Option<T> {
-    let eligible = state.nodes().filter(|node| check_eligible(&service.spec, node).is_ok());
-    eligible.map(|node| failed(node)).collect::<Option<Vec<T>>>()?.pop()
-}
-
 /// It lasts until a later release has been rolled out, or the file of the one that runs is applied.
-fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
+fn rolled_back(state: &State, project: &Project, moment: &Moment) -> Option<Condition> {
     let is_decided = |release: &&Release| match release.origin {
         Origin::Scaled { .. } | Origin::Restarted { .. } | Origin::ServiceDeleted { .. } => false,
         Origin::RolledBack { .. } => true,
@@ -229,14 +168,24 @@ fn rolled_back(state: &State, project: &Project) -> Option<Condition> {
     let last = project.releases.iter().rev().find(is_decided).filter(|release| !release.accepted)?;
     let Origin::RolledBack { of, to, cause } = &last.origin else { return None };
     let name = Some(&project.name).filter(|_| project.deletion.is_none())?;
+    let failed = state.services_of(name).find(|service| is_failure_of(cause, service.key.service.as_str()));
+    let of_outage = failed.and_then(|service| {
+        service.rollout.as_ref()?.back.as_ref().filter(|back| back.of == *of)?;
+        let causes = causes::of_rollout(state, service, moment.now);
+        let when = words::when(causes.first()?)?;
+        let next = words::steps(state, service, &causes, words::APPLY_AGAIN.to_owned(), moment.now);
+        Some((format!("it failed {when}: {cause}"), next))
+    });
+    let own = "the failed release is not retried; correct the app or its Compose file, and apply again";
+    let (told, next) = of_outage.unwrap_or_else(|| (cause.clone(), own.to_owned()));
     let words = Words {
         summary: format!(
             "{} of {name} failed and was rolled back to {}",
             project.release_in_words(*of),
             project.release_in_words(*to)
         ),
-        cause: cause.clone(),
-        next: "the failed release is not retried; correct the app or its Compose file, and apply again".to_owned(),
+        cause: told,
+        next,
         command: command!("ctl rollout history {}/{}", name, cause.split('.').next().unwrap_or_default()).into(),
     };
     Some(Condition::new((RolledBack, Warning, AT_ONCE), name.to_string(), Some(name), words))

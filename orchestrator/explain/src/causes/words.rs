@@ -1,0 +1,62 @@
+//! The words for a cause that lies outside the service's own tasks, and for what to do about it.
+
+use proto_model::command;
+use proto_model::revision::Time;
+
+use super::{Cause, Evidence, Kind};
+use orchestrator_engine::model::{Outage, RolloutState, Service};
+use orchestrator_engine::outages::{is_down, sibling};
+use orchestrator_engine::state::State;
+
+pub(crate) const COINCIDENCE: &str = "which may be a coincidence";
+pub(crate) const APPLY_AGAIN: &str = "the release may not be at fault. Once that outage is over, apply it again";
+
+/// ``when its dependency `db` lost its host n1``, if the cause is an outage.
+pub(crate) fn when(cause: &Cause) -> Option<String> {
+    let outage = cause.outage()?;
+    Some(match cause.evidence {
+        Evidence::Coincidence => format!("when {outage}, {COINCIDENCE}"),
+        Evidence::Observed | Evidence::Likely => format!("when {outage}"),
+    })
+}
+
+/// What follows `this began at TIME`.
+pub(crate) fn circumstances(state: &State, service: &Service, causes: &[Cause]) -> String {
+    let release = causes.iter().find_map(|cause| match cause.kind {
+        Kind::Release(number) => Some((state.project(&service.key.project)?.release_in_words(number), cause.evidence)),
+        _ => None,
+    });
+    match (causes.first().and_then(when), release) {
+        (Some(when), Some((release, _))) => format!(", {when}; only the timing points to {release}"),
+        (Some(when), None) => format!(", {when}"),
+        (None, Some((release, Evidence::Coincidence))) => format!(", a while after {release}, {COINCIDENCE}"),
+        (None, Some((release, _))) => format!(" with {release}"),
+        (None, None) => String::new(),
+    }
+}
+
+/// Where to look first, while the other service is still down.
+fn first_step(state: &State, service: &Service, outage: &Outage, now: Time) -> Option<String> {
+    let other = sibling(state, service, &outage.service).filter(|other| other.key != service.key)?;
+    is_down(state, other, now).then(|| format!("first see `{}`", command!("ctl why {}", other.key)))
+}
+
+/// Puts the step for the first cause before the service's own.
+pub(crate) fn steps(state: &State, service: &Service, causes: &[Cause], own: String, now: Time) -> String {
+    match causes.first().and_then(Cause::outage).and_then(|outage| first_step(state, service, outage, now)) {
+        Some(first) => format!("{first}; {own}"),
+        None => own,
+    }
+}
+
+/// What to do about an update that has stopped because of an outage; `None` while it goes on by itself.
+pub(crate) fn retry(service: &Service) -> Option<String> {
+    match service.rollout.as_ref()?.state {
+        RolloutState::Running => None,
+        RolloutState::Done => Some(APPLY_AGAIN.to_owned()),
+        RolloutState::Paused { .. } | RolloutState::Failed { .. } => Some(format!(
+            "the release may not be at fault. Once that outage is over, run `{}`",
+            command!("ctl rollout resume {}", service.key)
+        )),
+    }
+}
