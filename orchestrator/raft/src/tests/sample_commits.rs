@@ -25,7 +25,8 @@ fn change(change: SourceChange) -> Command {
 
 fn release(commit: &str, service: &str, mounts: Vec<Mount>) -> Command {
     let container = Arc::new(ContainerSpec { image: "app:1".to_owned(), mounts, ..ContainerSpec::default() });
-    let services = [(service.parse().expect("a name"), ServiceSpec { container, ..ServiceSpec::default() })].into();
+    let spec = ServiceSpec { container, overlap_writers: true, ..ServiceSpec::default() };
+    let services = [(service.parse().expect("a name"), spec)].into();
     let (volumes, networks, directories, copies) = Default::default();
     Command::PutRelease {
         spec: Box::new(ProjectSpec { name: shop(), services, volumes, networks, directories, copies }),

@@ -13,7 +13,7 @@ use crate::engine::model::service::{Service, volumes_used};
 use crate::engine::words::span;
 
 /// Maps path prefixes in the spec to Compose keys.
-const WORDS: [(&str, &str); 51] = [
+const WORDS: [(&str, &str); 52] = [
     ("container.image_id", "image (content)"),
     ("container.pull", "pull_policy"),
     ("container.stop_grace_ms", "stop_grace_period"),
