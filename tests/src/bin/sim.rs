@@ -1,12 +1,13 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers, of data, of copies, of commits and of priorities, then all through those of a whole cluster and of features,
-//! and last a share through that of commands.
+//! servers, of data, of copies, of commits and of priorities, then all through those of a whole cluster, of features
+//! and of causes, and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
 
 use std::process::ExitCode;
 
 use tests::sim::World;
+use tests::sim::causes::CauseWorld;
 use tests::sim::commands::CommandWorld;
 use tests::sim::commits::CommitWorld;
 use tests::sim::copies::CopyWorld;
@@ -17,8 +18,8 @@ use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::priorities::PriorityWorld;
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --commands] \
-    ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
+const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --causes \
+    | --commands] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers, of data, of copies, of commits and of
 /// priorities, too.
 const SHARE: u64 = 5;
@@ -39,6 +40,7 @@ struct Args {
     features: bool,
     commits: bool,
     priorities: bool,
+    causes: bool,
     commands: bool,
 }
 
@@ -52,6 +54,7 @@ fn main() -> ExitCode {
             Some(seed) if args.features => one::<FeatureWorld>(seed, args.trace),
             Some(seed) if args.commits => one::<CommitWorld>(seed, args.trace),
             Some(seed) if args.priorities => one::<PriorityWorld>(seed, args.trace),
+            Some(seed) if args.causes => one::<CauseWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
@@ -60,6 +63,7 @@ fn main() -> ExitCode {
             None if args.features => all::<FeatureWorld>(&args, args.seeds),
             None if args.commits => all::<CommitWorld>(&args, args.seeds),
             None if args.priorities => all::<PriorityWorld>(&args, args.seeds),
+            None if args.causes => all::<CauseWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -87,6 +91,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--features" => args.features = true,
             "--commits" => args.commits = true,
             "--priorities" => args.priorities = true,
+            "--causes" => args.causes = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -119,7 +124,8 @@ fn each_simulator(args: &Args) -> ExitCode {
         && all::<CommitWorld>(args, share) == ExitCode::SUCCESS
         && all::<PriorityWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS
-        && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS;
+        && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS
+        && all::<CauseWorld>(args, args.seeds) == ExitCode::SUCCESS;
     if is_kept { all::<CommandWorld>(args, args.seeds.div_ceil(SHARE_OF_COMMANDS)) } else { ExitCode::FAILURE }
 }
 

@@ -46,7 +46,8 @@ impl World {
                 self.state.events_after(seen).map(|(_, event)| format!("\n  {}: {}", event.kind, event.message));
             self.say(format!("at {second} s State is written{}", String::from_iter(events)));
         }
-        self.beat()?;
+        // A node that is down stays so.
+        self.state.nodes().filter(|node| node.is_up()).for_each(|node| self.leases.renew(node.info.id, self.now));
         self.obey_about_alerts(&["watch", "1s"])?;
         self.agents_obey()
     }

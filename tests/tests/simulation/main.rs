@@ -1,5 +1,6 @@
 //! The tests that start no server and open no socket: simulated clusters, scenarios, fuzzing, and Compose keys.
 
+mod causes_sim;
 mod commands_sim;
 mod commits_sim;
 mod copies_sim;

@@ -125,3 +125,19 @@ pub(super) fn incidents() -> (Vec<(&'static str, Command)>, State) {
     assert_eq!(state.alerts().incidents.len(), 1);
     (vec![("put-project-error-keys-12", put), ("step-errors-12", step)], state)
 }
+
+/// A State with an incident that began with an outage, which version 13 brought.
+pub(super) fn with_outages() -> State {
+    let (_, mut state) = history();
+    let node = state.tasks().next().expect("it was placed").node;
+    let conditions = proto::node::NodeConditions { dataplane_failed: true, ..Default::default() };
+    let begin = LoadStep::Errors(ErrorStep::Begin { ago_ms: 0, figures: FailedRequests::default() });
+    let steps = vec![(web(), begin)];
+    for command in
+        [Command::RaiseVersion { to: 13 }, Command::ReportConditions { node, conditions }, Command::StepLoad { steps }]
+    {
+        apply(&mut state, &Stamped { at: Time(1_000), wall: Wall(2_000), request: None, by: None, command });
+    }
+    assert_eq!(state.alerts().open_incident(&web()).expect("it has begun").outages.len(), 1);
+    state
+}

@@ -487,8 +487,8 @@ impl World {
         self.leader.leads
     }
 
-    /// The first command of the cluster.
-    pub(super) fn bootstrap(&mut self, command: Command) {
+    /// For a command whose proposal is not simulated, such as the first one of the cluster.
+    pub(super) fn commit_at_once(&mut self, command: Command) {
         self.commit_batch(vec![Proposal { origin: Origin::Nobody, request: None, command }]);
     }
 }

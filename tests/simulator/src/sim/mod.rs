@@ -15,6 +15,7 @@
 
 pub mod agent;
 pub mod calls;
+pub mod causes;
 pub mod commands;
 pub mod commits;
 pub mod copies;
@@ -185,7 +186,7 @@ impl World {
             node_prefix: if self.params.tight { 28 } else { 24 },
             ..Ranges::default()
         };
-        self.bootstrap(Command::Bootstrap { cluster: ClusterId(7), ranges });
+        self.commit_at_once(Command::Bootstrap { cluster: ClusterId(7), ranges });
         self.at(1, Event::Elected);
         for agent in 0..self.agents.len() {
             let when = self.rng.range(2, 3_000);

@@ -70,7 +70,7 @@ impl World {
         }
     }
 
-    fn ask_for(&mut self, command: Command) {
+    pub(super) fn ask_for(&mut self, command: Command) {
         let client = (1_767_225_600 + self.now / 1_000) << 32 | self.requests.len() as u64;
         self.requests.push(Request { id: RequestId { client, sequence: 1 }, command, outcome: None });
         let request = self.requests.len() - 1;

@@ -3,7 +3,8 @@
 use orchestrator::engine::Command;
 use orchestrator::engine::load::{Observer, PATHS_REMEMBERED_MAX, ROUTES_NAMED_MAX, ROUTES_WITH_PATHS_MAX};
 use orchestrator::engine::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT};
-use orchestrator::engine::model::{ErrorStep, FailedRequests, LoadStep};
+use orchestrator::engine::model::outage::OUTAGES_KEPT;
+use orchestrator::engine::model::{ErrorStep, FailedRequests, LifecycleAction, LoadStep};
 use proto::id::{NodeId, ServiceKey};
 use proto::load::{LoadReport, REPORTED_PATHS_MAX, RouteResponses};
 use proto::route::traffic::RouteTraffic;
@@ -84,4 +85,20 @@ fn the_paths_that_were_last_requested_longest_ago_are_forgotten() {
     cluster.accept(Command::StepLoad { steps });
     let figures = &cluster.state.alerts().open_incident(&key("web")).expect("an incident").latest;
     assert_eq!(figures.paths, [format!("/p{PATHS_REMEMBERED_MAX}")]);
+}
+
+#[test]
+fn an_incident_keeps_a_few_outages_and_none_while_older_servers_read_it() {
+    for (version, kept) in [(12, 0), (13, OUTAGES_KEPT)] {
+        let mut cluster = Cluster::of_version(version);
+        let others = Vec::from_iter((0..=OUTAGES_KEPT).map(|number| format!("s{number}")));
+        let names = others.iter().map(String::as_str).chain(["web"]);
+        cluster.accept(put(project("shop", names.map(|one| (one, service(1))))));
+        let (services, action) = (others.iter().map(name).collect(), LifecycleAction::Stop);
+        cluster.accept(Command::ChangeLifecycle { project: name("shop"), services, action, message: None });
+        let begin = ErrorStep::Begin { ago_ms: 0, figures: FailedRequests::default() };
+        cluster.accept(Command::StepLoad { steps: vec![(key("web"), LoadStep::Errors(begin))] });
+        cluster.restart();
+        assert_eq!(cluster.state.alerts().open_incident(&key("web")).unwrap().outages.len(), kept);
+    }
 }

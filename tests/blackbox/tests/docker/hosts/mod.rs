@@ -4,6 +4,7 @@
 
 mod addresses;
 mod alerts;
+mod causes;
 mod engine_stop;
 mod fence;
 mod floating_address;
