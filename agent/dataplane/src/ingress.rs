@@ -248,6 +248,7 @@ fn endpoints(plan: &NetworkPlan, zone: &Zone, key: &ServiceKey, demand: &Arc<Dem
         is_metered: policy.is_some(),
         split,
         wake,
+        maintenance: (!network.maintenance.is_empty()).then(|| network.maintenance.as_str().into()),
     })
 }
 

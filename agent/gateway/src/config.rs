@@ -63,6 +63,8 @@ pub struct Endpoints {
     pub split: Option<Split>,
     /// Set while the service sleeps.
     pub wake: Option<WakeSignal>,
+    /// The operator's message for visitors, while the service is stopped.
+    pub maintenance: Option<Arc<str>>,
 }
 
 /// How requests are divided between two versions of a service.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
+use http::header::{ACCEPT, CONNECTION, CONTENT_TYPE, UPGRADE};
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use hyper::body::{Body, Incoming};
@@ -28,6 +28,7 @@ use crate::request_body::RequestBody;
 use crate::response_body::ResponseBody;
 use crate::table::{RouteTable, ServedRoute};
 use crate::upstream::Protocol;
+use crate::visitor_page;
 
 pub async fn answer(
     client: Arc<ClientConnection>,
@@ -91,8 +92,12 @@ async fn respond(
     }
     record.set_route(route, request.head.uri.path());
     record.client.idle_timeout_s.fetch_max(route.idle_timeout.as_secs(), Relaxed);
+    // A middleware may change it.
+    let accept = request.head.headers.get(ACCEPT).cloned();
     if route.config.route.refused.is_some() {
-        return Err(ErrorPage::REFUSED);
+        let mut response = Response::from(ErrorPage::REFUSED);
+        visitor_page::replace(&mut response, accept.as_ref(), &request.head.method, &route.upstream);
+        return Ok(response);
     }
     let of_monitor = route.monitor.as_ref().and_then(|monitor| monitor.recognise(request.head, host, origin));
     let (is_monitor, mut passed) = (of_monitor.is_some(), 0);
@@ -105,6 +110,7 @@ async fn respond(
             None => passed += 1,
         }
     };
+    visitor_page::replace(&mut response, accept.as_ref(), &request.head.method, &route.upstream);
     request.pass_cookies(response.headers_mut());
     route.steps[..passed].iter().rev().for_each(|step| step.after(&request, &mut response));
     if is_monitor {

@@ -9,7 +9,7 @@
 //! From the top down. A module imports only those that are named after it.
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
-//!    `monitor`, `own_response`.
+//!    `monitor`, `own_response`, `visitor_page`.
 //! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
 //! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `paths`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
@@ -63,6 +63,7 @@ mod tcp;
 mod tls;
 mod trace;
 mod upstream;
+mod visitor_page;
 mod workers;
 
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig, Split, TraceExport, WakeSignal};

@@ -60,6 +60,13 @@ pub struct Upstream {
     is_called: AtomicBool,
 }
 
+/// A reason for a lack of tasks that visitors may be told.
+#[derive(Debug)]
+pub enum Downtime {
+    Maintenance(Arc<str>),
+    Starting,
+}
+
 /// One worker's copy of the backends.
 #[derive(Debug, Default)]
 struct Turns {
@@ -241,6 +248,12 @@ impl Upstream {
     pub fn is_down(&self) -> bool {
         let (endpoints, _) = &*locked(&self.endpoints);
         endpoints.ready.iter().all(|address| endpoints.lost.contains(address))
+    }
+
+    pub fn downtime(&self) -> Option<Downtime> {
+        let (endpoints, _) = &*locked(&self.endpoints);
+        let is_starting = endpoints.ready.is_empty() && !endpoints.wait.is_zero() && endpoints.wake.is_none();
+        endpoints.maintenance.clone().map(Downtime::Maintenance).or(is_starting.then_some(Downtime::Starting))
     }
 
     pub fn is_lost(&self, backend: &Backend) -> bool {

@@ -1,11 +1,13 @@
 //! The status of a service that an operator has stopped.
 
 use proto_model::command;
+use proto_model::node::FEATURE_MAINTENANCE;
 use proto_model::states::{ServiceState, TaskState};
 
 use super::{Explanation, Summary};
 use orchestrator_engine::model::Service;
 use orchestrator_engine::state::State;
+use orchestrator_engine::words::first_few;
 
 pub(super) fn summarize(state: &State, service: &Service) -> Summary<ServiceState> {
     let tasks = state.tasks_of(&service.key).map(|task| super::task(state, task));
@@ -13,12 +15,27 @@ pub(super) fn summarize(state: &State, service: &Service) -> Summary<ServiceStat
         None if waits_for_data(state, service) => {
             Summary::new(ServiceState::Stopped, "its preview is waiting for its data")
         }
+        None if !service.maintenance.is_empty() => {
+            let message = service.maintenance.replace('\n', " ");
+            let caveat = nodes_without_messages(state).map(|caveat| format!("; {caveat}")).unwrap_or_default();
+            let reason = format!("an operator stopped the service, with the message \"{message}\"{caveat}");
+            Summary::new(ServiceState::Stopped, reason)
+        }
         None => Summary::new(ServiceState::Stopped, "an operator stopped the service"),
         Some(task) if matches!(task.state, TaskState::Lost | TaskState::Stopping) => {
             Summary::new(ServiceState::Stopping, task.reason)
         }
         Some(_) => Summary::new(ServiceState::Stopping, "services that depend on this service are stopped first"),
     }
+}
+
+/// Says which nodes cannot show a maintenance message. One that is down counts too, because it may still serve.
+pub fn nodes_without_messages(state: &State) -> Option<String> {
+    let old = state.nodes().filter(|node| !node.info.features.contains(FEATURE_MAINTENANCE));
+    let names = first_few(old.map(|node| &node.info.hostname), 3);
+    (!names.is_empty()).then(|| {
+        format!("visitors who reach {names} get a plain 503 without the message, until you upgrade Wherry there")
+    })
 }
 
 fn waits_for_data(state: &State, service: &Service) -> bool {

@@ -35,8 +35,13 @@ impl Services for Api {
         let project = parsed("project", &request.project).map_err(invalid);
         let services = request.services.iter().map(|name| parsed("services", name)).collect::<Result<_, _>>();
         let ((project, services), action) = both(both(project, services.map_err(invalid)), action)?;
+        let has_message = !request.message().is_empty();
         let command = Command::ChangeLifecycle { project, services, action, message: request.message };
-        applied(self.change(&call, request.request, command).await?).map(Response::new)
+        let mut response = applied(self.change(&call, request.request, command).await?)?;
+        if has_message {
+            response.notices.extend(crate::explain::stopped::nodes_without_messages(&self.present()));
+        }
+        Ok(Response::new(response))
     }
 
     async fn run(&self, request: Request<v1::RunRequest>) -> Answer<v1::ChangeResponse> {

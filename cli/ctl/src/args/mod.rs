@@ -141,7 +141,7 @@ pub enum Command {
     /// Restart services by replacing their containers, as in an update
     Restart(LifecycleArgs),
     /// Stop services, but keep their volumes, releases and addresses
-    Stop(LifecycleArgs),
+    Stop(StopArgs),
     /// Start stopped services
     Start(LifecycleArgs),
     /// Set the number of replicas of a service

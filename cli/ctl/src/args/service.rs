@@ -112,6 +112,15 @@ pub struct LifecycleArgs {
     pub output: super::DataOutput,
 }
 
+#[derive(Debug, ClapArgs)]
+pub struct StopArgs {
+    #[command(flatten)]
+    pub lifecycle: LifecycleArgs,
+    /// Show this text to visitors on a maintenance page, until the services are started. An empty text removes it
+    #[arg(long, short, value_name = "TEXT")]
+    pub message: Option<String>,
+}
+
 /// What can be deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Deletable {

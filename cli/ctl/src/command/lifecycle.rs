@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use proto::states::ServiceChange;
+use proto::compat::versions::MAINTENANCE;
+use proto::states::{ServiceChange, ServiceState};
 use proto::v1::{self, LifecycleAction};
 
-use crate::args::LifecycleArgs;
+use crate::args::{LifecycleArgs, StopArgs};
+use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
 use crate::session::Session;
@@ -13,6 +15,19 @@ use crate::wait::readiness::WaitGoal;
 use crate::wait::{self, Awaited, WaitOutcome, report};
 
 pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleAction) -> Result<Exit, Failure> {
+    change(session, args, action, None).await
+}
+
+pub async fn stop(session: &mut Session, args: &StopArgs) -> Result<Exit, Failure> {
+    change(session, &args.lifecycle, LifecycleAction::Stop, args.message.as_deref().map(str::trim)).await
+}
+
+async fn change(
+    session: &mut Session,
+    args: &LifecycleArgs,
+    action: LifecycleAction,
+    message: Option<&str>,
+) -> Result<Exit, Failure> {
     let scope = manifest_loader::scope(session, &args.scope);
     if args.names.is_empty() && scope.project().is_none() {
         return Err(Failure::usage(
@@ -28,12 +43,15 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
         return Err(Failure::usage("--output supports only one project; run the command once for each project"));
     }
     for (project, names) in projects {
+        if message.is_some() {
+            check_servers(&client, &project).await?;
+        }
         let request = v1::ChangeLifecycleRequest {
             request: None,
             project: project.clone(),
             services: names.clone(),
             action: action.into(),
-            message: None,
+            message: message.map(str::to_owned),
         };
         let answer = client.call(request).await?;
         session.terminal.server_notes(&answer.notices);
@@ -52,6 +70,9 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
                     "is suspended: no new runs start, and waiting runs are cancelled. Runs in progress continue"
                 }
                 Some(ServiceChange::Updated) if is_job => "is resumed: new runs can start again",
+                Some(ServiceChange::Updated) if message.is_some() && service.state() == Some(ServiceState::Stopped) => {
+                    "is already stopped; its message was changed"
+                }
                 Some(ServiceChange::Updated) if stops => "stops",
                 Some(ServiceChange::Updated) => "starts",
                 _ if !names.is_empty() && !names.contains(&key.service) => continue,
@@ -76,6 +97,15 @@ pub async fn run(session: &mut Session, args: &LifecycleArgs, action: LifecycleA
         }
     }
     Ok(Exit::Done)
+}
+
+/// An older server would stop the services, and ignore the message.
+async fn check_servers(client: &Client, project: &str) -> Result<(), Failure> {
+    match client.deployment(project).await? {
+        Some(cluster) if cluster.state_version >= MAINTENANCE => Ok(()),
+        _ => Err(Failure::refused("some servers are too old for --message, so nothing was stopped")
+            .hint("leave out --message, or upgrade the cluster with `ctl cluster upgrade`")),
+    }
 }
 
 /// The named services of each project; none if the whole project is named.

@@ -287,6 +287,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("previews-13", super::sample_previews::with_choices()));
     all.extend(of_history("pools-12", super::sample_pools::history()));
     all.extend(of_history("own-snapshots-13", super::sample_schedules::with_own_snapshots()));
+    all.extend(of_history("maintenance-13", super::sample_maintenance::history()));
     all.extend(of_history("commits-13", super::sample_commits::history()));
     all.extend(of_history("restores-13", super::sample_restores::history()));
     let (_, scale) = sample::every_command().swap_remove(6);

@@ -12,3 +12,4 @@ mod protection;
 mod routing;
 mod streams;
 mod traces;
+mod visitors;

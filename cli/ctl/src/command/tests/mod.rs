@@ -8,4 +8,5 @@ mod events;
 pub(crate) mod fake;
 mod fake_copies;
 mod job;
+mod lifecycle;
 mod plan;
