@@ -126,10 +126,14 @@ fn together(chunks: Chunks<LogChunk>) -> Chunks<v1::LogChunk> {
             None => chunks.next().await?,
         };
         let until = Instant::now() + TOGETHER_WITHIN;
-        let mut lines = v1::LogLines::default();
+        let (mut lines, mut note) = (v1::LogLines::default(), None);
         let mut next = Some(first);
         while let Some(chunk) = next {
             match chunk {
+                Ok(LogChunk { damage: Some(damage), .. }) => {
+                    note = Some(v1::LogLines { problem: describe(damage), ..Default::default() });
+                    break;
+                }
                 Ok(chunk) => {
                     // A line without a timestamp inherits that of the previous line.
                     last_at = chunk.at_unix_ns.unwrap_or(last_at);
@@ -146,9 +150,16 @@ fn together(chunks: Chunks<LogChunk>) -> Chunks<v1::LogChunk> {
                 false => None,
             };
         }
-        Some((Ok(v1::LogChunk { lines: vec![lines], ..v1::LogChunk::default() }), (chunks, left, last_at)))
+        let lines = [lines].into_iter().chain(note).collect();
+        Some((Ok(v1::LogChunk { lines, ..v1::LogChunk::default() }), (chunks, left, last_at)))
     })
     .boxed()
+}
+
+fn describe(damage: agent_export::Damage) -> String {
+    let from = damage.after_ns.map(|at| format!(" from {}", agent_archive::moment(at)));
+    let until = damage.before_ns.map(|at| format!(" until {}", agent_archive::moment(at.saturating_add(999_999_999))));
+    format!("lines are missing{}{}: Docker's log file is damaged", from.unwrap_or_default(), until.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -156,7 +167,7 @@ mod tests {
     use super::*;
 
     fn chunk(at_unix_ns: Option<u64>, bytes: &[u8]) -> LogChunk {
-        LogChunk { stderr: false, at_unix_ns, bytes: bytes.to_vec() }
+        LogChunk { stderr: false, at_unix_ns, bytes: bytes.to_vec(), damage: None }
     }
 
     #[tokio::test]

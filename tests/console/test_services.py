@@ -129,7 +129,7 @@ def test_logs_are_merged_live_and_searched_also_those_of_removed_containers(ada,
 
 
 def test_the_nodes_search_the_logs_of_a_period(ada, cluster):
-    cluster.ctl("exec shop/db -- sh -c 'echo \"Ärger (1+1)\" >/proc/1/fd/1'")
+    cluster.ctl("exec shop/db -- sh -c 'printf \"\\033[31mÄrger\\033(B\\033[m (1+1)\\n\" >/proc/1/fd/1'")
     log = ada.go("/projects/shop/logs").role("log")
     ada.role("searchbox", "Search logs").fill("AT RELEASE")
     ada.role("button", "Search the last 14 days").click()

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::block::Period;
+use crate::block::{Period, Summary};
 
 /// For each service and cause. Further gaps widen the last one.
 const SEPARATE_MAX: usize = 4;
@@ -37,9 +37,18 @@ impl From<agent_export::Gap> for Cause {
     fn from(gap: agent_export::Gap) -> Cause {
         match gap {
             agent_export::Gap::Rotated => Cause::Rotated,
-            agent_export::Gap::Damaged => Cause::Damaged,
+            agent_export::Gap::Damaged(_) => Cause::Damaged,
         }
     }
+}
+
+/// When the lines were written that a cursor has missed while it read `block`. It had reached `reached_ns` before.
+pub fn period_of(gap: agent_export::Gap, reached_ns: u64, block: Summary, now_ns: u64) -> Period {
+    let (from, to) = match gap {
+        agent_export::Gap::Damaged(damage) => (damage.after_ns, damage.before_ns),
+        agent_export::Gap::Rotated => (None, (block.lines > 0).then_some(block.period.to)),
+    };
+    Period::at(from.unwrap_or(reached_ns)).with(Period::at(to.unwrap_or(now_ns)))
 }
 
 impl Gap {

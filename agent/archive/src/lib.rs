@@ -23,6 +23,7 @@ mod tests;
 mod writer;
 
 pub use archive::{Archive, Progress};
+pub use gap::moment;
 pub use query::{Line, Query, Target};
 pub use search::{Coverage, Run, Search};
 pub use sweep::Limits;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use proto_model::id::ProjectName;
-use proto_pattern::Pattern;
+use proto_pattern::{ESCAPE, Pattern};
 
 use crate::block::{Block, Period, Stamp, Summary};
 use crate::gap::Gap;
@@ -106,12 +106,13 @@ impl Matches {
     pub fn may_be_in(&self, summary: Summary, text: &[u8], pattern: Option<&Pattern>) -> bool {
         summary.has_pieces
             || self.is_in_long_line != [false; 2]
-            || pattern.is_none_or(|pattern| pattern.next_candidate(text, 0).is_some())
+            || pattern.is_none_or(|pattern| pattern.next_candidate(text, 0).is_some() || has_escapes(text))
     }
 
     /// Looks at the lines after the first `skip`, until it has `room` bytes. Returns the index of the next line.
     pub fn take(&mut self, block: &Block, skip: u64, pattern: Option<&Pattern>, mut room: usize) -> u64 {
         let (mut next_start, mut candidate) = (0, Some(0));
+        let can_skip = pattern.is_some() && !has_escapes(&block.text);
         for (index, (Stamp { at_unix_ns, stderr, continues }, end)) in (0_u64..).zip(block.lines()) {
             let start = std::mem::replace(&mut next_start, end + 1);
             if room == 0 {
@@ -121,7 +122,9 @@ impl Matches {
             }
             let is_piece = std::mem::replace(&mut self.is_in_long_line[usize::from(stderr)], continues) || continues;
             let matches = |pattern: &Pattern| {
-                if candidate.is_some_and(|at| at < start) {
+                if !can_skip {
+                    candidate = Some(start);
+                } else if candidate.is_some_and(|at| at < start) {
                     candidate = pattern.next_candidate(&block.text, start);
                 }
                 candidate.is_some_and(|at| at <= end) && pattern.matches(&block.text[start..end])
@@ -135,4 +138,9 @@ impl Matches {
         }
         block.summary.lines
     }
+}
+
+/// A colour code may split the literal with which a match begins, so each line of such a text is tried.
+fn has_escapes(text: &[u8]) -> bool {
+    memchr::memchr(ESCAPE, text).is_some()
 }

@@ -10,7 +10,7 @@ use std::path::Path;
 use agent_export::{Cursor, LogFiles};
 
 use crate::block::{BLOCK_BYTES, Block, Decoder, Period, StoredBlock};
-use crate::gap::{Cause, Gap};
+use crate::gap::{Cause, Gap, period_of};
 use crate::manifest::{Chunk, Manifest};
 use crate::query::{Matches, Query};
 use crate::writer::TURN_BYTES;
@@ -195,11 +195,12 @@ impl Reader {
         } else if is_disturbed && place.files.is_removed() {
             self.record_gap_until(query.now_ns, Cause::Overtaken);
         }
-        let (more, has_lines) = (more?, block.summary.lines > 0);
+        let more = more?;
         // Why the lines before Docker's are missing is in the manifest.
         let is_known = self.skips_chunks && self.next_line == skip;
         for gap in place.cursor.gaps.drain(..).filter(|gap| !is_known || Cause::from(*gap) != Cause::Rotated) {
-            self.record_gap_until(if has_lines { block.summary.period.to } else { query.now_ns }, gap.into());
+            let period = period_of(gap, self.reached_ns, block.summary, query.now_ns);
+            self.gaps.push(Gap { period, cause: gap.into(), ..self.gap.clone() });
         }
         self.matches.take(block, skip, query.pattern.as_ref(), usize::MAX);
         self.next_line = self.next_line.max(place.line);

@@ -336,3 +336,47 @@ fn patterns_are_bounded() {
     );
     assert!(Pattern::new("((a{999}){999}){999}").is_none() && Pattern::new("(").is_none());
 }
+
+#[test]
+fn a_pattern_matches_through_colour_codes() {
+    let node = Node::new(100);
+    let web = node.start("p", 1);
+    web.write(0..5);
+    let time = jiff::Timestamp::from_nanosecond(at(5).into()).unwrap();
+    let line = r"5 \u001b[33mWARN\u001b[0m \u001b[2mdisk=\u001b[0m97\n";
+    let mut file = File::options().append(true).open(web.file("")).unwrap();
+    writeln!(file, r#"{{"log":"{line}","stream":"stdout","time":"{time}"}}"#).unwrap();
+    let find = || {
+        ["WARN disk=97$", "disk=97", "33m"].map(|text| node.find(Query { pattern: Pattern::new(text), ..query("p") }))
+    };
+    assert_eq!(find(), ["5..6", "5..6", ""], "in Docker's file");
+    node.remove(&web);
+    node.work();
+    assert_eq!(find(), ["5..6", "5..6", ""], "in the archive");
+}
+
+#[test]
+fn zeros_in_a_log_file_are_missing_lines_only_at_their_time() {
+    let node = Node::new(100);
+    let web = node.start("p", 1);
+    let mut seconds = (0..60).map(|second| second * 1000);
+    for lines in [10, 30] {
+        web.write(seconds.by_ref().take(lines));
+        File::options().append(true).open(web.file("")).unwrap().write_all(&[0; 300]).unwrap();
+    }
+    web.write(seconds);
+    let missing = |since_ns, until_ns| {
+        let found = node.find(Query { since_ns, until_ns, ..query("p") });
+        Vec::from_iter(found.split("; ").filter_map(|note| note.split_once(" missing ")).map(|it| it.1.to_owned()))
+    };
+    let check = || {
+        let note = "from 2023-11-14T22:13:29Z until 2023-11-14T22:13:31Z: a log file is damaged or cannot be read";
+        assert_eq!(missing(START_NS, Some(at(30_000))), [note]);
+        assert_eq!((missing(at(12_000), Some(at(38_000))), missing(at(50_000), None)), (vec![], vec![]));
+        assert_eq!(missing(START_NS, None).len(), 2);
+    };
+    check();
+    node.remove(&web);
+    node.work();
+    check();
+}

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use agent_export::{Cursor, LogFiles, save_to_spool};
 
 use crate::block::{BLOCK_BYTES, Block};
-use crate::gap::Cause;
+use crate::gap::{Cause, period_of};
 use crate::manifest::{Chunk, Manifest, SPOOL};
 
 /// A turn is due when Docker has written this much, so that little is left for a removal or a search.
@@ -127,7 +127,8 @@ impl Writer {
             self.is_behind = self.cursor.read(&files, 0, may_grow, &mut block)?;
             let has_lines = block.summary.lines > 0;
             for gap in self.cursor.gaps.drain(..) {
-                manifest.record_gap_until(if has_lines { block.summary.period.to } else { now_ns }, gap.into());
+                let period = period_of(gap, manifest.latest_ns, block.summary, now_ns);
+                manifest.gap(period, gap.into()).add_to(&mut manifest.gaps);
             }
             if has_lines {
                 self.append(manifest, &block)?;

@@ -15,6 +15,8 @@ use crate::source::LogFiles;
 
 /// How much is read in one turn, even if all of it is skipped.
 const TURN_MAX_BYTES: usize = 4 << 20;
+/// Further damage widens the last gap.
+const GAPS_MAX: usize = 16;
 /// How long the start of a line waits for its end.
 const JOIN_WITHIN_NS: u64 = 5_000_000_000;
 /// The times of files usually lag by up to one tick of the kernel.
@@ -28,7 +30,14 @@ const TICK_MAX_BYTES: u64 = 900_000;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gap {
     Rotated,
-    Damaged,
+    Damaged(Damage),
+}
+
+/// The times of the intact entries on both sides of damaged bytes, as far as the cursor has read them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Damage {
+    pub after_ns: Option<u64>,
+    pub before_ns: Option<u64>,
 }
 
 #[derive(Default)]
@@ -41,6 +50,8 @@ pub struct Cursor {
     segment: Option<Segment>,
     /// Kept between turns only for a compressed file, in which seeking is slow.
     entries: Option<Entries>,
+    /// The time of the last intact entry that it has passed.
+    latest_ns: Option<u64>,
 }
 
 impl std::fmt::Debug for Cursor {
@@ -152,11 +163,15 @@ impl Cursor {
                 Ok(Some(parsed)) => parsed,
                 end => break end.map(|_| false),
             };
+            if let (Some(entry), Some(Gap::Damaged(damage))) = (&entry, self.gaps.last_mut()) {
+                damage.before_ns.get_or_insert(entry.at_unix_ns);
+            }
             let is_joined = entry.as_ref().is_some_and(|entry| records.close_before(entry, batch));
             let is_done = bytes_read >= TURN_MAX_BYTES || entry.as_ref().is_some_and(|it| !batch.takes(it.at_unix_ns));
             if is_done && (unfinished.began_ns().is_none() && !is_joined || batch.is_overfull()) {
                 break Ok(true);
             }
+            self.latest_ns = entry.as_ref().map(|entry| entry.at_unix_ns).or(self.latest_ns);
             match entry {
                 Some(entry) if entry.at_unix_ns < since_ns => {}
                 Some(entry) => {
@@ -170,8 +185,7 @@ impl Cursor {
                         records.add(line, batch);
                     }
                 }
-                None if self.gaps.last() == Some(&Gap::Damaged) => {}
-                None => self.gaps.push(Gap::Damaged),
+                None => self.note_damage(),
             }
             self.consume(bytes);
             bytes_read += bytes;
@@ -190,6 +204,15 @@ impl Cursor {
             self.entries = None;
         }
         more
+    }
+
+    /// Records that the bytes at its position are damaged.
+    pub(crate) fn note_damage(&mut self) {
+        let is_full = self.gaps.len() >= GAPS_MAX;
+        match self.gaps.last_mut() {
+            Some(Gap::Damaged(damage)) if is_full || damage.before_ns.is_none() => damage.before_ns = None,
+            _ => self.gaps.push(Gap::Damaged(Damage { after_ns: self.latest_ns, before_ns: None })),
+        }
     }
 
     fn consume(&mut self, bytes: usize) {
@@ -223,7 +246,7 @@ impl Cursor {
             if index.is_none() && !(files.max_files == 1 && next.path == files.path && has_replaced(next, segment)?) {
                 self.gaps.push(Gap::Rotated);
             } else if entries.is_cut_short() {
-                self.gaps.push(Gap::Damaged);
+                self.note_damage();
             }
             self.enter(next, 0);
         }

@@ -22,7 +22,7 @@ mod sink;
 mod source;
 mod spool;
 
-pub use cursor::{Cursor, Gap, unix_ns};
+pub use cursor::{Cursor, Damage, Gap, unix_ns};
 pub use destination::Destination;
 pub use entry::Entry;
 pub use health::{Health, StatusPace};

@@ -60,6 +60,9 @@ async fn tail(runtime: &dyn ContainerRuntime, container: &str) -> Result<(v1::Lo
         runtime.logs(container, &LogQuery { tail: Some(LINES_MAX as u64 + 1), ..LogQuery::default() }).await?;
     let (mut last, mut bytes, mut cut) = (VecDeque::new(), 0, false);
     while let Some(chunk) = chunks.try_next().await? {
+        if chunk.damage.is_some() {
+            continue;
+        }
         bytes += chunk.bytes.len();
         last.push_back(chunk);
         while bytes > BYTES_MAX || last.len() > LINES_MAX {

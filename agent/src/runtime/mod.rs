@@ -98,13 +98,15 @@ pub enum DataHint {
 }
 
 /// One line or part of a container's output.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct LogChunk {
     pub stderr: bool,
     /// Docker's timestamp of the line.
     pub at_unix_ns: Option<u64>,
     /// Bytes as written, the line end included.
     pub bytes: Vec<u8>,
+    /// Set in a chunk without bytes, which stands for a damaged part of Docker's log file.
+    pub damage: Option<agent_export::Damage>,
 }
 
 impl LogChunk {

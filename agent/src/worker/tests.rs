@@ -196,7 +196,7 @@ impl ContainerRuntime for Bench {
     ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError> {
         tokio::time::sleep(READ).await;
         self.find(id)?;
-        let chunk = LogChunk { stderr: true, at_unix_ns: None, bytes: b"cannot go on\n".to_vec() };
+        let chunk = LogChunk { stderr: true, bytes: b"cannot go on\n".to_vec(), ..LogChunk::default() };
         Ok(futures_util::stream::iter([Ok(chunk)]).boxed())
     }
     async fn inventory(&self, _: &Identity, _: &BTreeSet<String>, _: Scope) -> Result<Inventory, RuntimeError> {

@@ -13,17 +13,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     ms.map(Duration::from_millis).ok_or_else(wrong)
 }
 
-/// Parses a time in RFC 3339, or a duration before now, to milliseconds since 1970.
-pub fn parse_moment(text: &str) -> Result<u64, String> {
-    match text.parse::<jiff::Timestamp>() {
-        Ok(moment) => Ok(u64::try_from(moment.as_millisecond()).unwrap_or(0)),
-        Err(_) => match parse_duration(text) {
-            Ok(span) => Ok(now_ms().saturating_sub(span.as_millis() as u64)),
-            Err(problem) => Err(format!("{problem}, or a time such as 2026-01-31T12:00:00Z")),
-        },
-    }
-}
-
 /// Formats the time since `then_unix_ms`; `-` if that is 0 (unknown).
 pub fn age_since(now_unix_ms: u64, then_unix_ms: u64) -> String {
     match then_unix_ms {

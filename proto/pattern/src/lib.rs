@@ -1,12 +1,17 @@
 //! The regular expressions of `ctl logs --grep`, which mean the same in ctl and on the nodes.
 //!
 //! They are compiled to a DFA of bounded size, so a search takes time in proportion to its text, whatever the pattern.
+//! They match a line as a terminal shows it, without its escape sequences.
+
+mod escapes;
 
 use regex_automata::MatchKind;
 use regex_automata::dfa::{Automaton, dense};
 use regex_automata::nfa::thompson;
 use regex_automata::util::prefilter::Prefilter;
 use regex_automata::util::syntax;
+
+pub use escapes::ESCAPE;
 
 /// The longest pattern that nodes search for.
 pub const TEXT_MAX_BYTES: usize = 4096;
@@ -55,11 +60,12 @@ impl Pattern {
 
     /// `line` has no line feed. The carriage returns that a terminal adds are ignored.
     pub fn matches(&self, line: &[u8]) -> bool {
+        let line = escapes::without_escapes(line);
         let end = line.iter().rposition(|byte| *byte != b'\r').map_or(0, |last| last + 1);
         self.dfa.try_search_fwd(&regex_automata::Input::new(&line[..end]).earliest(true)) != Ok(None)
     }
 
-    /// The first offset from `from` on at which a match may begin, in a text of many lines.
+    /// The first offset from `from` on at which a match may begin, in a text of many lines that has no `ESCAPE`.
     pub fn next_candidate(&self, text: &[u8], from: usize) -> Option<usize> {
         match &self.prefixes {
             Some(prefixes) => prefixes.find(text, (from..text.len()).into()).map(|span| span.start),

@@ -296,7 +296,7 @@ impl Log {
         let more = self.cursor.read(spooled.unwrap_or(&self.files), self.since_ns, spooled.is_none(), batch)?;
         self.is_drained = spooled.is_some() && !more;
         if self.is_drained && !self.cursor.is_at_end_of_file() {
-            self.cursor.gaps.push(Gap::Damaged);
+            self.cursor.note_damage();
         }
         Ok(more)
     }
@@ -335,6 +335,7 @@ impl Log {
     }
 
     fn count_gaps(&mut self, health: &Health) {
+        self.cursor.gaps.dedup_by(|next, one| matches!((one, next), (Gap::Damaged(_), Gap::Damaged(_))));
         for gap in self.cursor.gaps.drain(..) {
             let what = match gap {
                 Gap::Rotated => format!(
@@ -342,7 +343,7 @@ impl Log {
                      `max-size`, or set `max-file` to 2 or more",
                     self.origin
                 ),
-                Gap::Damaged => format!("a log file of {} was damaged, so lines may be missing", self.origin),
+                Gap::Damaged(_) => format!("a log file of {} was damaged, so lines may be missing", self.origin),
             };
             health.count_loss(None, what);
         }

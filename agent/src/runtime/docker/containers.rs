@@ -330,6 +330,6 @@ pub(super) fn our_labels(identity: &Identity) -> Vec<String> {
 }
 
 /// Unknown states count as running, so that a stop is never skipped by mistake.
-fn has_process(inspected: &Inspected) -> bool {
+pub(super) fn has_process(inspected: &Inspected) -> bool {
     !matches!(inspected.state.status.as_str(), "created" | "exited" | "dead" | "removing")
 }

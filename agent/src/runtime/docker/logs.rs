@@ -1,21 +1,31 @@
-//! Reads container logs from Docker.
+//! Reads container logs from Docker, and goes on in its files if Docker does not send all lines.
 
 use super::super::translate::{seen, timestamp};
 use super::super::{ContainerState, LogChunk, LogQuery, RuntimeError};
+use super::containers::has_process;
 use super::failure::Object;
+use super::log_files::{Expected, FileReader};
 use super::{DockerRuntime, deadline};
-use agent_export::{LogFiles, Origin, Source};
+use agent_export::{LogFiles, Origin, Source, unix_ns};
 use bollard::container::LogOutput;
 use bollard::errors::Error;
 use bollard::query_parameters::LogsOptions;
-use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use proto::log_lines::{Line, LogPosition, Resumption};
 use proto::revision::Wall;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 const LOGS: &str = "read a container's output";
+/// A follower waits this long for each line that is known to exist.
+const PAST_LINE_WITHIN: Duration = Duration::from_secs(2);
+/// How often files are looked at while they are followed.
+const FILES_EVERY: Duration = Duration::from_millis(500);
+/// The header of a frame with an error of Docker's own, which bollard passes on as output.
+const SYSTEM_ERROR: [u8; 4] = [3, 0, 0, 0];
+
+type Chunks = BoxStream<'static, Result<LogChunk, RuntimeError>>;
 
 impl DockerRuntime {
     pub(super) async fn locate_log(&self, id: &str) -> Result<Option<Source>, RuntimeError> {
@@ -50,16 +60,17 @@ impl DockerRuntime {
         Some(remembered().insert(all).join(id))
     }
 
-    pub(super) async fn log_stream(
-        &self,
-        id: &str,
-        query: &LogQuery,
-    ) -> Result<BoxStream<'static, Result<LogChunk, RuntimeError>>, RuntimeError> {
+    pub(super) async fn log_stream(&self, id: &str, query: &LogQuery) -> Result<Chunks, RuntimeError> {
         let limit = self.deadlines().look;
         // Inspect first, so that a missing container is an error instead of an empty stream.
         self.look_at(id, limit).await?;
         let docker = self.call(LOGS, Object::Container(id), limit, |docker| async move { Ok(docker) }).await?;
+        let expected = expected(&docker, id, query, limit).await?;
         let reader = Reader {
+            expected,
+            sent: LogPosition::default(),
+            sent_ns: None,
+            files: None,
             chunks: docker.logs(id, Some(options(query))).boxed(),
             runtime: self.clone(),
             docker,
@@ -77,6 +88,49 @@ impl DockerRuntime {
         };
         Ok(read.filter(move |read| std::future::ready(!early(read))).boxed())
     }
+
+    /// Ends at the end of the files or, if they are followed, when the container has exited.
+    fn file_stream(&self, id: String, reader: FileReader, follow: bool) -> Chunks {
+        let (runtime, opened_ns) = (self.clone(), unix_ns(SystemTime::now()));
+        let batches = stream::try_unfold(Some((reader, follow)), move |state| {
+            let (runtime, id) = (runtime.clone(), id.clone());
+            async move {
+                let Some((mut reader, mut may_grow)) = state else { return Ok(None) };
+                let read = tokio::task::spawn_blocking(move || reader.read(may_grow).map(|read| (read, reader))).await;
+                let ((chunks, more), reader) =
+                    read.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| RuntimeError::Precondition {
+                        cause: format!("the rest of Docker's log file cannot be read: {error}"),
+                    })?;
+                let is_late = !follow && chunks.last().is_some_and(|chunk| chunk.at_unix_ns > Some(opened_ns));
+                let goes_on = more && !is_late || may_grow;
+                if may_grow && !more && chunks.is_empty() {
+                    tokio::time::sleep(FILES_EVERY).await;
+                    may_grow = runtime.look_at(&id, runtime.deadlines().look).await.is_ok_and(|it| has_process(&it));
+                }
+                Ok::<_, RuntimeError>(Some((stream::iter(chunks).map(Ok), goes_on.then_some((reader, may_grow)))))
+            }
+        });
+        batches.try_flatten().boxed()
+    }
+}
+
+/// Asks for the log's last line, by which it can be told whether Docker sends all of them.
+async fn expected(
+    docker: &bollard::Docker,
+    id: &str,
+    query: &LogQuery,
+    limit: Duration,
+) -> Result<Expected, RuntimeError> {
+    if query.tail == Some(0) {
+        return Ok(Expected::Nothing);
+    }
+    let (asked_at_ns, last) = (unix_ns(SystemTime::now()), LogQuery { tail: Some(1), ..LogQuery::default() });
+    let (mut chunks, mut last_ns) = (docker.logs(id, Some(options(&last))).boxed(), None);
+    // An error recurs in the request for the lines, and is reported there.
+    while let Some(Ok(output)) = next(&mut chunks, Some(limit)).await.map_err(|limit| deadline(LOGS, limit))? {
+        last_ns = chunk(&output).at_unix_ns.or(last_ns);
+    }
+    Ok(Expected::new(last_ns, asked_at_ns, query))
 }
 
 struct Reader {
@@ -89,6 +143,13 @@ struct Reader {
     last: LogPosition,
     /// Set while the log is reread after a follow stream ended: Docker may drop an exiting process's final lines.
     again: Option<Resumption>,
+    expected: Expected,
+    /// Like `last`, but it counts whole lines instead of their pieces, as the reader of the files does.
+    sent: LogPosition,
+    /// The time of the last of those lines.
+    sent_ns: Option<u64>,
+    /// Set once the rest is read from Docker's files.
+    files: Option<Chunks>,
 }
 
 type Read = Option<(Result<LogChunk, RuntimeError>, Option<Reader>)>;
@@ -96,10 +157,31 @@ type Read = Option<(Result<LogChunk, RuntimeError>, Option<Reader>)>;
 impl Reader {
     async fn read(mut self) -> Read {
         loop {
+            if let Some(files) = &mut self.files {
+                return files.next().await.map(|read| (read, Some(self)));
+            }
             let following = self.query.follow && self.again.is_none();
-            // No timeout while following; existing lines must arrive promptly.
-            let silence = if following { None } else { Some(self.runtime.deadlines().look) };
-            match next(&mut self.chunks, silence).await {
+            // No timeout for new lines; existing lines must arrive promptly.
+            let silence = match following {
+                true => self.expected.is_pending().then_some(PAST_LINE_WITHIN),
+                false => Some(self.runtime.deadlines().look),
+            };
+            let read = next(&mut self.chunks, silence).await;
+            let read = read.map(|read| read.map(|output| output.map(|output| chunk(&output))));
+            let is_incomplete = match &read {
+                Err(_) => following,
+                Ok(None) => self.expected.is_pending(),
+                Ok(Some(Ok(chunk))) => match chunk.at_unix_ns {
+                    Some(at_ns) => self.expected.is_broken_by(at_ns, self.sent_ns.is_none(), &self.query),
+                    None => chunk.bytes.starts_with(&SYSTEM_ERROR),
+                },
+                Ok(Some(Err(_))) => false,
+            };
+            if is_incomplete && self.turn_to_files().await {
+                continue;
+            }
+            match read {
+                Err(_) if following => {}
                 Err(limit) => return Some((Err(deadline(LOGS, limit)), None)),
                 Ok(None) if following => self.catch_up(),
                 Ok(None) => return None,
@@ -108,19 +190,32 @@ impl Reader {
                 Ok(Some(Err(error))) => {
                     return Some((Err(self.runtime.failed(LOGS, Object::Container(&self.id), error)), None));
                 }
-                Ok(Some(Ok(output))) => {
-                    let chunk = chunk(&output);
-                    if let Some(at_unix_ns) = chunk.at_unix_ns.filter(|_| self.query.follow) {
+                Ok(Some(Ok(chunk))) => {
+                    if let Some(at_unix_ns) = chunk.at_unix_ns {
                         let line = Line { at_unix_ns, stderr: chunk.stderr, bytes: &chunk.bytes };
                         if self.again.as_mut().is_some_and(|again| !again.is_new(line)) {
                             continue;
                         }
                         self.last.read(line);
+                        if chunk.bytes.ends_with(b"\n") {
+                            self.sent.read(line);
+                            self.sent_ns = Some(at_unix_ns);
+                        }
                     }
                     return Some((Ok(chunk), Some(self)));
                 }
             }
         }
+    }
+
+    /// Returns false if the log has no files, as with journald, or the container is gone.
+    async fn turn_to_files(&mut self) -> bool {
+        self.expected = Expected::Nothing;
+        let Ok(Some(Source { files: Ok(files), .. })) = self.runtime.locate_log(&self.id).await else { return false };
+        let reader = FileReader::new(files, &self.query, self.sent.resumption(), self.sent_ns);
+        self.chunks = stream::empty().boxed();
+        self.files = Some(self.runtime.file_stream(self.id.clone(), reader, self.query.follow));
+        true
     }
 
     fn catch_up(&mut self) {
@@ -163,7 +258,7 @@ fn chunk(output: &LogOutput) -> LogChunk {
     let stamp = cut.and_then(|cut| std::str::from_utf8(&bytes[..cut]).ok()).unwrap_or_default();
     let at_unix_ns = timestamp::nanoseconds(stamp);
     let words = if at_unix_ns.is_some() { &bytes[stamp.len() + 1..] } else { bytes };
-    LogChunk { stderr, at_unix_ns, bytes: words.to_vec() }
+    LogChunk { stderr, at_unix_ns, bytes: words.to_vec(), damage: None }
 }
 
 #[cfg(test)]
@@ -179,7 +274,7 @@ mod tests {
             ("", None, ""),
         ] {
             let output = LogOutput::StdErr { message: text.as_bytes().to_vec().into() };
-            let expect = LogChunk { stderr: true, at_unix_ns: at, bytes: rest.as_bytes().to_vec() };
+            let expect = LogChunk { stderr: true, at_unix_ns: at, bytes: rest.as_bytes().to_vec(), damage: None };
             assert_eq!(chunk(&output), expect, "{text}");
         }
     }

@@ -14,6 +14,7 @@ mod hijack;
 mod holders;
 mod images;
 mod inventory;
+mod log_files;
 mod logs;
 mod network;
 mod plain;

@@ -165,7 +165,7 @@ impl FakeRuntime {
 
     /// Appends output to the task's container log.
     pub fn write_log(&self, task: TaskId, stderr: bool, bytes: &[u8]) {
-        self.world().write_log(task, LogChunk { stderr, at_unix_ns: None, bytes: bytes.to_vec() });
+        self.world().write_log(task, LogChunk { stderr, bytes: bytes.to_vec(), ..LogChunk::default() });
     }
 
     /// Simulates a Docker outage: calls return `Unreachable` and event streams end. Containers keep running.

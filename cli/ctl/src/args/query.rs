@@ -1,13 +1,11 @@
 //! Arguments of the read-only commands: `get`, `ps`, `describe`, `why`, `events`, `logs` and `dns`.
 
-use std::time::Duration;
-
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 
 use super::options::{DataOutput, InProject, Output, without_n};
 use crate::exit::Failure;
+use crate::moment::{Moment, parse_since, parse_until};
 use crate::name::kind::NameKind;
-use crate::time::{parse_duration, parse_moment};
 
 /// What can be listed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -73,9 +71,9 @@ pub struct GetArgs {
     /// Show data that may be out of date; works even if the cluster has no leader
     #[arg(long, conflicts_with = "watch")]
     pub stale: bool,
-    /// For events and audit, show only entries newer than this duration, such as 5m
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
+    /// For events and audit, show only entries since a time ('2026-01-31 14:30') or of a recent period (5m)
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    pub since: Option<Moment>,
     /// For events and audit: the maximum number of entries [default: 200]
     #[arg(long, value_name = "N")]
     pub limit: Option<u32>,
@@ -91,7 +89,7 @@ impl GetArgs {
             name: self.name.clone(),
             scope: self.scope.clone(),
             watch: self.watch,
-            since: self.since,
+            since: self.since.clone(),
             tail: self.limit,
             output: self.output,
         }
@@ -144,10 +142,10 @@ pub struct WhyArgs {
     /// first, as in `node alpha`. Pass two services to check whether the first can reach the second
     #[arg(required = true, num_args = 1..=2, value_name = "NAME", add = NameKind::Anything)]
     pub words: Vec<String>,
-    /// Also show what went wrong in a service or project since a time (2026-01-31T12:00:00Z) or in a recent period
+    /// Also show what went wrong in a service or project since a time ('2026-01-31 14:30') or in a recent period
     /// (12h): its alerts, and the paths and log lines of failing requests
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
-    pub since: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    pub since: Option<Moment>,
     #[command(flatten)]
     pub scope: InProject,
     #[command(flatten)]
@@ -195,9 +193,9 @@ pub struct EventsArgs {
     /// Follow new events
     #[arg(long, short, alias = "follow", short_alias = 'f')]
     pub watch: bool,
-    /// Show only events newer than this duration, such as 5m
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
-    pub since: Option<Duration>,
+    /// Show only events since a time ('2026-01-31 14:30') or of a recent period (5m)
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    pub since: Option<Moment>,
     /// The maximum number of past events [default: 200]
     #[arg(long, short = 'n', value_name = "N")]
     pub tail: Option<u32>,
@@ -220,13 +218,13 @@ pub struct LogsArgs {
     /// The number of lines to show from the end of each container's log
     #[arg(long, short = 'n', value_name = "N", value_parser = line_count)]
     pub tail: Option<u64>,
-    /// Show output since a time (2026-01-31T12:00:00Z) or for a recent period (5m)
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
-    pub since: Option<u64>,
+    /// Show output since a time ('2026-01-31 14:30') or for a recent period (5m)
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    pub since: Option<Moment>,
     /// Show output until this time
-    #[arg(long, value_name = "TIME", value_parser = parse_moment, conflicts_with = "follow")]
-    pub until: Option<u64>,
-    /// Show only lines that match this regular expression
+    #[arg(long, value_name = "TIME", value_parser = parse_until, conflicts_with = "follow")]
+    pub until: Option<Moment>,
+    /// Show only lines that match this regular expression. Colour codes in the lines are ignored
     #[arg(long, value_name = "PATTERN")]
     pub grep: Option<String>,
     /// Show the logs of each replica's most recently removed container. With --since or --until, include all removed
@@ -239,9 +237,12 @@ pub struct LogsArgs {
     /// Use `json` to print each log line as a JSON object
     #[arg(long, short, value_name = "FORM", value_parser = ["json"], hide_possible_values = true)]
     pub output: Option<String>,
-    /// Show timestamps
+    /// Show timestamps, in UTC
     #[arg(long, short)]
     pub timestamps: bool,
+    /// Show timestamps in the local time zone
+    #[arg(long)]
+    pub local_time: bool,
     /// Do not colour the prefixes
     #[arg(long)]
     pub no_color: bool,
@@ -363,6 +364,10 @@ EXAMPLES
   ctl logs -f --tail 20 web db
   ctl logs --since 5m --timestamps shop/web.1
   ctl logs --since 3d --grep ERROR
+  ctl logs web --since '2026-01-31 14:30' --local-time
+
+A TIME is a duration before now, a date, a time, or a Unix time. Without a zone
+(Z or +01:00), it is in this machine's time zone, which TZ overrides.
 
 With --since or --until, the nodes also search rotated logs and the logs of
 removed containers, which they keep for 14 days by default. For a job, they

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 use clap::Args as ClapArgs;
 
 use super::options::{InProject, Output, without_n};
+use crate::moment::{Moment, parse_since, parse_until};
 use crate::name::kind::NameKind;
-use crate::time::parse_moment;
 
 /// How a command is run in a container.
 #[derive(Debug, ClapArgs)]
@@ -128,17 +128,17 @@ pub struct RunArgs {
 #[derive(Debug, ClapArgs)]
 #[command(after_help = TOP_USAGE_HELP)]
 pub struct TopArgs {
-    /// What to show: `nodes`, `tasks`, `paths`, or the name of a service or replica [default: tasks]
+    /// What to show: `nodes`, `projects`, `tasks`, `paths`, or the name of a service or replica [default: tasks]
     #[arg(add = NameKind::Slots)]
     pub what: Option<String>,
-    /// Show only the node, task or service with this name; use after `nodes`, `tasks` or `paths`
+    /// Show only the node, project, task or service with this name; use after one of those four words
     pub name: Option<String>,
-    /// Sum up a recent period (6h) or the time since a moment (2026-01-31T12:00:00Z), up to 14d ago
-    #[arg(long, value_name = "TIME", value_parser = parse_moment)]
-    pub since: Option<u64>,
+    /// Sum up a recent period (6h) or the time since a moment ('2026-01-31 14:30'), up to 14d ago
+    #[arg(long, value_name = "TIME", value_parser = parse_since)]
+    pub since: Option<Moment>,
     /// For paths, end the period at this time
-    #[arg(long, value_name = "TIME", value_parser = parse_moment, requires = "since")]
-    pub until: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_until, requires = "since")]
+    pub until: Option<Moment>,
     /// For paths, what to sort by [default: errors]
     #[arg(long, value_name = "COLUMN")]
     pub sort: Option<PathOrder>,
@@ -211,10 +211,13 @@ and 130 if the run was cancelled.";
 const TOP_USAGE_HELP: &str = "\
 EXAMPLES
   ctl top
-  ctl top nodes
+  ctl top nodes                with their free disk space
+  ctl top projects             CPU, memory and disk space of each project
   ctl top web --since 6h       include tasks that no longer exist
   ctl top paths web            requests of the last 5 minutes, by URL path
   ctl top paths --since 9h --until 8h --sort latency
 
-A task's CPU usage is a percentage of one core. A node's CPU usage is a
-percentage of all its cores.";
+A task's or project's CPU usage is a percentage of one core. A node's CPU usage
+is a percentage of all its cores.
+
+If a service is called `projects`, use `ctl top project` for the sums.";

@@ -27,13 +27,12 @@ pub async fn run(session: &mut Session, args: &EventsArgs) -> Result<Exit, Failu
         has_project(&client, &project).await?;
     }
     let tail = args.tail.or(args.since.is_none().then_some(TAIL));
-    let since = args.since.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
     let request = v1::WatchEventsRequest {
         after: None,
         project,
         subject: args.name.clone().unwrap_or_default(),
         tail,
-        since_unix_ms: since.map_or(0, |span| crate::time::now_ms().saturating_sub(span)),
+        since_unix_ms: crate::moment::unix_ms(&args.since).unwrap_or(0),
         once: !args.watch,
     };
     if args.watch { follow(session, &client, request, args).await } else { list(session, &client, request, args).await }

@@ -1,4 +1,6 @@
-//! `ctl top`: what tasks or nodes use, or which paths are requested. Redrawn on a terminal, printed once elsewhere.
+//! `ctl top`: what tasks, nodes or projects use, or which paths are requested.
+//!
+//! It is redrawn on a terminal, and printed once elsewhere.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -10,11 +12,13 @@ use crate::args::{Format, PathOrder, TopArgs};
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::moment::unix_ms;
 use crate::name::{self, Scope, object};
 use crate::output::json::{List, to_json, to_yaml};
 use crate::output::paths::{self, PathRow};
 use crate::output::table::{Table, cut};
-use crate::output::usage::{self, UsageRow};
+use crate::output::usage::projects::{self, ProjectRow};
+use crate::output::usage::{self, UsageRow, disks};
 use crate::session::Session;
 use crate::time::{now_ms, rfc3339};
 
@@ -36,6 +40,7 @@ struct Measurement {
 enum Rows {
     Usage(List<UsageRow>),
     Paths(List<PathRow>),
+    Projects(List<ProjectRow>),
 }
 
 impl Rows {
@@ -43,6 +48,7 @@ impl Rows {
         match self {
             Rows::Usage(list) => usage::table(&list.items, whole),
             Rows::Paths(list) => paths::table(&list.items),
+            Rows::Projects(list) => projects::table(&list.items),
         }
     }
 
@@ -50,6 +56,7 @@ impl Rows {
         match self {
             Rows::Usage(list) => list.items.iter().map(|row| format!("{}\n", row.name)).collect(),
             Rows::Paths(list) => list.items.iter().map(|row| format!("{}\n", row.path)).collect(),
+            Rows::Projects(list) => list.items.iter().map(|row| format!("{}\n", row.0.project)).collect(),
         }
     }
 }
@@ -84,8 +91,8 @@ pub async fn run(session: &mut Session, args: &TopArgs) -> Result<Exit, Failure>
 
 /// How far back the period begins. Beyond an hour, it is in whole minutes, so that `1d` stays a day.
 fn span_ms(args: &TopArgs) -> Result<u64, Failure> {
-    let Some(since) = args.since else { return Ok(HISTORY.as_millis() as u64) };
-    if args.until.is_some_and(|until| until <= since) {
+    let Some(since) = unix_ms(&args.since) else { return Ok(HISTORY.as_millis() as u64) };
+    if unix_ms(&args.until).is_some_and(|until| until <= since) {
         return Err(Failure::usage("--until must be later than --since").hint("for example, use --since 9h --until 8h"));
     }
     let exact = now_ms().saturating_sub(since);
@@ -129,9 +136,40 @@ async fn measure(client: &Client, args: &TopArgs, scope: &Scope, span_ms: u64) -
         Box::pin(measure_paths(client, args, scope, span_ms, &snapshot)).await
     } else if has_path_flags {
         Err(Failure::usage("--until and --sort are only for `ctl top paths`"))
+    } else if let Some(word @ ("projects" | "project")) = args.what.as_deref()
+        && (args.name.is_some() || name::find(word, scope, &snapshot).is_err())
+    {
+        Box::pin(measure_projects(client, args, scope, &snapshot)).await
     } else {
         Box::pin(measure_usage(client, args, scope, span_ms, &snapshot)).await
     }
+}
+
+async fn measure_projects(
+    client: &Client,
+    args: &TopArgs,
+    scope: &Scope,
+    snapshot: &v1::Snapshot,
+) -> Result<Measurement, Failure> {
+    if args.since.is_some() {
+        return Err(Failure::usage("`ctl top projects` shows only the present usage").hint("leave out --since"));
+    }
+    let project = match &args.name {
+        Some(name) => object::project(name, snapshot)?.name.clone(),
+        None => project(None, scope, snapshot)?,
+    };
+    let mut usage = ask(client, v1::GetUsageRequest { project, project_sums: true, ..Default::default() }).await?;
+    if usage.disks.is_empty() && usage.projects.is_empty() && !snapshot.nodes.is_empty() {
+        return Err(Failure::refused("this cluster's version does not add up the usage of projects")
+            .hint("upgrade its servers and nodes"));
+    }
+    for info in snapshot.nodes.iter().filter_map(|node| node.info.as_ref()) {
+        let problems = disks::of(&usage, &info.id).map(|node| node.problems.clone()).unwrap_or_default();
+        usage.notes.extend(problems.iter().map(|problem| format!("the disks of {}: {problem}", info.hostname)));
+    }
+    let items = usage.projects.into_iter().map(ProjectRow).collect();
+    let rows = Rows::Projects(List { kind: "ProjectUsageList", revision: snapshot.revision, items });
+    Ok(Measurement { rows, problems: usage.problems, notes: usage.notes })
 }
 
 async fn measure_paths(
@@ -150,8 +188,8 @@ async fn measure_paths(
         project: project(key, scope, snapshot)?,
         service: key.map(|key| key.service.clone()).unwrap_or_default(),
         paths: true,
-        since_unix_ms: args.since.unwrap_or(snapshot.at_unix_ms.saturating_sub(span_ms)),
-        until_unix_ms: args.until.unwrap_or(0),
+        since_unix_ms: unix_ms(&args.since).unwrap_or(snapshot.at_unix_ms.saturating_sub(span_ms)),
+        until_unix_ms: unix_ms(&args.until).unwrap_or(0),
         ..Default::default()
     };
     let usage = ask(client, request).await?;
@@ -197,7 +235,11 @@ async fn measure_usage(
         }
     });
     usage.series.sort_by_cached_key(|series| (series.service.as_ref().map(name::full), series.slot, series.task));
-    let mut items: Vec<UsageRow> = usage.series.iter().map(|series| UsageRow::new(series, snapshot, whole)).collect();
+    let row = |series: &v1::UsageSeries| {
+        let row = UsageRow::new(series, snapshot, whole);
+        if nodes_only { row.with_disks(disks::of(&usage, &series.node)) } else { row }
+    };
+    let mut items: Vec<UsageRow> = usage.series.iter().map(row).collect();
     if nodes_only {
         items.sort_by(|a, b| a.name.cmp(&b.name));
     }

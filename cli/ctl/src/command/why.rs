@@ -15,6 +15,7 @@ use crate::name::object::Object;
 use crate::name::{self, Scope, full, runs};
 use crate::output::style::{BOLD, DIM, paint};
 use crate::output::table::{one_line, wrap};
+use crate::output::usage::disks;
 use crate::session::Session;
 
 /// Width of the label column.
@@ -56,11 +57,18 @@ pub async fn run(session: &mut Session, args: &WhyArgs) -> Result<Exit, Failure>
         title = format!("{caller} -> {title}");
         request.reaches = request.service.replace(caller.key);
     }
-    let past = match args.since {
+    let past = match crate::moment::unix_ms(&args.since) {
         Some(since) => Some(Box::pin(IncidentReport::read(session, &client, &with_past(&request)?, since)).await?),
         None => None,
     };
-    let why = client.call(request).await?;
+    let mut why = client.call(request).await?;
+    if let Object::Node { id, .. } = &object {
+        let lines = disks::lines(disks::of(&super::node_disks::ask(&client, id).await, id));
+        why.detail.extend(lines.into_iter().enumerate().map(|(at, line)| match at {
+            0 => format!("disk: {line}"),
+            _ => format!("      {line}"),
+        }));
+    }
     let of_failure = log_of_failed_release(&object, &snapshot, &why.cause);
     print(session, args, &title, why, past)?;
     if args.output.format.is_some() || args.since.is_some() {

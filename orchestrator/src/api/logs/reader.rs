@@ -230,6 +230,9 @@ impl Reader {
                 }
                 Some(Pushed::Chunk(chunk)) => {
                     for mut lines in chunk.into_lines() {
+                        if !lines.problem.is_empty() {
+                            self.tell(&lines.problem, false);
+                        }
                         resumption.retain_new(&mut lines);
                         if lines.lengths.is_empty() {
                             continue;

@@ -1,5 +1,5 @@
 //! Promise: `ctl logs` prints all that containers wrote, in the order of time; following, it shows what an update's new
-//! containers say; and it says why there is no container.
+//! containers say; it says why there is no container; and neither colours, time zones nor damage hide a line.
 
 use std::fs::File;
 use std::process::{Child, Stdio};
@@ -7,6 +7,8 @@ use std::time::Instant;
 
 use tests_blackbox::docker::dev::{Dev, project, service};
 use tests_blackbox::docker::engine::docker;
+use tests_blackbox::docker::engine_kind::EngineKind;
+use tests_blackbox::docker::host::Host;
 use tests_blackbox::docker::{figures, until_true};
 
 /// Lines of each replica.
@@ -101,4 +103,68 @@ fn following_shows_an_update_and_its_errors_and_what_never_started_says_why() {
     let said = dev.ctl(&["logs", "bad"]).expect(1);
     assert!(said.err.contains("sevrer"), "why there is no container: {}", said.err);
     dev.down();
+}
+
+#[test]
+fn lines_are_found_through_colours_by_local_times_and_behind_zeros() {
+    for kind in [EngineKind::Installed, EngineKind::Containerd] {
+        let host = Host::alone(kind);
+        let quiet =
+            |name, driver| service(name, "exec sleep 1000", &format!("    init: true\n    logging: {driver}\n"));
+        let services = [quiet("json", "{driver: json-file}"), quiet("binary", "{driver: local}")];
+        host.apply(&project("p", &services));
+        colours_and_times(&host);
+        zeros(&host, "json", "*-json.log");
+        zeros(&host, "binary", "local-logs/container.log");
+    }
+}
+
+fn colours_and_times(host: &Host) {
+    host.ok(r#"ctl exec p/json -- sh -c 'printf "\033[33mWARN\033[0m \033[2mdisk=\033[0m97\n" >/proc/1/fd/1'"#);
+    until_true("the line is logged", || host.ok("ctl logs p/json").contains("97"));
+    // Nepal is 5:45 ahead of UTC, all year.
+    let nepal = |script: &str| host.sh(&format!("export TZ=Asia/Kathmandu; {script}")).expect(0);
+    let local = |shift: &str| format!("\"$(TZ=UTC-5:45 date -d '{shift}' '+%F %H:%M')\"");
+    let (before, after) = (local("10 minutes ago"), local("5 minutes"));
+    for period in [String::new(), format!("--since {before} --until {after}"), "--since $(($(date +%s) - 600))".into()]
+    {
+        let said = nepal(&format!("ctl logs p/json {period} --grep 'WARN disk=97' --local-time"));
+        assert!(said.out.contains("+05:45 ") && said.out.ends_with("97"), "{period}: {said:?}");
+    }
+    assert_eq!(nepal(&format!("ctl logs p/json --since {after}")).out, "");
+    for command in ["logs p/json", "why p/json", "events", "get events", "get audit", "top paths"] {
+        let said = host.sh(&format!("TZ=Asia/Kathmandu ctl {command} --since {before}"));
+        assert!(said.exit == 0 && said.err.contains(":00+05:45 (Asia/Kathmandu)"), "{command}: {said:?}");
+    }
+    let events = |since: &str| nepal(&format!("ctl events --since {since}")).out;
+    assert!(events(&before).contains("p/json") && events(&after).is_empty());
+}
+
+fn zeros(host: &Host, name: &str, file: &str) {
+    let write = |first: u32, last: u32| {
+        host.ok(&format!("ctl exec p/{name} -- sh -c 'seq {first} {last} >/proc/1/fd/1'"));
+        until_true("it is logged", || host.sh(&format!("docker logs -n 1 p-{name}-1")).out == last.to_string());
+    };
+    write(1, 3);
+    let dir =
+        format!("$(docker info -f '{{{{.DockerRootDir}}}}')/containers/$(docker inspect -f '{{{{.Id}}}}' p-{name}-1)");
+    host.ok(&format!("file=$(echo {dir}/{file}); test -s $file; head -c 500 /dev/zero >>$file"));
+    write(4, 6);
+    // In a JSON file, the zeros are a part of the next line.
+    let numbers = |text: &str| String::from_iter(text.lines().filter(|line| line.len() == 1 && *line != "4"));
+    for flags in ["", "--since 1h"] {
+        let said = host.sh(&format!("ctl logs p/{name} {flags}")).expect(0);
+        assert!(numbers(&said.out) == "12356" && said.err.contains("damaged"), "{name} {flags}: {said:?}");
+    }
+    let since = host.ok("date +%s.%N");
+    host.ok(&format!(
+        "timeout 200 ctl logs p/{name} -f --tail 20 --no-log-prefix >{name}.out 2>{name}.err & echo $! >{name}.pid"
+    ));
+    let followed = || numbers(&host.ok(&format!("cat {name}.out")));
+    until_true("the lines behind the zeros", || followed().ends_with("56"));
+    write(7, 8);
+    until_true("new lines", || followed().ends_with("5678"));
+    host.ok(&format!("kill $(cat {name}.pid)"));
+    let said = host.sh(&format!("ctl logs p/{name} --since {since}")).expect(0);
+    assert_eq!((said.out.as_str(), said.err.trim()), ("7\n8", ""), "this period is complete");
 }

@@ -25,10 +25,9 @@ pub async fn run(session: &mut Session, args: &GetArgs) -> Result<Exit, Failure>
         return Err(Failure::usage(format!("--limit must be between 1 and {AUDIT_ANSWER_MAX}"))
             .hint("to get more records, pass the number of the last record to --after"));
     }
-    let since = args.since.map(|span| u64::try_from(span.as_millis()).unwrap_or(u64::MAX));
     let asked = v1::GetAuditRequest {
         project: args.scope.project.clone().unwrap_or_default(),
-        since_unix_ms: since.map_or(0, |span| crate::time::now_ms().saturating_sub(span)),
+        since_unix_ms: crate::moment::unix_ms(&args.since).unwrap_or(0),
         who: args.name.clone().unwrap_or_default(),
         after: args.after,
         limit,

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use anstyle::Style;
+use jiff::tz::TimeZone;
 use proto::id::TaskId;
 use proto::log_lines::Line;
 use proto::{command, v1};
@@ -20,6 +21,7 @@ use crate::client::CallError;
 use crate::client::logs::Logs;
 use crate::exit::{Exit, Failure};
 use crate::manifest_loader;
+use crate::moment::{in_zone, unix_ms};
 use crate::name::{self, Scope, object, runs};
 use crate::output::Terminal;
 use crate::output::style::{DIM, PALETTE, PLAIN, paint};
@@ -49,7 +51,7 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     if !args.previous
-        && args.since.or(args.until).is_some()
+        && (args.since.is_some() || args.until.is_some())
         && let Some(ended) = Box::pin(period::run(session, &client, args, &scope, &snapshot, &mut printer)).await
     {
         return ended;
@@ -81,7 +83,7 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
 }
 
 fn query(args: &LogsArgs, follow: bool) -> v1::LogQuery {
-    v1::LogQuery { follow, tail: args.tail, since_unix_ms: args.since, batched: true }
+    v1::LogQuery { follow, tail: args.tail, since_unix_ms: unix_ms(&args.since), batched: true }
 }
 
 /// How reading from containers has ended.
@@ -230,6 +232,8 @@ pub struct LogFormat {
 pub struct Printer {
     format: LogFormat,
     json: bool,
+    /// Of the timestamps, if they are not in UTC.
+    zone: Option<TimeZone>,
     until_unix_ms: Option<u64>,
     pattern: Option<Pattern>,
     /// How many containers are shown, at least.
@@ -247,6 +251,7 @@ impl Printer {
         Printer {
             format,
             json: false,
+            zone: None,
             until_unix_ms: None,
             pattern: None,
             containers: SEVERAL,
@@ -257,7 +262,8 @@ impl Printer {
     }
 
     fn of(args: &LogsArgs) -> Result<Printer, Failure> {
-        let format = LogFormat { prefixed: !args.no_log_prefix, timestamps: args.timestamps, plain: args.no_color };
+        let timestamps = args.timestamps || args.local_time;
+        let format = LogFormat { prefixed: !args.no_log_prefix, timestamps, plain: args.no_color };
         let compile = |text: &String| {
             Pattern::new(text).ok_or_else(|| {
                 Failure::usage(format!("--grep: `{text}` is not a valid regular expression, or is too complex"))
@@ -265,7 +271,8 @@ impl Printer {
             })
         };
         let pattern = args.grep.as_ref().map(compile).transpose()?;
-        Ok(Printer { json: args.output.is_some(), until_unix_ms: args.until, pattern, ..Printer::new(format) })
+        let (zone, until_unix_ms) = (args.local_time.then(TimeZone::system), unix_ms(&args.until));
+        Ok(Printer { json: args.output.is_some(), zone, until_unix_ms, pattern, ..Printer::new(format) })
     }
 
     /// The lines of a single container get no prefix.
@@ -330,7 +337,7 @@ impl Printer {
             return;
         }
         if self.json {
-            let (at, stream) = (rfc3339(at_unix_ns / 1_000_000), if stderr { "stderr" } else { "stdout" });
+            let (at, stream) = (self.timestamp(at_unix_ns / 1_000_000), if stderr { "stderr" } else { "stdout" });
             let id = TaskId(of.task).to_string();
             let line = serde_json::json!({"name": of.source, "id": id, "at": at, "stream": stream, "message": words});
             return text.push_str(&crate::output::json::to_json_line(&line));
@@ -338,13 +345,17 @@ impl Printer {
         text.push_str(prefix);
         if self.format.timestamps
             && at_unix_ns > 0
-            && let Some(moment) = rfc3339(at_unix_ns / 1_000_000)
+            && let Some(moment) = self.timestamp(at_unix_ns / 1_000_000)
         {
             let moment = format!("{moment} ");
             text.push_str(&if self.format.plain { moment } else { paint(DIM, &moment) });
         }
         text.push_str(words);
         text.push('\n');
+    }
+
+    fn timestamp(&self, at_unix_ms: u64) -> Option<String> {
+        self.zone.as_ref().map_or_else(|| rfc3339(at_unix_ms), |zone| in_zone(at_unix_ms, zone))
     }
 
     /// A container's line prefix, such as `web.1 | `. Later containers of the same slot also get their task id.

@@ -7,6 +7,7 @@ use crate::args::LogsArgs;
 use crate::client::Client;
 use crate::client::logs::Logs;
 use crate::exit::{Exit, Failure};
+use crate::moment::unix_ms;
 use crate::name::{Scope, runs};
 use crate::session::Session;
 
@@ -38,7 +39,7 @@ pub(super) async fn run(
     printer.containers = if args.follow { SEVERAL } else { containers(&targets, snapshot) };
     // The printer applies the pattern in any case.
     let pattern = args.grep.clone().filter(|text| proto_pattern::is_searchable(text)).unwrap_or_default();
-    let search = v1::LogSearch { until_unix_ms: args.until, pattern };
+    let search = v1::LogSearch { until_unix_ms: unix_ms(&args.until), pattern };
     let mut logs = Logs::new(client.clone(), targets, query(args, args.follow)).searching(search);
     let read = stream(session, &mut logs, printer, std::future::pending()).await;
     let is_known = logs.summary.is_some_and(|summary| summary.known);

@@ -7,6 +7,7 @@ use super::Printer;
 use crate::args::LogsArgs;
 use crate::client::Client;
 use crate::exit::{Exit, Failure};
+use crate::moment::unix_ms;
 use crate::name::{self, Scope, full};
 use crate::session::Session;
 
@@ -20,7 +21,7 @@ pub(super) async fn run(
     targets: Vec<v1::LogTarget>,
     printer: Printer,
 ) -> Result<Exit, Failure> {
-    let (since_unix_ms, until_unix_ms) = (args.since, args.until);
+    let (since_unix_ms, until_unix_ms) = (unix_ms(&args.since), unix_ms(&args.until));
     let request = v1::GetPreviousLogsRequest { targets, since_unix_ms, until_unix_ms, deleted: args.deleted };
     let answer = client.call(request).await?;
     print(session, args, &answer.logs, &mut printer.for_several(answer.logs.len() > 1))?;
@@ -32,7 +33,7 @@ pub(super) async fn run(
             .hint("specify fewer services or a shorter time range"));
     }
     if answer.logs.is_empty() {
-        let hint = match args.since {
+        let hint = match since_unix_ms {
             Some(_) => SEARCH_HINT,
             None => "to see the output from before a crash or restart, run `ctl logs` without --previous",
         };
@@ -58,7 +59,9 @@ pub(super) fn print(
         if log.cut && skipped == 0 {
             notes.push(format!("only the last {} lines of {source} (task {}) were kept", all.len(), TaskId(log.task)));
         }
-        for line in all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= args.since.unwrap_or(0)) {
+        for line in
+            all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= unix_ms(&args.since).unwrap_or(0))
+        {
             let mut one = v1::LogLines { source: source.clone(), task: log.task, ..v1::LogLines::default() };
             one.push(*line);
             merged.push(one);

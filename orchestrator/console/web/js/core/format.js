@@ -93,10 +93,12 @@ function quote(text) {
 export const ctl = (...words) => `${invocation.ctl} ${words.map(quote).join(" ")}`;
 
 // biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
-const CONTROLS = /\x1b\[[0-?]*[ -/]*[@-~]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)|[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;
+const ESCAPES = /\x1b(?:\[[0-?]*[ -/]*[@-~]|\][^\x07\x1b]*(?:\x07|\x1b\\)|(?![[\]])[ -/]*[0-~])/g;
+// biome-ignore lint/suspicious/noControlCharactersInRegex: these are what it removes
+const CONTROLS = /[\x00-\x08\x0a-\x1f\x7f\u202a-\u202e]/g;
 
 /**
  * A log line without escape sequences, control characters and overrides of the writing direction.
  * @param {string} line
  */
-export const plain = (line) => line.replace(CONTROLS, "");
+export const plain = (line) => line.replace(ESCAPES, "").replace(CONTROLS, "");

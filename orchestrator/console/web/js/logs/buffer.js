@@ -59,7 +59,7 @@ export class LogBuffer {
   /** @param {number} at @param {Uint8Array} part */
   #takes(at, part) {
     if (!this.#isWanted) return true;
-    if (!this.#isWanted(at, decoder.decode(part))) return false;
+    if (!this.#isWanted(at, plain(decoder.decode(part)))) return false;
     if (this.lines.length + this.#arrived.length >= LINES_MAX) this.nextAt ||= at;
     return !this.nextAt;
   }
