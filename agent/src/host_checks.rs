@@ -6,20 +6,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_dataplane::publish::publish;
+use proto::command;
 use proto::peer::{StoredIdentity, now_ms};
 use tokio::sync::watch;
 
+use crate::disks::Disks;
+use crate::disks::diagnosis::Diagnosis;
+use crate::disks::file_systems::{Directories, FileSystem};
 use crate::ledger::Ledger;
 use crate::runtime::{ContainerRuntime, RuntimeError};
+use crate::view::View;
 
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 /// A disk is full with less than this free, or less than a hundredth if it is small.
 const FREE_MIN_BYTES: u64 = 128 << 20;
 /// A disk with this much free is not filling up, however large it is.
 const AMPLE_BYTES: u64 = 50 << 30;
-const DOCKER_DISK_REMEDY: &str = "free some space (`docker system df` and `ctl volume list` show what takes it)";
-/// The agent's directory may be on another disk than Docker's.
-pub(crate) const AGENT_DISK_REMEDY: &str = "delete files that you no longer need from that disk, or enlarge it";
 const DAY_MS: u64 = 86_400_000;
 
 /// Each is empty while all is well.
@@ -31,48 +33,80 @@ pub struct HostProblems {
     pub certificate: String,
 }
 
-pub async fn run(runtime: Arc<dyn ContainerRuntime>, ledger: Arc<Ledger>, problems: watch::Sender<HostProblems>) {
-    let mut docker_dir = None;
+/// `host` is the node's name.
+pub async fn run(
+    runtime: Arc<dyn ContainerRuntime>,
+    ledger: Arc<Ledger>,
+    disks: Arc<Disks>,
+    host: String,
+    mut views: watch::Receiver<View>,
+    problems: watch::Sender<HostProblems>,
+) {
+    let mut dirs = Directories { agent: ledger.dir().to_owned(), ..Default::default() };
+    let (mut of_full, mut of_filling) = (Diagnosis::default(), Diagnosis::default());
+    let see = format!("`{}` shows what takes the space", command!("ctl describe node {}", host));
+    let remedy = |clauses: Vec<String>| [clauses, vec![see.clone()]].concat().join("; ");
+    views.mark_changed();
     loop {
         // The worker notices an engine that is gone by itself, at once.
         let answer = runtime.ping().await;
-        if answer.is_ok() && docker_dir.is_none() {
-            docker_dir = runtime.data_dir().await;
+        if answer.is_ok() && dirs.docker.is_none() {
+            dirs.docker = runtime.data_dir().await;
+        }
+        if dirs.docker.is_some() && dirs.containerd.is_none() && views.has_changed().unwrap_or(false) {
+            views.mark_unchanged();
+            dirs.look_for_containerd();
         }
         let engine = answer.err().filter(|e| matches!(e, RuntimeError::Deadline { .. })).map(|e| e.to_string());
         let was_full = !problems.borrow().disk.is_empty();
         let was_filling = !problems.borrow().disk_warning.is_empty();
-        let of_docker = docker_dir.as_deref().map(|dir| (dir, DOCKER_DISK_REMEDY));
-        let dirs = || of_docker.into_iter().chain([(ledger.dir(), AGENT_DISK_REMEDY)]);
-        let disk = dirs().find_map(|(dir, remedy)| disk_problem(dir, was_full, remedy));
-        let disk_warning = dirs().find_map(|(dir, remedy)| disk_warning(dir, was_filling, remedy)).unwrap_or_default();
+        let file_systems = disks.read(&dirs);
+        let full = file_systems.iter().find(|disk| is_full(disk, was_full));
+        let filling =
+            file_systems.iter().find(|disk| lacks_space(disk, was_filling) || lacks_inodes(disk, was_filling));
+        // Sizes do not tell what takes the inodes.
+        let clauses = of_full.of(&disks, full.filter(|disk| lacks_space(disk, true)));
+        let disk = full.map(|disk| no_space_left(disk, &remedy(clauses)));
+        let clauses = of_filling.of(&disks, filling.filter(|disk| lacks_space(disk, was_filling)));
+        let disk_warning = filling.map(|disk| {
+            let what = if lacks_space(disk, was_filling) { "space" } else { "inodes" };
+            format!("the disk of {} is running out of {what}; {}", disk.dir.display(), remedy(clauses))
+        });
         let identity = ledger.identity().ok().flatten().and_then(|bytes| StoredIdentity::read(&bytes).ok());
         let certificate = identity.and_then(|i| certificate_problem(i.from_unix_ms, i.until_unix_ms, now_ms()));
-        let [engine, disk, certificate] = [engine, disk, certificate].map(Option::unwrap_or_default);
+        let [engine, disk, disk_warning, certificate] =
+            [engine, disk, disk_warning, certificate].map(Option::unwrap_or_default);
         publish(&problems, HostProblems { engine, disk, disk_warning, certificate });
         tokio::time::sleep(CHECK_EVERY).await;
     }
 }
 
+/// For a host that may not be a node yet.
+pub(crate) fn disk_problem(dir: &Path) -> Option<String> {
+    let disk = FileSystem::of(dir).filter(|disk| is_full(disk, false))?;
+    Some(no_space_left(&disk, "delete files that you no longer need from that disk, or enlarge it"))
+}
+
+fn no_space_left(disk: &FileSystem, remedy: &str) -> String {
+    format!("no space left on the disk of {}; {remedy}", disk.dir.display())
+}
+
 /// A disk that `was_full` needs twice the room to count as usable, so that the condition does not flap.
-pub(crate) fn disk_problem(dir: &Path, was_full: bool, remedy: &str) -> Option<String> {
-    let disk = rustix::fs::statvfs(dir).ok()?;
-    let needed = FREE_MIN_BYTES.min(disk.f_blocks * disk.f_frsize / 100) << u8::from(was_full);
-    let is_full = disk.f_bavail * disk.f_frsize < needed || disk.f_files > 0 && disk.f_favail == 0;
-    is_full.then(|| format!("no space left on the disk of {}; {remedy}", dir.display()))
+fn is_full(disk: &FileSystem, was_full: bool) -> bool {
+    let needed = FREE_MIN_BYTES.min(disk.size_bytes / 100) << u8::from(was_full);
+    disk.free_bytes < needed || disk.inodes > 0 && disk.free_inodes == 0
 }
 
-/// Set below a tenth of free space or inodes, and cleared above an eighth.
-fn disk_warning(dir: &Path, was_filling: bool, remedy: &str) -> Option<String> {
-    let disk = rustix::fs::statvfs(dir).ok()?;
-    let part = if was_filling { 8 } else { 10 };
-    let lacks_space = disk.f_bavail * disk.f_frsize < (disk.f_blocks * disk.f_frsize).min(AMPLE_BYTES * 10) / part;
-    let what = if lacks_space { "space" } else { "inodes" };
-    (lacks_space || disk.f_favail < disk.f_files / part)
-        .then(|| format!("the disk of {} is running out of {what}; {remedy}", dir.display()))
+/// True below a tenth of free space, and false again above an eighth.
+fn lacks_space(disk: &FileSystem, was_filling: bool) -> bool {
+    disk.free_bytes < disk.size_bytes.min(AMPLE_BYTES * 10) / if was_filling { 8 } else { 10 }
 }
 
-/// Whether the seed of a preview would leave at least 15 % of the disk free, and so stay clear of `disk_warning`.
+fn lacks_inodes(disk: &FileSystem, was_filling: bool) -> bool {
+    disk.free_inodes < disk.inodes / if was_filling { 8 } else { 10 }
+}
+
+/// Whether the seed of a preview would leave at least 15 % of the disk free, and so stay clear of the warning.
 pub(crate) fn has_room_for_seed(dir: &Path, bytes: u64) -> std::io::Result<bool> {
     let disk = rustix::fs::statvfs(dir)?;
     let reserve = (disk.f_blocks * disk.f_frsize).min(AMPLE_BYTES * 10) / 100 * 15;

@@ -12,6 +12,7 @@ mod config;
 mod copies;
 mod data_watch;
 pub mod dataplane;
+mod disks;
 pub mod doctor;
 mod export;
 pub mod files;

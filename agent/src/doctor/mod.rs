@@ -17,7 +17,7 @@ use proto::overlay::VXLAN_PORT;
 use tokio::time::timeout;
 
 use crate::copies::restic::Program;
-use crate::host_checks::{AGENT_DISK_REMEDY, disk_problem};
+use crate::host_checks::disk_problem;
 use crate::runtime::{ContainerRuntime, EngineInfo};
 use crate::self_test::has_ufw;
 
@@ -139,7 +139,7 @@ fn ports(plan: &HostPlan<'_>) -> Vec<Finding> {
 }
 
 fn disk(data_dir: &Path) -> Finding {
-    match data_dir.ancestors().find(|dir| dir.exists()).and_then(|dir| disk_problem(dir, false, AGENT_DISK_REMEDY)) {
+    match data_dir.ancestors().find(|dir| dir.exists()).and_then(disk_problem) {
         Some(problem) => Finding::new("disk", Level::Error, problem),
         None => Finding::new("disk", Level::Ok, "the disk has free space"),
     }

@@ -33,9 +33,10 @@ use crate::builds::BuildSlot;
 use crate::clock::Clock;
 use crate::config::{AgentError, Config};
 use crate::copies::{self, Copies};
+use crate::disks::Disks;
 use crate::export::{Exporter, LogSpool, Statuses};
 use crate::files::{BlobSource, Files};
-use crate::fingerprint::Advertised;
+use crate::fingerprint::{Advertised, hostname};
 use crate::halt::stop_all;
 use crate::history::{LogArchive, NodeHistory, Sampler};
 use crate::images::garbage_collection;
@@ -86,6 +87,7 @@ struct Node {
     ledger: Arc<Ledger>,
     link: Link,
     blobs: Arc<dyn BlobSource>,
+    disks: Arc<Disks>,
     /// Written by the session.
     sets: watch::Receiver<Option<Arc<AssignmentSet>>>,
     /// Written by the session.
@@ -118,7 +120,8 @@ async fn run_with(
     let (endpoints_tx, endpoints) = watch::channel(Arc::new(table));
     let (views_tx, views) = watch::channel(View::default());
     let (deregistrations_tx, deregistrations) = watch::channel(None);
-    let node = Node { id, mode, runtime, ledger, link, blobs, sets, endpoints, views };
+    let disks = Disks::new(runtime.engine());
+    let node = Node { id, mode, runtime, ledger, link, blobs, disks, sets, endpoints, views };
     let reporter = Reporter::default();
 
     let network = network::start(&node, &config, &mut tasks)?;
@@ -225,10 +228,10 @@ impl Node {
         if self.mode == Mode::Host {
             let (sets, tables, views) = (self.sets.clone(), self.endpoints.clone(), self.views.clone());
             tasks.spawn("listening ports", listening::watch(sets, tables, views, closed_tx));
-            tasks.spawn(
-                "host checks",
-                host_checks::run(Arc::clone(&self.runtime), Arc::clone(&self.ledger), problems_tx),
-            );
+            let (runtime, ledger, disks) =
+                (Arc::clone(&self.runtime), Arc::clone(&self.ledger), Arc::clone(&self.disks));
+            let host = config.advertised.name.clone().unwrap_or_else(hostname);
+            tasks.spawn("host checks", host_checks::run(runtime, ledger, disks, host, self.views.clone(), problems_tx));
         }
         let (status, firewall) = (network.status.clone(), network.firewall_problem.clone());
         let (views, shutting_down) = (self.views.clone(), config.shutdown.begun.subscribe());
@@ -280,6 +283,7 @@ impl Node {
         let streams = Streams {
             sampler: sampler.clone(),
             copies,
+            disks: Arc::clone(&self.disks),
             quotas: Default::default(),
             build_slot,
             sources: SourceSteps::new(self.id, &config.data_dir),

@@ -33,6 +33,7 @@ use tonic::Streaming;
 use crate::artifacts::quota::Quotas;
 use crate::builds::BuildSlot;
 use crate::copies::{AGENT_TOO_OLD, Copies, CopyError};
+use crate::disks::Disks;
 use crate::doctor;
 use crate::history::Sampler;
 use crate::link::Link;
@@ -57,6 +58,7 @@ pub struct Streams {
     pub link: Link,
     pub sampler: Sampler,
     pub(crate) copies: Copies,
+    pub(crate) disks: Arc<Disks>,
     pub(crate) quotas: Quotas,
     pub(crate) build_slot: Arc<BuildSlot>,
     pub(crate) sources: SourceSteps,
@@ -184,7 +186,10 @@ impl Streams {
                 outputs.while_open(port_forward::relay(&target()?, to.port, inputs, outputs)).await?;
             }
             Some(Action::Usage(request)) => {
-                let mut usage = self.sampler.usage(&request).await;
+                let containers = if request.disk_contents { self.projects_by_container() } else { BTreeMap::new() };
+                let disks = Box::pin(self.disks.report(&request, &containers));
+                let (mut usage, disks) = tokio::join!(self.sampler.usage(&request), disks);
+                usage.disks = vec![disks];
                 if request.gateway_metrics {
                     // A data plane that is away is a condition of the node; the containers' figures still count.
                     usage.gateway_metrics = gateway_metrics(&self.data_dir).await.unwrap_or_default();
@@ -220,6 +225,12 @@ impl Streams {
             None => return Err(problem(AGENT_TOO_OLD)),
         }
         Ok(0)
+    }
+
+    fn projects_by_container(&self) -> BTreeMap<String, String> {
+        let (set, view) = (self.sets.borrow().clone(), self.views.borrow());
+        let project = |task: &TaskId| Some(set.as_ref()?.tasks.get(task)?.service.project.to_string());
+        view.containers.iter().filter_map(|(task, (id, _))| Some((id.clone(), project(task)?))).collect()
     }
 
     fn target(&self, task: TaskId) -> Result<StreamTarget<'_>, StreamError> {

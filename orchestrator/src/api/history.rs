@@ -15,7 +15,7 @@ use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 use super::timeline::{ChartSum, PathSum, marks};
-use super::{Answer, Api};
+use super::{Answer, Api, disks, project_usage};
 use crate::access::{ProjectSet, admit, admit_change};
 use crate::engine::State;
 use crate::engine::model::{Node, Project};
@@ -35,6 +35,12 @@ impl History for Api {
             let existing = state.projects().map(|of| of.name.to_string());
             shown = ProjectSet::Only(existing.filter(|name| shown.has(name)).collect());
         }
+        if request.project_sums {
+            (request.rate, request.disk_contents, request.nodes_only) = (true, true, false);
+            request.service.clear();
+        }
+        let wants_contents = request.disk_contents;
+        request.disk_contents &= request.project_sums || !call.is_restricted();
         if request.chart && !request.nodes_only && (request.project.is_empty() || request.service.is_empty()) {
             return Err(Status::invalid_argument("`chart` needs `project` and `service`, or `nodes_only`"));
         }
@@ -48,6 +54,7 @@ impl History for Api {
         while let Some((node, answer)) = answers.next().await {
             let problems = match answer {
                 Ok(Output::Usage(mut usage)) => {
+                    all.disks.push(disks::of_node(&state, node.info.id, Ok(std::mem::take(&mut usage.disks))));
                     keep_projects(&mut usage, &shown);
                     retain_requested(&mut usage, &request, &state);
                     let named = |series| v1::UsageSeries { node: node.info.id.to_string(), ..series };
@@ -62,9 +69,22 @@ impl History for Api {
                     }
                     usage.problems
                 }
-                other => Vec::from_iter(other.err()),
+                Ok(_) => Vec::new(),
+                Err(problem) => {
+                    all.disks.push(disks::of_node(&state, node.info.id, Err(&problem)));
+                    vec![problem]
+                }
             };
             all.problems.extend(problems.iter().map(|problem| format!("node {} {problem}", node.info.hostname)));
+        }
+        if request.project_sums {
+            all.projects = project_usage::sums(&state, &shown, &all);
+            all.series.clear();
+        }
+        all.disks.iter_mut().for_each(|node| node.projects.clear());
+        if call.is_restricted() {
+            let is_withheld = wants_contents && !request.project_sums;
+            all.disks = all.disks.into_iter().map(|node| disks::restricted(node, is_withheld)).collect();
         }
         all.paths = request.paths.then(|| paths.report(now));
         all.chart = request.chart.then(|| chart.chart(period.clone(), marks(&state, &request, &shown, &period)));
@@ -208,7 +228,12 @@ impl Api {
         action: Action,
     ) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
         let ask = move |node: Arc<Node>| {
-            let action = action.clone();
+            let mut action = action.clone();
+            if let Action::Usage(request) = &mut action
+                && request.disk_contents
+            {
+                request.data_owners = disks::data_owners(&self.present(), node.info.id);
+            }
             async move { (node.clone(), self.ask_node(&node, action).await) }
         };
         stream::iter(nodes).map(ask).buffer_unordered(NODES_AT_ONCE).boxed()

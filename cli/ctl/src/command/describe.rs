@@ -18,6 +18,7 @@ use crate::output::port_runs::runs;
 use crate::output::size::bytes;
 use crate::output::style::{BOLD, DIM, of_state, paint};
 use crate::output::table::{Table, one_line};
+use crate::output::usage::{NodeItem, disks};
 use crate::output::views::{self, cores, health_word, phase_word, task_name};
 use crate::output::{jobs, json, volumes};
 use crate::session::Session;
@@ -35,7 +36,11 @@ pub async fn run(session: &mut Session, args: &DescribeArgs) -> Result<Exit, Fai
     let mut page = match kind {
         Kind::Projects => project(name, &snapshot)?,
         Kind::Services | Kind::Tasks | Kind::Jobs | Kind::Runs => service_or_task(name, kind, &scope, &snapshot)?,
-        Kind::Nodes => node(name, &snapshot)?,
+        Kind::Nodes => {
+            let found = name::object::node(name, &snapshot)?;
+            let id = found.info.as_ref().map_or("", |info| info.id.as_str());
+            node(found, &snapshot, &super::node_disks::ask(&client, id).await)
+        }
         Kind::Servers => server(name, &snapshot)?,
         Kind::Volumes => volume(name, &scope, &snapshot)?,
         Kind::Events | Kind::Audit | Kind::Routes | Kind::Alerts | Kind::All => {
@@ -357,11 +362,10 @@ fn task_page(task: &v1::Task, snapshot: &v1::Snapshot) -> Page {
     page
 }
 
-fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
-    let node = name::object::node(name, snapshot)?;
+fn node(node: &v1::Node, snapshot: &v1::Snapshot, usage: &v1::GetUsageResponse) -> Page {
     let info = node.info.clone().unwrap_or_default();
     let (conditions, reserved) = (node.conditions.clone().unwrap_or_default(), node.reserved.unwrap_or_default());
-    let mut page = Page::of("Node", json::Node::from(node));
+    let mut page = Page::of("Node", NodeItem::new(node, usage));
     page.title("Node", &info.hostname, &info.id);
     page.state(&node.state);
     page.field("Reason", one_line(&node.reason));
@@ -372,6 +376,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     );
     page.field("Processors", format!("{}, {} reserved", cores(info.cpu_millis), cores(reserved.cpu_millis)));
     page.field("Memory", format!("{}, {} reserved", bytes(info.memory_bytes), bytes(reserved.memory_bytes)));
+    page.field("Disk", disks::lines(disks::of(usage, &info.id)).join("\n"));
     page.field("Addresses", info.addresses.join(", "));
     page.field("Subnet", format!("{}, gateway {}", node.subnet, node.gateway));
     page.field("Labels", labels(node).join("\n"));
@@ -392,7 +397,7 @@ fn node(name: &str, snapshot: &v1::Snapshot) -> Result<Page, Failure> {
     page.section("Tasks", views::tasks(&part, false));
     page.events(snapshot, |subject| subject == info.id || subject == info.hostname);
     page.next = Some(command!("why node {}", info.hostname));
-    Ok(page)
+    page
 }
 
 /// The node's labels, marking those set by an operator.

@@ -30,6 +30,7 @@ pub mod logs;
 pub mod man_pages;
 mod neighbours;
 pub mod node;
+mod node_disks;
 pub mod operator;
 pub mod permission;
 pub mod plan;

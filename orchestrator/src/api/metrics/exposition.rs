@@ -29,6 +29,10 @@ const OF_HOSTS: &[Family<UsageSample>] = &[
     ("wherry_node_memory_used_bytes", "Host memory in use (total minus available).", |s| s.memory_bytes as f64),
     ("machine_memory_bytes", "Total memory of the host.", |s| s.memory_limit_bytes as f64),
 ];
+const OF_DISKS: &[Family<(u64, u64)>] = &[
+    ("wherry_node_disk_free_bytes", "Free space on a file system that Docker or Wherry uses.", |d| d.0 as f64),
+    ("wherry_node_disk_size_bytes", "Size of a file system that Docker or Wherry uses.", |d| d.1 as f64),
+];
 const OF_CAPACITY: &[Family<Node>] =
     &[("machine_cpu_cores", "Number of CPU cores on the host.", |n| n.info.cpu_millis as f64 / 1e3)];
 const OF_SERVICES: &[Family<v1::Service>] = &[
@@ -196,6 +200,15 @@ pub(super) fn node(state: &State, node: &Node, series: &[v1::UsageSeries]) -> St
     let host =
         series.iter().find(|series| series.service.is_none()).and_then(|series| Some((own(), series.samples.last()?)));
     render(OF_CONTAINERS, containers) + &render(OF_HOSTS, host) + &render(OF_CAPACITY, [(own(), node)])
+}
+
+/// A disk whose figures are unknown has no sample.
+pub(super) fn disks(node: &Node, reported: &[v1::NodeDisks]) -> String {
+    let known =
+        reported.iter().flat_map(|of| &of.disks).filter_map(|d| Some((&d.path, d.free_bytes.zip(d.size_bytes)?)));
+    let known = Vec::from_iter(known);
+    let labels = |path: &str| Labels::of("node", &node.info.hostname).and("path", path);
+    render(OF_DISKS, known.iter().map(|(path, space)| (labels(path), space)))
 }
 
 fn render<'a, T: 'a>(families: &[Family<T>], items: impl IntoIterator<Item = (Labels, &'a T)>) -> String {

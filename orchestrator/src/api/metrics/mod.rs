@@ -75,7 +75,9 @@ async fn page(api: &Api, uri: &Uri) -> Result<Response<Body>, Status> {
             let request = v1::GetUsageRequest { gateway_metrics: true, ..Default::default() };
             match api.ask_node(node, Action::Usage(request)).await.map_err(failed)? {
                 Output::Usage(usage) if usage.problems.is_empty() => {
-                    exposition::node(&state, node, &usage.series) + &usage.gateway_metrics
+                    exposition::node(&state, node, &usage.series)
+                        + &exposition::disks(node, &usage.disks)
+                        + &usage.gateway_metrics
                 }
                 Output::Usage(usage) => return Err(failed(usage.problems.join("; "))),
                 _ => return Err(failed("did not report its resource usage".to_owned())),

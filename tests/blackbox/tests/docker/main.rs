@@ -12,6 +12,7 @@ mod console;
 mod copies;
 mod data;
 mod discovery;
+mod disk;
 mod ends;
 mod examples;
 mod export;

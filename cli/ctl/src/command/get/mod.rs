@@ -14,6 +14,7 @@ use crate::name::{self, Scope, runs};
 use crate::output::json::{self, List};
 use crate::output::style::{DIM, paint};
 use crate::output::table::Table;
+use crate::output::usage::{NodeItem, add_to_nodes};
 use crate::output::{jobs, views, volumes};
 use crate::session::Session;
 use crate::wait::Watch;
@@ -97,9 +98,9 @@ async fn list(
     if !watch {
         if selection.kind == Kind::Nodes
             && !stale
-            && let Some(table) = nodes_with_usage(&client, &shown, output.format).await
+            && let Some(text) = nodes_with_usage(&client, &shown, output.format, session.terminal.width).await
         {
-            session.terminal.print(&table.render(session.terminal.width.filter(|_| output.format == Format::Table)))?;
+            session.terminal.print(&text)?;
             return Ok(Exit::Done);
         }
         let text = render(selection.kind, &shown, output, session.terminal.width);
@@ -115,14 +116,28 @@ async fn list(
     follow(session, Watch::new(&client, "", 0), &selection, output).await
 }
 
-/// `None` if no table is wanted, or the nodes do not tell their usage promptly.
-async fn nodes_with_usage(client: &Client, snapshot: &v1::Snapshot, format: Format) -> Option<Table> {
-    let mut table =
-        matches!(format, Format::Table | Format::Wide).then(|| views::nodes(snapshot, format == Format::Wide))?;
+/// `None` if only names are wanted, or the nodes do not tell their usage promptly.
+async fn nodes_with_usage(
+    client: &Client,
+    snapshot: &v1::Snapshot,
+    format: Format,
+    width: Option<usize>,
+) -> Option<String> {
+    let form = match format {
+        Format::Name => return None,
+        Format::Json => Some(DataFormat::Json),
+        Format::Yaml => Some(DataFormat::Yaml),
+        Format::Table | Format::Wide => None,
+    };
     let request = v1::GetUsageRequest { nodes_only: true, span_ms: 30_000, ..v1::GetUsageRequest::default() };
     let usage = tokio::time::timeout(USAGE_WITHIN, Box::pin(client.call(request))).await.ok()?.ok()?;
-    crate::output::usage::add_to_nodes(&mut table, snapshot, &usage);
-    (!usage.series.is_empty()).then_some(table)
+    if let Some(form) = form {
+        let items = snapshot.nodes.iter().map(|node| NodeItem::new(node, &usage)).collect();
+        return Some(write(form, "NodeList", snapshot.revision, items));
+    }
+    let mut table = views::nodes(snapshot, format == Format::Wide);
+    add_to_nodes(&mut table, snapshot, &usage);
+    (!usage.series.is_empty()).then(|| table.render(format.width(width)))
 }
 
 async fn follow(

@@ -1,6 +1,7 @@
-// Bars that show how much of each host's CPU and memory is in use now.
+// Bars that show how much of each host's CPU, memory and fullest disk is in use now.
 
 import { h } from "../core/dom.js";
+import { bytes } from "../core/format.js";
 import { query } from "../data/query.js";
 
 const REFRESH_MS = 10_000;
@@ -30,14 +31,26 @@ export function hostMeters(signal) {
       const sample = samplesOf(node).at(-1);
       return sample && meter(label, Number(sample.memory_bytes) / Number(sample.memory_limit_bytes));
     },
+    /** With a label, it shows the share in use instead of the free space. @param {Api.Node} node */
+    disk({ info, state }, label = "") {
+      if (!usage.value && !usage.error) return undefined;
+      const disk = usage.value?.disks?.find(({ node }) => node === info.id)?.disks[0];
+      if (usage.error || state === "down" || !disk?.size_bytes) return !label && h("span.muted", "unknown");
+      return diskMeter(disk, label);
+    },
   };
 }
 
+/** @param {Api.Disk} disk */
+function diskMeter({ free_bytes = "0", size_bytes }, label = "") {
+  return meter(label, 1 - Number(free_bytes) / Number(size_bytes), label ? "" : `${bytes(free_bytes)} free`);
+}
+
 /** @param {string} label @param {number} share */
-function meter(label, share) {
+function meter(label, share, text = "") {
   const percent = `${Math.round(100 * Math.min(Math.max(share, 0), 1))}%`;
   return (
     Number.isFinite(share) &&
-    h("div.meter", { style: { "--share": percent } }, label && h("span.muted", label, " "), percent)
+    h("div.meter", { style: { "--share": percent } }, label && h("span.muted", label, " "), text || percent)
   );
 }

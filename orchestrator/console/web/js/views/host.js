@@ -1,4 +1,4 @@
-// One host: what is wrong with it, its charts, its tasks and what it is.
+// One host: what is wrong with it, its charts, its disks, its tasks and what it is.
 
 import { hostAction } from "../actions/host.js";
 import { h } from "../core/dom.js";
@@ -8,6 +8,7 @@ import { problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { may } from "../data/session.js";
 import { findNode, uniqueName } from "../data/states.js";
+import { hostDisks } from "../parts/disks.js";
 import { problemList, whyCard } from "../parts/problems.js";
 import { TASKS_MAX, taskSection } from "../parts/tasks.js";
 import { hostUsage } from "../parts/usage.js";
@@ -34,6 +35,7 @@ export function open({ host, signal }) {
         ? loaded(watched.why, (answer) => whyCard(answer, node.state, ctl("why", "node", uniqueName(snapshot, node))))
         : problemList(problemsOf(snapshot).filter(({ id, alert }) => (alert?.subject ?? id) === info.hostname)),
       watched.usage?.(),
+      watched.disks(),
       taskSection(snapshot, "host"),
       section("Details", details(node)),
     ];
@@ -44,9 +46,10 @@ export function open({ host, signal }) {
 function watch(info, signal) {
   const { id } = info;
   watchTasks({ node: id, limit: TASKS_MAX }, signal);
+  const disks = hostDisks(info, signal);
   // A host runs tasks of all projects, so a caller who is held to some may not ask about it.
-  if (!may("Control/Why", "")) return { id };
-  return { id, why: query("Control/Why", { node: id }, signal), usage: hostUsage(info, signal) };
+  if (!may("Control/Why", "")) return { id, disks };
+  return { id, disks, why: query("Control/Why", { node: id }, signal), usage: hostUsage(info, signal) };
 }
 
 /** @param {Api.Reservations} amounts */

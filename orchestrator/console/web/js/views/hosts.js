@@ -27,6 +27,7 @@ export function open({ signal }) {
         Tasks: (node) => node.tasks,
         CPU: (node) => meters.cpu(node),
         Memory: (node) => meters.memory(node),
+        Disk: (node) => meters.disk(node),
         ...(may("Control/DrainNode") && { Action: (node) => hostAction(snapshot, node) }),
       },
       wide: ["Reason"],

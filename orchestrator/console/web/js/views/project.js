@@ -1,10 +1,11 @@
-// A project's summary: its problems, the updates under way, its previews, its map and its latest releases.
+// A project's summary: its problems, the updates under way, its previews, its map, its usage and its latest releases.
 
 import { sourceAddress } from "../core/address.js";
 import { h } from "../core/dom.js";
 import { gateway, problemsOf } from "../data/problems.js";
 import { query } from "../data/query.js";
 import { servicesOf, worstFirst } from "../data/states.js";
+import { projectUsage } from "../parts/disks.js";
 import { projectFrame } from "../parts/frame.js";
 import { projectMap } from "../parts/map.js";
 import { previewsOf } from "../parts/previews.js";
@@ -24,6 +25,7 @@ export function open(page) {
   const releases = query("Console/GetReleases", { project, limit: RELEASES_MAX }, signal, { everyMs: 30_000 });
   const sources = query("Sources/GetSources", { project }, signal, { everyMs: 30_000 });
   const previews = query("Previews/GetPreviews", { project }, signal, { everyMs: 30_000 });
+  const usage = projectUsage(project, signal);
   return (snapshot) =>
     projectFrame(snapshot, page, () => {
       const updates = worstFirst(servicesOf(snapshot, project).filter(hasUpdate));
@@ -39,6 +41,7 @@ export function open(page) {
         sources.value?.sources.map(sourceSection),
         previews.value && previewsOf(project, previews.value),
         section("Map", [loaded(gateway, () => undefined), projectMap(snapshot, project, gateway.value?.routes ?? [])]),
+        usage(),
         section("Recent releases", loaded(releases, recentReleases)),
       ];
     });

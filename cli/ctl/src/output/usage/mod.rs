@@ -1,5 +1,8 @@
 //! Turns the kernel's counters into rates, and those into the rows of `ctl top`. Pure.
 
+pub mod disks;
+pub mod projects;
+
 use proto::v1::{self, UsageSample};
 use serde::Serialize;
 
@@ -9,6 +12,7 @@ use super::table::{Cell, Table};
 use super::views::cores;
 use crate::name::full;
 use crate::time::rfc3339;
+use disks::DiskFields;
 
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 /// The highest bar means at least this, so that an idle task's noise stays flat.
@@ -32,6 +36,9 @@ pub struct UsageRow {
     memory_bytes: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     memory_limit_bytes: Option<u64>,
+    /// Of a node.
+    #[serde(flatten)]
+    disks: Option<DiskFields>,
     received_bytes_per_second: u64,
     sent_bytes_per_second: u64,
     read_bytes_per_second: u64,
@@ -73,12 +80,17 @@ impl UsageRow {
             cpu_capacity_millis: series.service.is_none().then_some(info.cpu_millis),
             memory_bytes: last(1).iter().map(|sample| sample.memory_bytes).max().unwrap_or(0),
             memory_limit_bytes: all.last().map(|sample| sample.memory_limit_bytes).filter(|limit| *limit > 0),
+            disks: None,
             received_bytes_per_second: per_second(|s| s.received_bytes),
             sent_bytes_per_second: per_second(|s| s.sent_bytes),
             read_bytes_per_second: per_second(|s| s.read_bytes),
             written_bytes_per_second: per_second(|s| s.written_bytes),
             history: all.windows(2).filter_map(point).collect(),
         }
+    }
+
+    pub fn with_disks(self, node: Option<&v1::NodeDisks>) -> UsageRow {
+        UsageRow { disks: Some(DiskFields::new(node)), ..self }
     }
 }
 
@@ -97,7 +109,8 @@ fn cpu_millis(samples: &[UsageSample]) -> Option<u64> {
 
 pub fn table(rows: &[UsageRow], whole: bool) -> Table {
     let (cpu, memory) = if whole { ("AVG CPU", "PEAK MEMORY") } else { ("CPU", "MEMORY") };
-    let mut table = Table::new(&["NAME", "NODE", cpu, memory, "NET IN/OUT", "DISK R/W", "RESTARTS", "CPU HISTORY"]);
+    let mut table =
+        Table::new(&["NAME", "NODE", cpu, memory, "DISK FREE", "NET IN/OUT", "DISK R/W", "RESTARTS", "CPU HISTORY"]);
     for row in rows {
         let percent =
             |millis| format!("{:.1}%", millis as f64 * 100.0 / row.cpu_capacity_millis.unwrap_or(0).max(1_000) as f64);
@@ -115,6 +128,7 @@ pub fn table(rows: &[UsageRow], whole: bool) -> Table {
             if row.name == row.node { "" } else { &row.node }.into(),
             row.cpu_millis.map_or("-".to_owned(), percent).into(),
             Cell::styled(bytes(row.memory_bytes) + &limit, if is_tight { style::BAD } else { style::PLAIN }),
+            row.disks.as_ref().map_or(Cell::from(""), DiskFields::cell),
             format!("{}/{}", bytes(row.received_bytes_per_second), bytes(row.sent_bytes_per_second)).into(),
             format!("{}/{}", bytes(row.read_bytes_per_second), bytes(row.written_bytes_per_second)).into(),
             row.restarts.map(|count| count.to_string()).unwrap_or_default().into(),
@@ -141,6 +155,26 @@ pub fn add_to_nodes(table: &mut Table, snapshot: &v1::Snapshot, usage: &v1::GetU
         "MEMORY",
         "RESERVED",
     );
+    table.insert("DISK FREE", snapshot.nodes.iter().map(|node| disks_of(node, usage).cell()), "ID", "ID");
+}
+
+/// An item of a `NodeList`.
+#[derive(Debug, Serialize)]
+pub struct NodeItem {
+    #[serde(flatten)]
+    node: super::json::Node,
+    #[serde(flatten)]
+    disks: DiskFields,
+}
+
+impl NodeItem {
+    pub fn new(node: &v1::Node, usage: &v1::GetUsageResponse) -> NodeItem {
+        NodeItem { node: node.into(), disks: disks_of(node, usage) }
+    }
+}
+
+fn disks_of(node: &v1::Node, usage: &v1::GetUsageResponse) -> DiskFields {
+    DiskFields::new(node.info.as_ref().and_then(|info| disks::of(usage, &info.id)))
 }
 
 #[cfg(test)]
