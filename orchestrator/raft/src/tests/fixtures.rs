@@ -273,6 +273,7 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(super::sample_scaling::commands_of_12().map(|(name, c)| command(name, c)));
     all.push(command("put-project-overlap-12", super::sample_scaling::overlapping_updates()));
     all.extend(of_history("incidents-12", super::sample_scaling::incidents()));
+    all.push(snapshot("outages-13", super::sample_scaling::with_outages()));
     all.push(command("step-broken-path-13", super::sample_scaling::broken_path()));
     all.extend(of_history("roles-12", super::sample_console::with_several_roles()));
     all.extend(of_history("issuers-13", super::sample_console::with_issuers()));
