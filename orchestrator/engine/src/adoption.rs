@@ -195,7 +195,7 @@ pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
 
 fn is_recreated(before: &State, after: &State, project: &ProjectName) -> bool {
     let both = before.project(project).zip(after.project(project));
-    before.preview(project).is_none() && both.is_some_and(|(old, new)| old.uid < new.uid)
+    before.preview(project).and(after.preview(project)).is_none() && both.is_some_and(|(old, new)| old.uid < new.uid)
 }
 
 fn as_preview(before: &State, after: &State, project: &ProjectName) -> Option<String> {

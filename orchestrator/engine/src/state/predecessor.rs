@@ -87,6 +87,9 @@ impl State {
                 matches!(event.kind, EventKind::ProjectRemoved | EventKind::PreviewRemoved) || event.subject != name;
             if is_of_deleted && present.is_none_or(|project| event.revision < project.uid.created) {
                 ends.insert(name.to_owned(), event.revision);
+            } else if event.kind == EventKind::ProjectRemoved {
+                // An adoption has repeated the deletion, and the present project's events begin with that command.
+                ends.insert(name.to_owned(), Revision(event.revision.0.saturating_sub(1)));
             }
         }
         ends

@@ -298,3 +298,23 @@ fn the_history_of_a_project_that_an_adoption_creates_begins_with_its_oldest_task
     assert!(adopted.created_at >= ran.created_at);
     assert_eq!(cluster.state.ends_of_predecessors(0)["shop"], backup_end);
 }
+
+#[test]
+fn an_adoption_that_repeats_a_deletion_ends_all_events_of_the_predecessor() {
+    let mut cluster = Cluster::with_source(STATE_VERSION, 1);
+    let backup = cluster.state.clone();
+    let last = backup.events().next_back().cloned().expect("the end of its attempt");
+    assert_eq!(last.subject, "shop", "it is about the project as a whole");
+    cluster.accept(delete(true));
+    cluster.run();
+    cluster.accept(put_web(service(1)));
+    cluster.run();
+    let lost = std::mem::replace(&mut cluster.state, backup);
+    cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
+    let reports = what_runs(&cluster.state, &lost, lost.node(NodeId(1)).expect("it has joined"));
+    for command in reports.into_iter().chain([Command::Recover { step: RecoveryStep::Adopt { force: false } }]) {
+        cluster.accept(command);
+    }
+    let end = cluster.state.ends_of_predecessors(0)["shop"];
+    assert!((last.revision..cluster.state.revision()).contains(&end), "{end} {last:?}");
+}

@@ -459,6 +459,68 @@ fn a_project_that_was_created_again_after_the_backup_gets_nothing_of_its_predece
 }
 
 #[test]
+fn a_node_that_was_away_during_the_deletion_adds_nothing_to_the_next_project() {
+    for is_late in [false, true] {
+        let mut cluster = Cluster::with_nodes(2);
+        cluster.accept(put(project("shop", [("worker", super::with_image("planted:1", service(2)))])));
+        cluster.run();
+        let backup = cluster.state.clone();
+        cluster.accept(put(project("blog", [("web", service(2))])));
+        cluster.run();
+        let away = cluster.state.clone();
+        assert_eq!(away.tasks_on(NodeId(2)).count(), 2, "one task of each project");
+        cluster.accept(Command::DeleteProject { project: name("shop"), volumes: true, expected_release: None });
+        cluster.run();
+        cluster.accept(put_web(service(2)));
+        cluster.run();
+        let lost = std::mem::replace(&mut cluster.state, backup);
+        cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
+        cluster.report_from(&lost, NodeId(1), Agent::Current);
+        if is_late {
+            cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: true } });
+        }
+        cluster.report_from(&away, NodeId(2), Agent::Current);
+        cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: false } });
+        cluster.restart();
+        let services = Vec::from_iter(cluster.state.services().map(|service| service.key.to_string()));
+        assert_eq!(services, ["blog/web", "shop/web"], "{is_late}");
+        assert_eq!(cluster.state.tasks_on(NodeId(2)).count(), 1, "that of the blog is adopted");
+    }
+}
+
+#[test]
+fn a_project_with_the_name_of_an_earlier_preview_gets_nothing_of_it() {
+    let demo = |image| project("shop-demo", [("web", super::with_image(image, service(1)))]);
+    for is_preview in [false, true] {
+        let mut cluster = Cluster::with_previews(preview_settings(2));
+        cluster.deploy(demo("planted:1"));
+        let backup = cluster.state.clone();
+        if is_preview {
+            cluster.accept(Command::DeleteProject { project: name("shop"), volumes: true, expected_release: None });
+            cluster.run();
+            cluster.accept(put_web(service(1)));
+            cluster.deploy(demo("own:1"));
+        } else {
+            cluster.accept(of_previews(PreviewChange::Remove(name("shop-demo"))));
+            cluster.run();
+            let set = [("OWN".to_owned(), StoredValue::Plain("1".to_owned()))].into_iter().collect();
+            let change = SettingsChange::Variables(VariablesChange { set, unset: Default::default(), env_file: None });
+            cluster.accept(Command::ChangeSettings { project: Some(name("shop-demo")), change });
+            cluster.accept(put(demo("own:1")));
+            cluster.run();
+        }
+        cluster.restore(backup, Agent::Current);
+        cluster.run();
+        let (state, project) = (&cluster.state, name("shop-demo"));
+        let seen = format!("{:?}", state.project(&project));
+        assert!(seen.contains("own:1") && !seen.contains("planted"), "{seen}");
+        assert_eq!(state.preview(&project).is_some_and(|preview| !preview.is_removing()), is_preview);
+        assert_eq!(adoption::unconfirmed_values(state, &project).is_some(), !is_preview, "its variable is missing");
+        assert_eq!(state.settings_of(Some(&name("shop-previews"))), None);
+    }
+}
+
+#[test]
 fn the_standby_copy_of_a_predecessor_is_not_promoted_automatically() {
     let mut cluster = Cluster::with_nodes(1);
     let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });

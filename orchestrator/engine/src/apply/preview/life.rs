@@ -148,7 +148,7 @@ fn start(state: &mut State, project: &ProjectName) {
 }
 
 /// The nodes then collect its images and the logs of its builds.
-fn forget(state: &mut State, project: &ProjectName) {
+pub(in crate::apply) fn forget(state: &mut State, project: &ProjectName) {
     for key in Vec::from_iter(state.artifacts.keys().filter(|key| key.project == *project).cloned()) {
         state.artifacts.remove(&key);
     }

@@ -25,7 +25,7 @@ use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 pub(super) use adopt::adopt;
 pub(super) use guard::refuse;
-pub(super) use life::{after_release, stop_on};
+pub(super) use life::{after_release, forget, stop_on};
 pub(super) use pull_requests::follow_source;
 
 pub(super) fn change(state: &mut State, parent: &ProjectName, change: &PreviewChange) -> Outcome {

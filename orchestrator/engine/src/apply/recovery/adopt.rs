@@ -32,8 +32,11 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
             missing.join(", ")
         ));
     }
-    if recovery.is_paused() && state.version >= PROJECT_IDENTITY {
-        recreated::forget_predecessors(state, &recovery);
+    if state.version >= PROJECT_IDENTITY {
+        recreated::drop_tasks_of_predecessors(state, &mut recovery);
+        if recovery.is_paused() {
+            recreated::forget_predecessors(state, &recovery);
+        }
     }
     let before = state.clone();
     let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();

@@ -5,25 +5,50 @@
 
 use proto_model::id::ProjectName;
 use proto_model::preview::group_of;
-use std::collections::BTreeSet;
+use proto_model::revision::Uid;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::adoption::RECREATED;
-use crate::apply::{alerts, predecessor};
+use crate::apply::{alerts, predecessor, preview};
 use crate::model::{EventKind, Recovery, Volume};
 use crate::state::State;
 
-/// A preview's record says by itself whether it was opened again.
+/// A node that was away during a deletion still reports the predecessor's tasks, which must not join the later project.
+pub(super) fn drop_tasks_of_predecessors(state: &State, recovery: &mut Recovery) {
+    let found = recovery.found.clone();
+    let mut reports = Vec::from_iter(&found);
+    reports.retain(|(_, task)| task.assignment.fingerprints.project != Uid::default());
+    reports.sort_by_key(|((node, _), _)| recovery.ahead.get(node).copied());
+    let mut newest = BTreeMap::new();
+    newest.extend(reports.iter().map(|(_, it)| (&it.assignment.service.project, it.assignment.fingerprints.project)));
+    for (key, task) in reports {
+        let name = &task.assignment.service.project;
+        // A project that was created since the restore may be the late node's, applied once more.
+        let adopted = state.project(name).filter(|own| !recovery.is_paused() && own.uid.epoch < state.epoch());
+        if task.assignment.fingerprints.project < adopted.map_or(newest[name], |own| own.uid) {
+            recovery.found.remove(key);
+        }
+    }
+}
+
+/// A preview that the same project has opened again has no predecessor.
 pub(super) fn forget_predecessors(state: &mut State, recovery: &Recovery) {
-    let reported = recovery.found.values().map(|task| &task.assignment);
-    let recreated = reported.filter(|task| {
-        let name = &task.service.project;
-        state.preview(name).is_none() && state.project(name).is_some_and(|own| own.uid < task.fingerprints.project)
+    let mut later = Vec::from_iter(recovery.found.values().map(|task| &task.assignment));
+    later.retain(|task| state.project(&task.service.project).is_some_and(|own| own.uid < task.fingerprints.project));
+    let names = BTreeSet::from_iter(later.iter().map(|task| &task.service.project));
+    later.retain(|task| match (state.preview(&task.service.project), &task.fingerprints.preview) {
+        (Some(known), Some((parent, _))) => known.parent != *parent || names.contains(parent),
+        _ => true,
     });
-    let names = BTreeSet::from_iter(recreated.map(|task| task.service.project.clone()));
-    names.iter().for_each(|name| forget(state, name));
+    BTreeSet::from_iter(later.iter().map(|task| &task.service.project))
+        .into_iter()
+        .for_each(|name| forget(state, name));
 }
 
 fn forget(state: &mut State, name: &ProjectName) {
+    if state.preview(name).is_some() {
+        preview::forget(state, name);
+    }
     let before = state.clone();
     for service in before.services_of(name) {
         before.tasks_of(&service.key).for_each(|task| state.remove_task(task.id));
