@@ -291,7 +291,8 @@ pub fn detached_routes(state: &State, service: &Service) -> Option<Doubt> {
 pub fn losses(state: &State, service: &Service) -> Vec<Doubt> {
     let loss = state.recovery().and_then(|recovery| recovery.losses.get(&service.key));
     let settings = loss.filter(|loss| loss.has_old_settings).map(|_| Doubt {
-        cause: "settings that nodes do not report, such as placement or backups, are as in the backup, but may have changed after it, so no snapshots of the service are deleted"
+        cause: "settings that nodes do not report, such as placement or backups, may be outdated or missing since the \
+            cluster was restored, so no snapshots of the service are deleted"
             .to_owned(),
         next: deploy_again(state, &service.key.project),
     });

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use imbl::OrdMap;
-use proto_model::id::ServiceKey;
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::spec::{ProjectSpec, Retention};
 
 use crate::adoption::{outdated_middleware, unconfirmed_values};
-use crate::model::{FoundTask, Loss, ProjectSettings, Recovery};
+use crate::model::{FoundTask, Loss, ProjectSettings, Recovery, Service};
 use crate::outcome::Rejection;
 use crate::projection::fingerprints;
 use crate::state::State;
@@ -40,13 +40,22 @@ pub(super) fn note_applied(state: &mut State, spec: &ProjectSpec) {
     }
 }
 
-/// For a service that the backup has, and that has followed the nodes. `newest` is the newest report of it.
+/// For a service that has followed the nodes. `newest` is the newest report of it.
 pub(super) fn note_old_settings(state: &State, recovery: &mut Recovery, newest: &FoundTask) {
     let (key, reported) = (&newest.assignment.service, newest.assignment.fingerprints.settings);
-    let service = state.service(key).filter(|service| reported != 0 && !service.is_one_off());
-    if service.is_some_and(|service| fingerprints::of_settings(state, service) != reported) {
+    let differs = |service: &Service| match reported {
+        // An old agent cannot tell, and a shorter `keep` is the one setting that would destroy something.
+        0 => service.volumes.keys().any(|volume| has_retention(state, &key.project, volume)),
+        _ => fingerprints::of_settings(state, service) != reported,
+    };
+    if state.service(key).is_some_and(|service| !service.is_one_off() && differs(service)) {
         recovery.losses.entry(key.clone()).or_default().has_old_settings = true;
     }
+}
+
+fn has_retention(state: &State, project: &ProjectName, volume: &str) -> bool {
+    let backup = state.project(project).and_then(|own| own.spec().copies.get(volume)?.backup.as_ref());
+    backup.is_some_and(|backup| backup.keep != Retention::default())
 }
 
 /// The losses that still hold when State is restored again.
@@ -62,8 +71,7 @@ pub(super) fn lasting_losses(state: &State) -> OrdMap<ServiceKey, Loss> {
 /// For the first adoption. No node can tell whether `keep` has changed for a volume whose services have no tasks.
 pub(super) fn note_unknown_retention(state: &State, recovery: &mut Recovery) {
     for project in state.projects() {
-        let copies = project.spec().copies.iter();
-        for (key, _) in copies.filter(|(_, it)| it.backup.iter().any(|backup| backup.keep != Retention::default())) {
+        for key in project.spec().copies.keys().filter(|key| has_retention(state, &project.name, key)) {
             let users = || state.services_of(&project.name).filter(|s| !s.is_one_off() && s.volumes.contains_key(key));
             if users().all(|service| state.tasks_of(&service.key).next().is_none()) {
                 users().for_each(|service| {

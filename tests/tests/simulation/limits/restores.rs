@@ -310,7 +310,9 @@ fn a_restored_keep_deletes_nothing_while_it_is_in_doubt() {
         let group = Group::of_one(state.volumes().next().expect("it has one"));
         backup::retention(state, &group, &keeping(1)).last
     };
-    for (last, is_stopped, expected) in [(1, false, 1), (100, false, 0), (100, true, 0)] {
+    let (new, old) = (Agent::Current, Agent::Old);
+    let cases = [(1, false, new, 1), (100, false, new, 0), (100, true, new, 0), (100, false, old, 0)];
+    for (last, is_stopped, agent, expected) in cases {
         let mut cluster = Cluster::with_nodes(1);
         let (projects, state_schedule, state_keep, state_backups, created_at) = Default::default();
         let (location, repository) = ("s3:far.test/b".to_owned(), cluster.blob());
@@ -332,8 +334,8 @@ fn a_restored_keep_deletes_nothing_while_it_is_in_doubt() {
             });
             cluster.run();
         }
-        cluster.restore(backup, Agent::Current);
-        assert_eq!(kept(&cluster.state), expected, "{last} {is_stopped}");
+        cluster.restore(backup, agent);
+        assert_eq!(kept(&cluster.state), expected, "{last} {is_stopped} {agent:?}");
         cluster.accept(file(1));
         assert_eq!(kept(&cluster.state), 1);
     }
@@ -486,6 +488,47 @@ fn a_node_that_was_away_during_the_deletion_adds_nothing_to_the_next_project() {
         assert_eq!(services, ["blog/web", "shop/web"], "{is_late}");
         assert_eq!(cluster.state.tasks_on(NodeId(2)).count(), 1, "that of the blog is adopted");
     }
+}
+
+#[test]
+fn a_late_node_does_not_merge_a_project_with_its_predecessor() {
+    for is_applied in [false, true] {
+        let planted = || put_web(super::with_image("planted:1", service(1)));
+        let mut cluster = Cluster::with_nodes(1);
+        cluster.accept(planted());
+        cluster.run();
+        let backup = cluster.state.clone();
+        cluster.accept(Command::DeleteProject { project: name("shop"), volumes: true, expected_release: None });
+        cluster.run();
+        cluster.accept(put(project("shop", [("next", super::with_image("own:1", service(1)))])));
+        cluster.run();
+        let lost = std::mem::replace(&mut cluster.state, backup);
+        cluster.accept(Command::Recover { step: RecoveryStep::Restore { server: ServerId(9), new_key: false } });
+        cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: true } });
+        if is_applied {
+            cluster.accept(put_web(super::with_image("planted:2", service(1))));
+        }
+        cluster.report_from(&lost, NodeId(1), Agent::Current);
+        cluster.accept(Command::Recover { step: RecoveryStep::Adopt { force: false } });
+        cluster.restart();
+        let seen = format!("{:?}", (cluster.state.project(&name("shop")), Vec::from_iter(cluster.state.services())));
+        assert_eq!([seen.contains("planted"), seen.contains("own:1")], [is_applied, !is_applied], "{seen}");
+    }
+}
+
+#[test]
+fn a_service_with_data_that_the_backup_lacks_has_a_warning_until_it_is_applied() {
+    let standby = Some(StandbyPolicy { every_ms: 60_000, max_age_ms: None });
+    let copies = BTreeMap::from([("data".to_owned(), CopyPolicy { standby, ..CopyPolicy::default() })]);
+    let file = || put(ProjectSpec { copies: copies.clone(), ..with_data("shop") });
+    let mut cluster = Cluster::with_nodes(1);
+    let backup = cluster.state.clone();
+    cluster.accept(file());
+    cluster.run();
+    cluster.restore(backup, Agent::Current);
+    assert!(cluster.warnings().contains("such as placement or backups"), "{}", cluster.warnings());
+    cluster.accept(file());
+    assert!(!cluster.warnings().contains("such as placement or backups"), "{}", cluster.warnings());
 }
 
 #[test]

@@ -33,10 +33,8 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         ));
     }
     if state.version >= PROJECT_IDENTITY {
-        recreated::drop_tasks_of_predecessors(state, &mut recovery);
-        if recovery.is_paused() {
-            recreated::forget_predecessors(state, &recovery);
-        }
+        recreated::drop_tasks_of_namesakes(state, &mut recovery);
+        recreated::forget_predecessors(state, &recovery);
     }
     let before = state.clone();
     let listed: BTreeSet<NodeId> = recovery.ahead.keys().copied().collect();
@@ -87,8 +85,13 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         }
     }
     let resumed = recovery.resumed;
-    let is_restored =
-        |key: &ServiceKey| before.service(key).is_some_and(|own| resumed.is_none_or(|at| own.modified <= at));
+    // A service that the backup lacks has lost its file's `backup` and `standby`, if it had any.
+    let is_restored = |key: &ServiceKey| match before.service(key) {
+        Some(own) => resumed.is_none_or(|at| own.modified <= at),
+        None => {
+            state.policy(&key.project).protects_data && state.service(key).is_some_and(|new| !new.volumes.is_empty())
+        }
+    };
     let restored = found.iter().filter(|(key, _)| state.version >= ADOPTED_REFERENCES && is_restored(key));
     for newest in restored.filter_map(|(_, tasks)| tasks.last()) {
         doubts::note_old_settings(state, &mut recovery, newest);

@@ -14,7 +14,8 @@ use crate::model::{EventKind, Recovery, Volume};
 use crate::state::State;
 
 /// A node that was away during a deletion still reports the predecessor's tasks, which must not join the later project.
-pub(super) fn drop_tasks_of_predecessors(state: &State, recovery: &mut Recovery) {
+/// Nor does a late node replace a project that has been applied since the first adoption.
+pub(super) fn drop_tasks_of_namesakes(state: &State, recovery: &mut Recovery) {
     let found = recovery.found.clone();
     let mut reports = Vec::from_iter(&found);
     reports.retain(|(_, task)| task.assignment.fingerprints.project != Uid::default());
@@ -25,7 +26,13 @@ pub(super) fn drop_tasks_of_predecessors(state: &State, recovery: &mut Recovery)
         let name = &task.assignment.service.project;
         // A project that was created since the restore may be the late node's, applied once more.
         let adopted = state.project(name).filter(|own| !recovery.is_paused() && own.uid.epoch < state.epoch());
-        if task.assignment.fingerprints.project < adopted.map_or(newest[name], |own| own.uid) {
+        let wanted = match adopted {
+            Some(own) if Some(own.modified) > recovery.resumed => own.uid,
+            Some(own) => own.uid.max(newest[name]),
+            None => newest[name],
+        };
+        let reported = task.assignment.fingerprints.project;
+        if reported < wanted || adopted.is_some() && reported != wanted {
             recovery.found.remove(key);
         }
     }
