@@ -128,7 +128,7 @@ def test_a_stopped_project_and_a_preview_that_starts_are_no_problem(cluster, ada
         for path in "/projects/staging", "/projects/staging/services/web":
             ada.go(path)
             for host in hosts:
-                expect(ada.main.get_by_role("link", name=host)).to_be_visible()
+                expect(ada.main.get_by_role("link", name=host)).to_have_count(1)
 
         preview = {"name": "staging", "services": {"web": web(hosts[0], healthcheck=NEVER_HEALTHY)}}
         (cluster.home / "preview.json").write_text(json.dumps(preview).replace("$", "$$"))
