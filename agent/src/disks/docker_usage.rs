@@ -4,10 +4,6 @@ use proto::v1;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The containerd store keeps each layer compressed too, and leaves that copy out of an image's shared size. This is
-/// the usual size of the copy.
-const COMPRESSED_PERCENT: u64 = 40;
-
 /// A figure is `None` if Docker did not tell it.
 #[derive(Debug, Default)]
 pub(super) struct DockerUsage {
@@ -30,11 +26,9 @@ pub(super) fn read([images, containers, cache]: &[Value; 3], has_containerd_stor
     let cached = |is_counted: fn(&Value) -> bool| {
         records.map(|all| all.iter().filter(|one| is_counted(one)).map(|one| number(one, "Size")).sum::<u64>())
     };
-    let shared_bytes = |image: &Value| {
-        let unpacked = number(image, "SharedSize");
-        let compressed = if has_containerd_store { unpacked * COMPRESSED_PERCENT / 100 } else { 0 };
-        number(image, "Size").min(unpacked + compressed)
-    };
+    // The containerd store also keeps each layer's archive, which is at most as large, and leaves it out of this size.
+    let copies = if has_containerd_store { 2 } else { 1 };
+    let shared_bytes = |image: &Value| number(image, "Size").min(number(image, "SharedSize") * copies);
     let unique_bytes = |image: &Value| number(image, "Size") - shared_bytes(image);
     let mut image_bytes = images["LayersSize"].as_u64().or(images["ImageUsage"]["TotalSize"].as_u64());
     let mut cache_bytes = cached(|record| record["Shared"] != true);
@@ -102,8 +96,8 @@ mod tests {
     #[test]
     fn the_containerd_store_counts_neither_cache_nor_containers_as_images() {
         let usage = read(&after_a_build(), true);
-        assert_eq!((usage.image_bytes, usage.idle_cache_bytes), (Some(9_359), 25_722));
-        assert_eq!(Vec::from_iter(usage.idle_images.iter().map(|it| (&*it.id, it.bytes))), [("app:1", 6_296)]);
+        assert_eq!((usage.image_bytes, usage.idle_cache_bytes), (Some(9_070), 26_011));
+        assert_eq!(Vec::from_iter(usage.idle_images.iter().map(|it| (&*it.id, it.bytes))), [("app:1", 5_106)]);
         let classic = read(&after_a_build(), false);
         assert_eq!((classic.image_bytes, classic.cache_bytes), (Some(42_081), Some(4)));
     }

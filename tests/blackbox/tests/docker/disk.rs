@@ -60,7 +60,6 @@ fn disks_are_explained(kind: EngineKind) {
     let node = until_described("all is measured", &|node| {
         mib(node, "volumes") == Some(30) && mib(node, "containers") == Some(10)
     });
-    println!("{}", host.ok(&format!("ctl describe node {name}; ctl top project; ctl top nodes")));
     let is_in = |kind, from, to| mib(&node, kind).is_some_and(|mib| (from..to).contains(&mib));
     assert!(is_in("build-cache", 15, 30) && is_in("images", 5, 20) && is_in("other", 0, 15), "{node:#}");
     let has_own_data = |disk: &&Value| items(&disk["parts"]).any(|part| part["kind"] == "wherry");

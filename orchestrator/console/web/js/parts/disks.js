@@ -46,7 +46,7 @@ function disksOf({ disks, advice, problems, parts_age_ms }) {
     advice.map(({ what, bytes: size, command: line, safe }) => [
       h(
         "p",
-        safe ? "It is safe to delete " : "Unless somebody else needs them, delete ",
+        safe ? "It is safe to delete " : "Unless a build or somebody else needs them, delete ",
         `${what} (about ${bytes(size)}). On this host, run:`,
       ),
       command(line),
