@@ -239,6 +239,11 @@ pub(super) fn operate(draw: &Draw<'_>) -> Command {
                 if draw.is_odd() { draw.one(&[REPLICAS_MAX + 1, u32::MAX]) } else { draw.range(0, 4) as u32 };
             Command::ScaleService { service, replicas }
         }
+        // A start changes only a service that is stopped, which a draw among all services rarely finds.
+        5 if let Some(stopped) = draw.known(draw.state.services().filter(|one| one.is_stopped())) => {
+            let (project, services) = (stopped.key.project.clone(), [stopped.key.service.clone()].into());
+            Command::ChangeLifecycle { project, services, action: LifecycleAction::Start, message: None }
+        }
         5..8 => {
             let action = draw.one(&[LifecycleAction::Stop, LifecycleAction::Start, LifecycleAction::Restart]);
             Command::ChangeLifecycle {
