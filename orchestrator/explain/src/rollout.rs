@@ -178,6 +178,12 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
         RolloutState::Done => {
             "nothing happens automatically; correct the app or its Compose file and apply again".to_owned()
         }
+        // An undo could only lead back to the release that has failed.
+        RolloutState::Paused { .. } if rollout.back.is_some() => format!(
+            "nothing happens automatically. To continue the rollback, run `{}`, or correct the app or its Compose file \
+             and apply again",
+            command!("ctl rollout resume {}", name)
+        ),
         RolloutState::Paused { .. } => {
             format!(
                 "nothing happens automatically. To continue the update, run `{}`. To return to the previous version, \
