@@ -100,6 +100,11 @@ impl LogFiles {
         matches!(self.container_dir.try_exists(), Ok(false)) && self.container_dir.parent().is_some_and(Path::exists)
     }
 
+    /// When the newest file was last written to; `None` if it is empty or missing.
+    pub fn written_at(&self) -> Option<std::time::SystemTime> {
+        self.path.metadata().ok().filter(|file| file.len() > 0)?.modified().ok()
+    }
+
     pub fn moved_to(&self, dir: &Path) -> LogFiles {
         LogFiles { path: dir.join(self.path.file_name().unwrap_or_default()), ..self.clone() }
     }

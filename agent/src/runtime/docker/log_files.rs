@@ -12,24 +12,26 @@ use super::super::{LogChunk, LogQuery};
 
 const BATCH_BYTES: usize = 64 << 10;
 /// Docker has written a line to its file when the line is this old.
-const WRITTEN_WITHIN_NS: u64 = 2_000_000_000;
+const WRITTEN_WITHIN_NS: u64 = 250_000_000;
 
 /// What Docker has yet to send. It finds the last line of a log from the end, and so also behind damage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Expected {
     /// The line that was the last, by its time.
     Line(u64),
-    /// Docker found no last line. So if there is a line from before this time, the last one is damaged.
-    NoLineBefore(u64),
+    /// The file was written to after what Docker takes for its last line. That line is damaged, or Docker is wrong
+    /// about the file's length: version 28 counts only the bytes that it has written itself since the container's start.
+    HiddenLines,
     Nothing,
 }
 
 impl Expected {
-    pub(super) fn new(last_ns: Option<u64>, asked_at_ns: u64, query: &LogQuery) -> Expected {
+    /// `written_ns` is the file's modification time, from before Docker was asked for the last line.
+    pub(super) fn new(last_ns: Option<u64>, written_ns: Option<u64>, query: &LogQuery) -> Expected {
         match last_ns {
-            Some(last_ns) if last_ns < since_ns(query) => Expected::Nothing,
-            Some(last_ns) => Expected::Line(last_ns),
-            None => Expected::NoLineBefore(asked_at_ns.saturating_sub(WRITTEN_WITHIN_NS)),
+            _ if written_ns > last_ns.map(|at| at.saturating_add(WRITTEN_WITHIN_NS)) => Expected::HiddenLines,
+            Some(last_ns) if last_ns >= since_ns(query) => Expected::Line(last_ns),
+            _ => Expected::Nothing,
         }
     }
 
@@ -44,10 +46,6 @@ impl Expected {
                 *self = Expected::Nothing;
                 // In a busy log, newer lines push the expected one out of the tail.
                 at_ns > last_ns && query.follow && !(is_first && query.tail.is_some())
-            }
-            Expected::NoLineBefore(before_ns) => {
-                *self = Expected::Nothing;
-                at_ns < before_ns
             }
             _ => false,
         }
@@ -201,11 +199,17 @@ mod tests {
     fn docker_is_distrusted_only_if_it_passes_over_the_last_line() {
         let judge = |last_ns, tail, times: &[u64]| {
             let query = LogQuery { follow: true, tail, since: None };
-            let mut expected = Expected::new(last_ns, WRITTEN_WITHIN_NS + 10, &query);
+            let mut expected = Expected::new(last_ns, last_ns, &query);
             let is_broken = times.iter().enumerate().any(|(index, at)| expected.is_broken_by(*at, index == 0, &query));
             is_broken || expected.is_pending()
         };
         assert!(!judge(Some(3), None, &[1, 2, 3, 4]) && !judge(Some(3), Some(1), &[4]) && !judge(None, None, &[11]));
-        assert!(judge(Some(3), None, &[1]) && judge(Some(3), Some(3), &[1, 4]) && judge(None, None, &[1]));
+        assert!(judge(Some(3), None, &[1]) && judge(Some(3), Some(3), &[1, 4]));
+        for last_ns in [None, Some(3)] {
+            assert_eq!(
+                Expected::new(last_ns, Some(WRITTEN_WITHIN_NS + 4), &LogQuery::default()),
+                Expected::HiddenLines
+            );
+        }
     }
 }

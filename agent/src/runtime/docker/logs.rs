@@ -65,8 +65,9 @@ impl DockerRuntime {
         // Inspect first, so that a missing container is an error instead of an empty stream.
         self.look_at(id, limit).await?;
         let docker = self.call(LOGS, Object::Container(id), limit, |docker| async move { Ok(docker) }).await?;
-        let expected = expected(&docker, id, query, limit).await?;
-        let reader = Reader {
+        let files = self.locate_log(id).await.ok().flatten().and_then(|source| source.files.ok());
+        let expected = expected(&docker, id, files.as_ref(), query, limit).await?;
+        let mut reader = Reader {
             expected,
             sent: LogPosition::default(),
             sent_ns: None,
@@ -79,6 +80,9 @@ impl DockerRuntime {
             last: LogPosition::default(),
             again: None,
         };
+        if expected == Expected::HiddenLines {
+            reader.turn_to_files().await;
+        }
         let since = query.since;
         let read = stream::unfold(Some(reader), |reader| async move { reader?.read().await });
         // Docker rounds `since` down to whole seconds, so filter again here.
@@ -118,19 +122,21 @@ impl DockerRuntime {
 async fn expected(
     docker: &bollard::Docker,
     id: &str,
+    files: Option<&LogFiles>,
     query: &LogQuery,
     limit: Duration,
 ) -> Result<Expected, RuntimeError> {
     if query.tail == Some(0) {
         return Ok(Expected::Nothing);
     }
-    let (asked_at_ns, last) = (unix_ns(SystemTime::now()), LogQuery { tail: Some(1), ..LogQuery::default() });
+    let written_ns = files.and_then(LogFiles::written_at).map(unix_ns);
+    let last = LogQuery { tail: Some(1), ..LogQuery::default() };
     let (mut chunks, mut last_ns) = (docker.logs(id, Some(options(&last))).boxed(), None);
     // An error recurs in the request for the lines, and is reported there.
     while let Some(Ok(output)) = next(&mut chunks, Some(limit)).await.map_err(|limit| deadline(LOGS, limit))? {
         last_ns = chunk(&output).at_unix_ns.or(last_ns);
     }
-    Ok(Expected::new(last_ns, asked_at_ns, query))
+    Ok(Expected::new(last_ns, written_ns, query))
 }
 
 struct Reader {

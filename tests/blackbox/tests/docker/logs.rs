@@ -143,12 +143,13 @@ fn colours_and_times(host: &Host) {
 fn zeros(host: &Host, name: &str, file: &str) {
     let write = |first: u32, last: u32| {
         host.ok(&format!("ctl exec p/{name} -- sh -c 'seq {first} {last} >/proc/1/fd/1'"));
-        until_true("it is logged", || host.sh(&format!("docker logs -n 1 p-{name}-1")).out == last.to_string());
+        until_true("it is logged", || host.ok(&format!("ctl logs p/{name} --tail 1")) == last.to_string());
     };
     write(1, 3);
     let dir =
         format!("$(docker info -f '{{{{.DockerRootDir}}}}')/containers/$(docker inspect -f '{{{{.Id}}}}' p-{name}-1)");
-    host.ok(&format!("file=$(echo {dir}/{file}); test -s $file; head -c 500 /dev/zero >>$file"));
+    // The damage is later than the last line, by more than Docker may take to write one.
+    host.ok(&format!("file=$(echo {dir}/{file}); test -s $file; sleep 0.5; head -c 500 /dev/zero >>$file"));
     write(4, 6);
     // In a JSON file, the zeros are a part of the next line.
     let numbers = |text: &str| String::from_iter(text.lines().filter(|line| line.len() == 1 && *line != "4"));

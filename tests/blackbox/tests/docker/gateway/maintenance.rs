@@ -12,7 +12,7 @@ use crate::network::setup::{idle, running};
 #[test]
 fn visitors_see_the_message_of_a_stop_until_the_start() {
     let host = Host::alone(EngineKind::Installed);
-    let serve = "mkdir /tmp/www; echo open >/tmp/www/index.html; exec httpd -f -p 9000 -h /tmp/www";
+    let serve = "mkdir /w; echo open >/w/index.html; exec httpd -f -p 9000 -h /w";
     let web = running("web", serve, "init: true | x-wherry: {http: {host: a.test, scheme: http, port: 9000}}");
     host.apply(&project("p", &[web, idle("db", "")]));
     let get =
