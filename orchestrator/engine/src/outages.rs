@@ -16,6 +16,8 @@ use crate::state::State;
 const NEAR_MS: u64 = 120_000;
 /// How long after a trouble its cause may be noticed: a node's lease or a health check has to run out first.
 const NOTICED_WITHIN_MS: u64 = 60_000;
+/// The start of an incident is known to one report.
+pub(crate) const START_UNCERTAIN_MS: u64 = 5_000;
 /// A task that has failed counts as serving once it has been ready for this long. A shorter gap is only a restart.
 const STEADY_MS: u64 = 10_000;
 /// Failures that are further apart than this are not one series. It is three times the longest backoff.
@@ -23,6 +25,11 @@ const SERIES_GAP_MS: u64 = 180_000;
 
 /// The outages around `at`, the start of the service's trouble, with the likeliest cause first.
 pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outage> {
+    noticed_within(state, service, at, now, NOTICED_WITHIN_MS)
+}
+
+/// Like `around`, without the outages that became known more than `ms` after `at`.
+pub fn noticed_within(state: &State, service: &Service, at: Time, now: Time, ms: u64) -> Vec<Outage> {
     let needed = dependencies(state, service);
     let outage = |other: &Service| {
         let is_dependency = needed.contains(&other.key.service);
@@ -37,8 +44,9 @@ pub fn around(state: &State, service: &Service, at: Time, now: Time) -> Vec<Outa
         let is_well = |task: &Task| task.created > since && task.setback.is_none() && has_stayed_ready(task, now);
         let does_without = || is_ongoing && state.tasks_of(&service.key).any(|task| is_well(task));
         let is_near = at.since_ms(since) <= NEAR_MS || is_dependency && !does_without();
+        let is_in_time = since.since_ms(at) <= if fault == Fault::Stopped { START_UNCERTAIN_MS } else { ms };
         let outage = Outage { service: other.key.service.clone(), fault, is_dependency, is_ongoing };
-        (is_near && since.since_ms(at) <= NOTICED_WITHIN_MS).then_some(outage)
+        (is_near && is_in_time).then_some(outage)
     };
     let lasting = state.services_of(&service.key.project).filter(|other| !other.removing && !other.is_one_off());
     let found = Vec::from_iter(lasting.filter_map(|other| outage(other)));
@@ -137,20 +145,25 @@ fn host_loss(state: &State, service: &Service, at: Time) -> Option<(Fault, Time)
     let is_served = |task: &Task| state.tasks_in(&service.key, task.slot).any(|one| has_served_since(state, one, at));
     let loss = |task: &Task| {
         let node = state.node(task.node)?;
+        let last = |kind: EventKind| {
+            let event = state.events().rev().find(|event| event.kind == kind && event.subject == node.info.hostname);
+            event.map_or(Time(0), |event| time_of(state, event.at))
+        };
         let (fault, since) = match host_fault(node) {
             Some(HostFault::Down) => (HostFault::Down, node.down_since()?),
-            Some(HostFault::Network) => (HostFault::Network, at),
+            Some(HostFault::Network) => (HostFault::Network, last(EventKind::EngineProblem)),
             Some(HostFault::Engine) => (HostFault::Engine, node.engine_down_since.filter(|_| state.is_stranded(task))?),
             None => {
                 // The tasks of a host that is back may still have to start.
                 let is_near = |back: &Time| back.0.abs_diff(at.0) <= NEAR_MS && task.created < *back;
-                (HostFault::Down, node.returned.filter(is_near).map(|_| at)?)
+                (HostFault::Down, node.returned.filter(is_near).map(|_| last(EventKind::NodeDown))?)
             }
         };
         Some((Fault::Host { fault, name: node.info.hostname.clone() }, since))
     };
     let tasks = state.tasks_of(&service.key).filter(|task| service.is_active() && !task.is_complete());
-    tasks.filter_map(|task| loss(task).filter(|_| task.was_ready && !is_served(task))).max_by_key(|(_, since)| *since)
+    let interrupted = tasks.filter(|task| task.was_ready && !is_served(task));
+    interrupted.filter_map(|task| loss(task)).max_by_key(|(_, since)| *since)
 }
 
 fn has_served_since(state: &State, task: &Task, at: Time) -> bool {

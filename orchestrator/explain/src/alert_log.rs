@@ -2,12 +2,11 @@
 //!
 //! They are looked up for each answer of the API and are not part of the stored alert, so no channel gets them.
 
-use proto_model::compat::causes::is_failure_of;
 use proto_model::id::ServiceKey;
 use proto_model::revision::Time;
 use proto_model::states::AlertKind;
 
-use super::{crashes, lost, rollout};
+use super::{causes, crashes, lost, rollout};
 use orchestrator_engine::model::{Alert, Origin, Service, Task};
 use orchestrator_engine::state::State;
 
@@ -31,8 +30,7 @@ pub fn of<'a>(state: &'a State, alert: &Alert, now: Time) -> Option<AlertLog<'a>
                 Origin::RolledBack { of, cause, .. } => Some((*of, cause)),
                 _ => None,
             })?;
-            let service =
-                state.services_of(&project.name).find(|one| is_failure_of(cause, one.key.service.as_str()))?;
+            let service = causes::behind_rollback(state, &project.name, cause)?;
             let back = service.rollout.as_ref().and_then(|rollout| rollout.back.as_ref()).filter(|back| back.of == of);
             let lines = back.map(|back| back.log.as_slice()).unwrap_or_default();
             Some(AlertLog { service: &service.key, lines, is_of_update: true })

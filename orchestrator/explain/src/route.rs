@@ -130,6 +130,9 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
     } else if let Some(service) = state.service(key).filter(|service| service.is_stopped()) {
         let told = super::stopped::why(state, service);
         return verdict(RouteState::Stopped, &told.cause, &format!("requests get 503; {}", told.next));
+    } else if state.service(key).is_some_and(|one| one.replicas() == 0 && !one.is_global() && !one.is_asleep()) {
+        let next = format!("requests get 503; to serve them, run `{}`", command!("ctl scale {}=1", key));
+        return verdict(RouteState::Stopped, &format!("{key} is scaled to 0 replicas"), &next);
     }
     let unready = |key: &ServiceKey| {
         let next = format!("requests get 503; see `{}`", command!("ctl why {}", key));

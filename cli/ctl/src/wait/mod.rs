@@ -384,8 +384,9 @@ fn failed(ctl: &CommandLine, troubles: &[Trouble]) -> Failure {
     }
     if first.is_paused {
         let subject = &first.subject;
-        let [resume, undo] = ["resume", "undo"].map(|verb| command!("{} rollout {} {}", ctl, verb, subject));
-        failure = failure.hint(format!("{resume}, or {undo}"));
+        // Only the server can tell whether the release is to blame, or the outage of another service.
+        let why = command!("{} why {}", ctl, subject);
+        return failure.hint(format!("`{why}` names the cause, and says whether to resume the update or to undo it"));
     }
     match first.subject.as_str() {
         "" => failure.hint(format!("see `{ctl} get nodes`")),

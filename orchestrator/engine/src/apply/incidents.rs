@@ -9,15 +9,13 @@ use std::sync::Arc;
 use super::rollout;
 use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT, UPDATE_WATCHED_MS};
 use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin, Outage, Service};
-use crate::outages;
+use crate::outages::{self, START_UNCERTAIN_MS};
 use crate::reason::Reason;
 use crate::state::State;
 use crate::words::span;
 
 /// Errors that begin within this time after a release was rolled out are said to have begun with it.
 const WITH_RELEASE_MS: u64 = 120_000;
-/// The start of an incident is known to one report.
-const START_UNCERTAIN_MS: u64 = 5_000;
 
 pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
     let Some(service) = state.service(key).cloned() else { return };
@@ -27,19 +25,19 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
         (ErrorStep::Begin { ago_ms, figures }, None) if service.is_active() => {
             begin(state, &service, before(ago_ms), figures)
         }
+        // The failure of whole routes has a start and a cause of its own.
+        (ErrorStep::Begin { ago_ms, figures }, Some(open)) if open.latest.is_of_paths && !figures.is_of_paths => {
+            let began = before(ago_ms).max(open.began);
+            end(state, &service, open, began);
+            begin(state, &service, began, figures);
+        }
         (ErrorStep::Revise(figures), Some(open)) => {
             let rank = |figures: &FailedRequests| (!figures.is_of_paths, figures.percent());
             let worst = if rank(figures) > rank(&open.worst) { figures } else { &open.worst }.clone();
             let outages = with_later_outages(state, &service, open.began, &open.outages);
             replace_open(state, key, Incident { latest: figures.clone(), worst, outages, ..open });
         }
-        (ErrorStep::End { ago_ms }, Some(open)) => {
-            let ended = before(ago_ms).max(open.began);
-            state.record(key, EventKind::ErrorsEnded, format!("requests failed for {}", span(ended.0 - open.began.0)));
-            let outages = with_later_outages(state, &service, open.began, &open.outages);
-            replace_open(state, key, Incident { ended: Some(ended), outages, ..open });
-            forget_oldest(state);
-        }
+        (ErrorStep::End { ago_ms }, Some(open)) => end(state, &service, open, before(ago_ms)),
         (ErrorStep::RollBack { since, figures }, _) if service.guarded_rollout().is_some_and(|r| r.since == *since) => {
             // Neither can be refused: a guarded rollout has a release to go back to.
             let _ = rollout::fail_slot(state, key, Slot(1), None, &format!("errors rose during the update: {figures}"));
@@ -63,6 +61,14 @@ fn begin(state: &mut State, service: &Service, began: Wall, figures: &FailedRequ
     let (latest, worst) = (figures.clone(), figures.clone());
     let incident = Incident { began, ended: None, release, latest, worst, is_after_release, outages };
     state.alerts.incidents.entry(key.clone()).or_default().push(Arc::new(incident));
+}
+
+fn end(state: &mut State, service: &Service, open: Incident, at: Wall) {
+    let (key, ended) = (&service.key, at.max(open.began));
+    state.record(key, EventKind::ErrorsEnded, format!("requests failed for {}", span(ended.0 - open.began.0)));
+    let outages = with_later_outages(state, service, open.began, &open.outages);
+    replace_open(state, key, Incident { ended: Some(ended), outages, ..open });
+    forget_oldest(state);
 }
 
 /// An outage may be noticed only after the incident has been recorded.

@@ -86,6 +86,11 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     found
 }
 
+/// Broken paths do not use their service's key, so that a later outage of the whole service is sent too.
+fn paths_key(service: &str) -> String {
+    format!("paths/{service}")
+}
+
 /// The three sentences of an alert, and the command that tells more.
 struct Words {
     summary: String,

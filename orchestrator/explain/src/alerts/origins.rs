@@ -5,9 +5,8 @@ use proto_model::id::ServiceKey;
 use proto_model::states::AlertKind::{CrashLoop, NoReadyTask, ReplicasMissing, RequestsFailing, RolloutStuck};
 use std::collections::BTreeMap;
 
-use super::{Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, hosts};
-use crate::causes::words::COINCIDENCE;
-use crate::causes::{Cause, Evidence, Kind};
+use super::{Condition, Conditions, Moment, OUTAGE_MS, PATIENT_MS, hosts, paths_key};
+use crate::causes::{self, Cause, Kind};
 use orchestrator_engine::model::alert::service_alert_key;
 use orchestrator_engine::model::{Fault, Outage, Service};
 use orchestrator_engine::outages::is_down;
@@ -47,12 +46,9 @@ pub(super) fn combine(state: &State, moment: &Moment, troubled: &AllTroubled<'_>
         let mut condition = one.condition.clone();
         let Some((first, origin, keeps_delay)) = search.origin(one) else {
             condition.delay_ms = condition.delay_ms.max(search.time_to_recover(one));
-            own.push((service_alert_key(&one.service.key), condition));
+            own.push((one.key(state), condition));
             continue;
         };
-        if first.evidence == Evidence::Coincidence {
-            condition.alert.summary += &format!(", {COINCIDENCE}");
-        }
         if first.outage().is_some() {
             condition.delay_ms = condition.delay_ms.max(OUTAGE_MS);
         }
@@ -79,7 +75,7 @@ impl<'a> Search<'a> {
                 Link::Host(key, is_planned) => return Some((first, key, is_planned)),
                 Link::Service(other) => match self.link(other) {
                     Some((_, further)) => link = further,
-                    None => return Some((first, service_alert_key(&other.service.key), true)),
+                    None => return Some((first, other.key(self.state), true)),
                 },
             }
         }
@@ -135,6 +131,14 @@ impl<'a> Search<'a> {
 }
 
 impl Troubled<'_> {
+    fn key(&self, state: &State) -> String {
+        let incident = causes::present_incident(state, self.service);
+        match incident.is_some_and(|open| open.latest.is_of_paths) && self.condition.alert.kind == RequestsFailing {
+            true => paths_key(&self.service.key.to_string()),
+            false => service_alert_key(&self.service.key),
+        }
+    }
+
     /// Whether its condition is one that another service's outage can bring about.
     fn is_failing(&self) -> bool {
         matches!(self.condition.alert.kind, RequestsFailing | CrashLoop | RolloutStuck)

@@ -1,7 +1,6 @@
 //! The conditions of services and releases.
 
 use proto_model::command;
-use proto_model::compat::causes::is_failure_of;
 use proto_model::states::AlertKind::{
     self, CrashLoop, NoReadyTask, OutOfMemory, PortClosed, PortTaken, ReplicasMissing, RolledBack, RolloutStuck,
 };
@@ -168,8 +167,7 @@ fn rolled_back(state: &State, project: &Project, moment: &Moment) -> Option<Cond
     let last = project.releases.iter().rev().find(is_decided).filter(|release| !release.accepted)?;
     let Origin::RolledBack { of, to, cause } = &last.origin else { return None };
     let name = Some(&project.name).filter(|_| project.deletion.is_none())?;
-    let failed = state.services_of(name).find(|service| is_failure_of(cause, service.key.service.as_str()));
-    let of_outage = failed.and_then(|service| {
+    let of_outage = causes::behind_rollback(state, name, cause).and_then(|service| {
         service.rollout.as_ref()?.back.as_ref().filter(|back| back.of == *of)?;
         let causes = causes::of_rollout(state, service, moment.now);
         let when = words::when(causes.first()?)?;

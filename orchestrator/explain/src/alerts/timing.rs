@@ -4,7 +4,8 @@ use proto_model::id::ProjectName;
 use proto_model::states::AlertState;
 use std::sync::Arc;
 
-use super::{Condition, Conditions, Moment};
+use super::{Condition, Conditions, Moment, paths_key};
+use orchestrator_engine::model::alert::service_alert_key;
 use orchestrator_engine::model::{AlertStep, TrackedAlert};
 use orchestrator_engine::state::State;
 
@@ -33,7 +34,7 @@ pub fn steps(state: &State, conditions: &Conditions, moment: &Moment) -> Vec<(St
         let step = match (&tracked.fired, tracked.gone_since) {
             (None, _) => AlertStep::End,
             // It is not over if it has only become a line of another alert.
-            (Some(alert), since) if is_absorbed(&alert.subject, conditions) => since.map(|_| AlertStep::Begin)?,
+            (Some(alert), since) if is_absorbed(key, &alert.subject, conditions) => since.map(|_| AlertStep::Begin)?,
             (Some(_), None) => AlertStep::Fade,
             (Some(_), Some(since)) => (moment.now.since_ms(since) >= RESOLVED_AFTER_MS).then_some(AlertStep::End)?,
         };
@@ -52,7 +53,14 @@ fn is_due(tracked: Option<&TrackedAlert>, condition: &Condition, moment: &Moment
     }
 }
 
-fn is_absorbed(subject: &str, conditions: &Conditions) -> bool {
+fn is_absorbed(key: &str, subject: &str, conditions: &Conditions) -> bool {
+    // Broken paths are not over while more of their service fails, nor is that while they are broken.
+    if let Ok(service) = subject.parse() {
+        let keys = [paths_key(subject), service_alert_key(&service)];
+        if keys.iter().any(|own| own == key) && keys.iter().any(|own| conditions.contains_key(own)) {
+            return true;
+        }
+    }
     let Some(project) = subject.split_once('/').and_then(|(project, _)| project.parse().ok()) else { return false };
     let mut lines =
         conditions.values().filter_map(|condition| condition.alert.affected.get::<ProjectName>(&project)).flatten();
@@ -62,7 +70,8 @@ fn is_absorbed(subject: &str, conditions: &Conditions) -> bool {
 /// Whether the condition of an alert that was sent has gone, also before the next step has recorded that.
 pub fn is_ending(state: &State, key: &str, conditions: &Conditions) -> bool {
     let Some(tracked) = state.alerts().tracked.get(key).filter(|_| !conditions.contains_key(key)) else { return false };
-    let is_gone = |subject| tracked.gone_since.is_some() || !state.is_paused() && !is_absorbed(subject, conditions);
+    let is_gone =
+        |subject| tracked.gone_since.is_some() || !state.is_paused() && !is_absorbed(key, subject, conditions);
     tracked.fired.as_ref().is_some_and(|alert| is_gone(&alert.subject))
 }
 

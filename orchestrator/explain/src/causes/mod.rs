@@ -15,11 +15,11 @@ use proto_model::id::{NodeId, ServiceName};
 use proto_model::revision::Time;
 
 use super::crashes;
-use orchestrator_engine::model::{Fault, HostFault, Outage, Service};
+use orchestrator_engine::model::{HostFault, Outage, Service};
 use orchestrator_engine::state::State;
 
 pub use requests::{of_incident, of_rising_errors, present_incident};
-pub(crate) use tasks::reported_fault;
+pub(crate) use tasks::{behind_rollback, reported_fault};
 pub use tasks::{of_rollout, of_tasks};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -103,10 +103,10 @@ impl Cause {
         }
     }
 
-    /// Whether the trouble belongs in the alert of its cause. Two services that merely fail together keep their own.
+    /// Whether the trouble belongs in the alert of this cause. That one may be silenced or known already, so a
+    /// coincidence must not hide a trouble in it.
     pub(crate) fn explains_alert(&self) -> bool {
         self.evidence < Evidence::Coincidence
-            || self.outage().is_some_and(|one| matches!(one.fault, Fault::Host { .. }))
     }
 }
 

@@ -1,13 +1,14 @@
 //! Finds the causes of missing or failing tasks, and of a failed update.
 
-use proto_model::compat::causes::Cause as Message;
+use proto_model::compat::causes::{Cause as Message, is_failure_of};
+use proto_model::id::ProjectName;
 use proto_model::revision::Time;
 use proto_model::task_state::Phase;
 
-use super::{Cause, Kind, ranked, with_release};
+use super::{Cause, Kind, blamed_release, ranked, with_release};
 use crate::{counts, crashes, lost, unplaced};
 use orchestrator_engine::model::{Fault, HostFault, Node, Outage, Service, Task};
-use orchestrator_engine::outages::{around, failure_times, host_fault, merged, time_of};
+use orchestrator_engine::outages::{around, failure_times, host_fault, merged, noticed_within, time_of};
 use orchestrator_engine::placement::filter::check_eligible;
 use orchestrator_engine::placement::moves::active_on;
 use orchestrator_engine::placement::slot_set::SlotSet;
@@ -15,6 +16,8 @@ use orchestrator_engine::state::State;
 
 /// A task may fail this long after an outage, when a call that it made during the outage times out.
 const TIMEOUT_MS: u64 = 10_000;
+/// A new task can fail before the loss of a host is noticed. An outage that is noticed later than this came after it.
+const HOST_NOTICED_MS: u64 = 10_000;
 
 pub fn of_tasks(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     if !service.is_active() || service.is_asleep() {
@@ -30,6 +33,8 @@ pub fn of_tasks(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     found.extend(failing.map(|_| Kind::Tasks));
     // A finished rollback explains a service only while nothing else is wrong with it.
     let of_update = (service.is_updating() || found.is_empty()).then(|| of_rollout(state, service, now));
+    // The tasks of a faulty release go on failing during a later outage.
+    let failing = failing.filter(|_| of_update.as_deref().and_then(blamed_release).is_none());
     let outages = failing.map(|task| behind_failures(state, service, task, now)).unwrap_or_default();
     let present = found.into_iter().map(Cause::observed).chain(outages.into_iter().map(Cause::of_outage));
     ranked(present.chain(of_update.unwrap_or_default()))
@@ -50,9 +55,14 @@ pub fn of_rollout(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     // No other service can make an image fail to arrive.
     let outages = match Message::of(message) {
         Message::ImagePull => Vec::new(),
-        _ => merged(&rollout.outages, around(state, service, at, now)),
+        _ => merged(&rollout.outages, noticed_within(state, service, at, now, HOST_NOTICED_MS)),
     };
     with_release(outages, Some(release), true)
+}
+
+/// The service whose failure has rolled a release back. Released servers have stored it only in the rollback's `cause`.
+pub(crate) fn behind_rollback<'a>(state: &'a State, project: &'a ProjectName, cause: &str) -> Option<&'a Service> {
+    state.services_of(project).find(|service| is_failure_of(cause, service.key.service.as_str())).map(|found| &**found)
 }
 
 /// The fault of a host, unless the host has been drained, so that nothing needs it.

@@ -8,7 +8,7 @@ use orchestrator_engine::model::{Outage, RolloutState, Service};
 use orchestrator_engine::outages::{is_down, sibling};
 use orchestrator_engine::state::State;
 
-pub(crate) const COINCIDENCE: &str = "which may be a coincidence";
+const COINCIDENCE: &str = "which may be a coincidence";
 pub(crate) const APPLY_AGAIN: &str = "the release may not be at fault. Once that outage is over, apply it again";
 
 /// ``when its dependency `db` lost its host n1``, if the cause is an outage.

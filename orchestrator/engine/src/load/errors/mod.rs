@@ -205,6 +205,10 @@ impl ServiceWatch {
     }
 
     fn revise(&mut self, open: &Incident, now: Time) -> Option<ErrorStep> {
+        // When whole routes begin to fail, that is another incident than that of a few paths.
+        if open.latest.is_of_paths && self.failure(now).is_some_and(|(_, new)| !new.is_of_paths) {
+            return self.begin(now);
+        }
         let (seen, _) = self.open.filter(|(_, revised)| now.since_ms(*revised) >= REVISED_EVERY_MS)?;
         let ((_, new), old) = (self.failure(now)?, &open.latest);
         let is_material = new.percent().abs_diff(old.percent()) >= MATERIAL_PERCENT

@@ -53,6 +53,8 @@ pub(super) struct Case {
     is_spread: bool,
     on_failure: FailureAction,
     rollback_on_errors: bool,
+    /// After a faulty release has failed, the database is stopped, which must not excuse it.
+    pub later_stop_at_s: Option<u64>,
 }
 
 pub(super) fn params(seed: u64) -> Params {
@@ -76,6 +78,8 @@ impl Case {
         let fault = faults[seed as usize % faults.len()];
         let release_at_s = match fault {
             Fault::ReleaseFailsRequests | Fault::ReleaseCrashes => Some(FAULT_AT_S),
+            // A later apply would start the database again.
+            Fault::DatabaseStopped => Some(rng.range(FAULT_AT_S - 60, FAULT_AT_S - 1)),
             // These strike only while something is deployed.
             Fault::Of(Trouble::DiskFull | Trouble::AnswerLost | Trouble::HintLost | Trouble::UnknownOutcome)
             | Fault::Of(Trouble::SlowPull | Trouble::HungPull) => Some(rng.range(FAULT_AT_S - 5, FAULT_AT_S + 60)),
@@ -89,6 +93,8 @@ impl Case {
             is_spread: matches!(fault, Fault::Of(Trouble::Cut | Trouble::Suspend)) && rng.chance(500),
             on_failure: if rng.chance(500) { FailureAction::Pause } else { FailureAction::Rollback },
             rollback_on_errors: rng.chance(300),
+            later_stop_at_s: (fault == Fault::ReleaseCrashes && rng.chance(500))
+                .then(|| FAULT_AT_S + rng.range(15, 60)),
         }
     }
 
@@ -111,7 +117,9 @@ impl Case {
                 world.ask_for(change_database(LifecycleAction::Start));
             }
         }
-        if Some(second) == self.release_at_s {
+        if Some(second) == self.later_stop_at_s {
+            world.ask_for(change_database(LifecycleAction::Stop));
+        } else if Some(second) == self.release_at_s {
             let image = match self.fault {
                 Fault::ReleaseFailsRequests => BROKEN_IMAGE,
                 Fault::ReleaseCrashes => "crash-1",

@@ -29,6 +29,8 @@ enum Blame {
 
 #[derive(Debug, Default)]
 pub(super) struct Findings {
+    /// The revision of State at the last check.
+    checked: u64,
     is_named: bool,
     is_undo_advised: bool,
     /// Since when each condition has lasted.
@@ -63,6 +65,18 @@ fn may_name(fault: Fault, blame: Blame) -> bool {
 
 impl CauseWorld {
     pub(super) fn check(&mut self, second: u64) -> Result<(), String> {
+        if self.case.later_stop_at_s.is_some_and(|at| second >= at) {
+            let web = self.world.state.service(&key("web")).ok_or("deployed: the project was refused")?;
+            let causes = causes::of_rollout(&self.world.state, web, self.world.cluster_now());
+            return causes::blamed_release(&causes)
+                .map(drop)
+                .ok_or(format!("guilty_release: its update has {causes:?}"));
+        }
+        // Explaining is slow, and while no request fails, only a change of State can bring a cause.
+        let revision = self.world.state.revision().0;
+        if std::mem::replace(&mut self.findings.checked, revision) == revision && expected(self.case.fault).is_none() {
+            return Ok(());
+        }
         let moment = Moment { now: self.world.cluster_now(), wall: self.world.wall(None), ..Moment::default() };
         let (state, fault) = (self.world.state.clone(), self.case.fault);
         let (found, is_guilty) = (conditions(&state, &moment), expected(fault) == Some(Blame::Release));
@@ -103,7 +117,8 @@ impl CauseWorld {
         if !findings.is_named {
             return Err(format!("first_cause: {expected:?} was never named for the site"));
         }
-        for incident in state.alerts().incidents.get(&web.key).into_iter().flatten() {
+        let stored = state.alerts().incidents.get(&web.key).filter(|_| self.case.later_stop_at_s.is_none());
+        for incident in stored.into_iter().flatten() {
             if self.blame(web, &causes::of_incident(state, web, incident, state.clock())) != Some(expected) {
                 return Err(format!("first_cause: the stored incident is {incident:?}"));
             }
@@ -112,9 +127,8 @@ impl CauseWorld {
         if expected == Blame::Release && !findings.is_undo_advised && !is_rolled_back {
             return Err("guilty_release: it was not rolled back, and no hint advised that".to_owned());
         }
-        // A stopped service has no alert, and only `depends_on` links two failing services.
-        let is_one =
-            matches!(expected, Blame::DatabaseHost(_)) || expected == Blame::DatabaseFailing && self.case.is_declared;
+        // A stopped service has no alert, and only `depends_on` links the site's alert to the database's.
+        let is_one = matches!(expected, Blame::DatabaseHost(_) | Blame::DatabaseFailing) && self.case.is_declared;
         if is_one && findings.alerts.len() != 1 {
             return Err(format!("one_alert: these would be sent: {:?}", findings.alerts));
         }
