@@ -57,7 +57,7 @@ mod tests {
             let mut lines = v1::LogLines::default();
             lines.push(Line { at_unix_ns: task * 1_000_000, stderr: false, bytes: &vec![0; bytes] });
             let service = Some(v1::ServiceKey { project: project.into(), service: "web".into() });
-            answer.offer(&request, v1::PreviousLog { service, slot, task, lines: Some(lines), cut: false });
+            answer.offer(&request, v1::PreviousLog { service, slot, task, lines: Some(lines), ..Default::default() });
         }
         (answer.logs.iter().map(|log| log.task).collect(), answer.cut)
     }

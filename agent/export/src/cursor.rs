@@ -191,6 +191,12 @@ impl Cursor {
             bytes_read += bytes;
         };
         records.close(batch);
+        // No later line will complete that entry, and so reveal the damage.
+        let is_at_end = !may_grow && matches!(more, Ok(false));
+        if let Some(bytes) = self.entries.as_ref().filter(|_| is_at_end).and_then(|entries| entries.zeroed_end()) {
+            self.note_damage();
+            self.consume(bytes);
+        }
         let is_recent = |at: u64| at.abs_diff(unix_ns(SystemTime::now())) < JOIN_WITHIN_NS;
         let waits = may_grow && matches!(more, Ok(false)) && unfinished.began_ns().is_some_and(is_recent);
         if let Some((position, segment, gaps, mark)) = before_unfinished.filter(|_| waits) {

@@ -159,6 +159,12 @@ impl Entries {
         self.is_broken || self.consumed < self.buffer.len()
     }
 
+    /// At the end: the length of an unfinished entry that ends in zeros, as a power cut leaves it.
+    pub fn zeroed_end(&self) -> Option<usize> {
+        let rest = &self.buffer[self.consumed..];
+        (matches!(self.format, Format::Json) && rest.last() == Some(&0)).then_some(rest.len())
+    }
+
     /// An error of the system may pass. Invalid gzip will not, so it ends the file.
     fn note_damage(&mut self, error: Option<io::Error>) -> io::Result<()> {
         self.is_broken |= error.is_some();
@@ -166,7 +172,9 @@ impl Entries {
     }
 
     fn head(mut self) -> io::Result<Option<FirstEntry>> {
-        let first = self.peek()?.or(self.is_broken.then_some(Parsed { bytes: 0, entry: None }));
+        let first = self.peek()?;
+        let is_damaged = self.is_broken || self.zeroed_end().is_some();
+        let first = first.or(is_damaged.then_some(Parsed { bytes: 0, entry: None }));
         Ok(first.map(|Parsed { bytes, entry }| FirstEntry {
             at_unix_ns: entry.map_or(0, |entry| entry.at_unix_ns),
             bytes: bytes as u64,

@@ -23,13 +23,13 @@ impl NodeHistory {
             return;
         }
         let read = tokio::time::timeout(READ_WITHIN, tail(runtime, container)).await;
-        let (lines, cut) = match read {
+        let kept = match read {
             Ok(Ok(tail)) => tail,
             Ok(Err(RuntimeError::NotFound { .. })) => return,
-            _ => (v1::LogLines::default(), true),
+            _ => v1::PreviousLog { lines: Some(v1::LogLines::default()), cut: true, ..Default::default() },
         };
         let service = Some((&task.service).into());
-        let log = v1::PreviousLog { service, slot: task.slot.0, task: task.task.0, lines: Some(lines), cut };
+        let log = v1::PreviousLog { service, slot: task.slot.0, task: task.task.0, ..kept };
         // All runs of a job share its space.
         let name = task.service.service.to_string();
         let group = format!("{}/{}", task.service.project, name.rsplit_once("-run-").map_or(&*name, |(job, _)| job));
@@ -54,13 +54,14 @@ impl NodeHistory {
     }
 }
 
-/// The last lines, and whether there were more.
-async fn tail(runtime: &dyn ContainerRuntime, container: &str) -> Result<(v1::LogLines, bool), RuntimeError> {
+/// The last lines, and whether there were more or some are missing.
+async fn tail(runtime: &dyn ContainerRuntime, container: &str) -> Result<v1::PreviousLog, RuntimeError> {
     let mut chunks =
         runtime.logs(container, &LogQuery { tail: Some(LINES_MAX as u64 + 1), ..LogQuery::default() }).await?;
-    let (mut last, mut bytes, mut cut) = (VecDeque::new(), 0, false);
+    let (mut last, mut bytes, mut cut, mut damaged) = (VecDeque::new(), 0, false, false);
     while let Some(chunk) = chunks.try_next().await? {
         if chunk.damage.is_some() {
+            damaged = true;
             continue;
         }
         bytes += chunk.bytes.len();
@@ -75,5 +76,5 @@ async fn tail(runtime: &dyn ContainerRuntime, container: &str) -> Result<(v1::Lo
         at_unix_ns = chunk.at_unix_ns.unwrap_or(at_unix_ns);
         lines.push(Line { at_unix_ns, stderr: chunk.stderr, bytes: &chunk.bytes });
     }
-    Ok((lines, cut))
+    Ok(v1::PreviousLog { lines: Some(lines), cut, damaged, ..Default::default() })
 }

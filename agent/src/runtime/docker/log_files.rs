@@ -89,8 +89,8 @@ impl FileReader {
         let mut chunks = Vec::from_iter(batch.entries.into_iter().filter_map(|entry| self.unless_sent(entry)));
         self.begun_ns = self.begun_ns.or(chunks.first().and_then(|chunk| chunk.at_unix_ns));
         for gap in gaps {
-            if let (Gap::Damaged(damage), Some(begun_ns)) = (gap, self.begun_ns)
-                && damage.before_ns.is_none_or(|before_ns| before_ns >= begun_ns)
+            if let Gap::Damaged(damage) = gap
+                && damage.before_ns.is_none_or(|before_ns| self.begun_ns.is_some_and(|begun_ns| before_ns >= begun_ns))
             {
                 chunks.push(LogChunk { damage: Some(damage), ..LogChunk::default() });
             }
@@ -193,6 +193,21 @@ mod tests {
         assert_eq!(rest(&tail(5), &[]), "4 6 7 8 9 [4, 6]");
         assert_eq!(rest(&tail(2), &[]), "8 9 ");
         assert_eq!(rest(&LogQuery { since: Some(Wall(7_000)), ..LogQuery::default() }, &[]), "7 8 9 ");
+    }
+
+    #[test]
+    fn zeros_at_the_end_of_a_file_are_damage_too() {
+        let line = "{\"log\":\"1\\n\",\"stream\":\"stdout\",\"time\":\"1970-01-01T00:00:01Z\"}\n";
+        for (intact, after_ns) in [(line, Some(SECOND_NS)), ("", None)] {
+            let root = tempfile::tempdir().unwrap();
+            let dir = root.path().join("c");
+            std::fs::create_dir(&dir).unwrap();
+            std::fs::write(dir.join("c-json.log"), format!("{intact}{}", "\0".repeat(150))).unwrap();
+            let files = LogFiles::locate(&dir, "json-file", &Default::default()).unwrap();
+            let mut reader = FileReader::new(files, &LogQuery::default(), LogPosition::default().resumption(), None);
+            let damage = reader.read(false).unwrap().0.into_iter().filter_map(|chunk| chunk.damage);
+            assert_eq!(Vec::from_iter(damage.map(|it| (it.after_ns, it.before_ns))), [(after_ns, None)]);
+        }
     }
 
     #[test]

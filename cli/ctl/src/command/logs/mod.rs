@@ -48,6 +48,9 @@ pub async fn run(session: &mut Session, args: &LogsArgs) -> Result<Exit, Failure
         .hint("specify a service or a project: `ctl logs NAME`; `ctl ps` lists them"));
     }
     let mut printer = Printer::of(args)?;
+    if unix_ms(&args.since).zip(unix_ms(&args.until)).is_some_and(|(since, until)| until <= since) {
+        session.terminal.notes(["the period is empty, because --until is not later than --since; a date means 00:00"]);
+    }
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     if !args.previous

@@ -59,6 +59,9 @@ pub(super) fn print(
         if log.cut && skipped == 0 {
             notes.push(format!("only the last {} lines of {source} (task {}) were kept", all.len(), TaskId(log.task)));
         }
+        if log.damaged {
+            notes.push(format!("lines of {source} (task {}) are missing: its log file was damaged", TaskId(log.task)));
+        }
         for line in
             all[skipped..].iter().filter(|line| line.at_unix_ns / 1_000_000 >= unix_ms(&args.since).unwrap_or(0))
         {

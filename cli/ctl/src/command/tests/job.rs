@@ -33,7 +33,7 @@ fn world() -> World {
             slot: 1,
             task,
             lines: Some(lines),
-            cut: false,
+            ..Default::default()
         }
     });
     world.copies.script().kept_logs =
