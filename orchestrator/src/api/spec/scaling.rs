@@ -128,6 +128,6 @@ mod tests {
             let container = ContainerSpec { image: image.to_owned(), mounts, ..ContainerSpec::default() };
             check(&project(container, |service| service.overlap_writers = true), &State::empty()).len()
         };
-        assert_eq!((problems("redis:7"), problems("shop:7")), (1, 0));
+        assert_eq!(["redis:7", "bitnami/redis-cluster", "prom/prometheus", "shop:7"].map(problems), [1, 1, 1, 0]);
     }
 }

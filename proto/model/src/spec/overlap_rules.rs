@@ -1,12 +1,13 @@
 //! Which services can have `update.overlap`, which lets two versions write to the same data, and what is said of it.
 //!
-//! `ctl check` and the API both ask here. The engine's admission does not, since the list of databases may grow.
+//! `ctl check` and the API both ask here. The engine asks only for the wording of a notice, since the list of databases
+//! may grow.
 
 use super::{Collision, MountSource, ProjectSpec, ScalingProblem, ServiceSpec, UpdateOrder};
-use crate::image_name::is_data_image;
+use crate::image_name::{is_data_image, repository};
 
 /// Where the images of common databases keep their data.
-const DATABASE_DIRECTORIES: [&str; 10] = [
+const DATABASE_DIRECTORIES: [&str; 15] = [
     "/var/lib/postgresql",
     "/var/lib/mysql",
     "/data/db",
@@ -16,8 +17,25 @@ const DATABASE_DIRECTORIES: [&str; 10] = [
     "/var/opt/mssql",
     "/bitnami/postgresql",
     "/bitnami/mariadb",
+    "/bitnami/mongodb",
+    "/bitnami/redis",
     "/opt/couchdb/data",
+    "/opt/oracle/oradata",
+    "/var/lib/firebird",
+    "/prometheus",
 ];
+/// Words in the names of further images that keep a database.
+#[rustfmt::skip]
+const DATABASE_WORDS: [&str; 13] = [
+    "duckdb", "ferretdb", "firebird", "kvrocks", "libsql", "loki", "oracle", "prometheus", "questdb", "rqlite", "sqlite",
+    "victoriametrics", "yugabyte",
+];
+
+/// This also matches variants such as `redis-cluster`, since a wrong guess costs only the downtime of an update.
+fn is_database_image(image: &str) -> bool {
+    let mut words = repository(image).split(['/', '-']);
+    is_data_image(image) || words.any(|word| is_data_image(word) || DATABASE_WORDS.contains(&word))
+}
 
 pub fn is_database_directory(target: &str) -> bool {
     DATABASE_DIRECTORIES.iter().any(|directory| target.starts_with(directory))
@@ -64,7 +82,7 @@ impl ServiceSpec {
     /// Whether it writes data, and has the image or the data directory of a known database or broker.
     pub fn is_database(&self) -> bool {
         let container = &self.container;
-        container.written().is_some() && is_data_image(&container.image)
+        container.written().is_some() && is_database_image(&container.image)
             || container.mounts.iter().any(|mount| !mount.read_only && is_database_directory(&mount.target))
     }
 
