@@ -46,7 +46,8 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
         (Some(BranchHead { commit, status: DeployStatus::Overridden(_), .. }), _)
             if source.sync.is_none() && is_applied_by_hand(state, project, commit) =>
         {
-            let cause = format!("commit {commit:.7} was applied from a clone");
+            let cause =
+                format!("commit {commit:.7} was applied from a clone, with the files and variables chosen there");
             (SourceState::UpToDate, cause, "the next commit will be deployed".to_owned())
         }
         (Some(BranchHead { commit, status: DeployStatus::Overridden(how), .. }), _) if source.sync.is_none() => (
@@ -75,11 +76,12 @@ pub fn status(state: &State, project: &ProjectName, source: &Source, wall: Wall)
 
 /// Whether all services come from a clean checkout of this commit, and nothing has been undone or removed since.
 fn is_applied_by_hand(state: &State, project: &ProjectName, commit: &str) -> bool {
-    state.project(project).and_then(|project| project.releases.last()).is_some_and(|release| {
+    let mut releases = state.project(project).into_iter().flat_map(|project| project.releases.iter().rev());
+    let deployed = releases.find(|it| !matches!(it.origin, Origin::Scaled { .. } | Origin::Restarted { .. }));
+    deployed.is_some_and(|release| {
         let is_of_commit =
             |name| release.source_of(name).is_some_and(|from| from.commit == commit && from.dirty == Some(false));
-        matches!(release.origin, Origin::Applied | Origin::Scaled { .. } | Origin::Restarted { .. })
-            && release.spec.services.keys().all(is_of_commit)
+        release.origin == Origin::Applied && release.spec.services.keys().all(is_of_commit)
     })
 }
 

@@ -71,7 +71,7 @@ pub(super) fn put(
         return Outcome::Rejected(Rejection::Inadmissible(problems));
     }
     if state.version >= KNOWN_NOTICES && matches!(outcome, Outcome::Project { changed: true, .. }) {
-        keep_notices(state, &name, &notices, omitted);
+        keep_notices(state, &name, &notices, omitted, context.source_warnings.is_none());
     }
     super::doubts::note_applied(state, spec);
     release_sources::record(state, &name, &named, source, present.map_or(0, |present| present.release));
@@ -83,11 +83,13 @@ pub(super) fn put(
     lifecycle::start_containers(state, &name, &named, outcome)
 }
 
-/// A partial apply says nothing of the other services, so their notices stay known.
-fn keep_notices(state: &mut State, name: &ProjectName, notices: &Notices, omitted: Omitted) {
+/// A partial apply says nothing of the other services, so their notices stay known. Nobody reads those of a Git source.
+fn keep_notices(state: &mut State, name: &ProjectName, notices: &Notices, omitted: Omitted, are_read: bool) {
     let Some(project) = state.projects.get_mut(name).map(Arc::make_mut) else { return };
-    let earlier = std::mem::take(&mut project.known_notices).into_iter().filter(|_| omitted == Omitted::Untouched);
-    project.known_notices = notices.known().chain(earlier).take(NOTICES_KEPT).collect();
+    let earlier = std::mem::take(&mut project.known_notices);
+    let read = notices.known().filter(|hash| are_read || earlier.contains(hash));
+    let untouched = earlier.iter().copied().filter(|_| omitted == Omitted::Untouched);
+    project.known_notices = read.chain(untouched).take(NOTICES_KEPT).collect();
 }
 
 /// The detail for the audit.

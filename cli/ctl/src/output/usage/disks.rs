@@ -127,7 +127,9 @@ pub fn lines(node: Option<&v1::NodeDisks>) -> Vec<String> {
         let (what, size) = (&advice.what, with_unit(advice.bytes));
         lines.push(match advice.safe {
             true => format!("it is safe to delete {what} (about {size}); on that host, run:"),
-            false => format!("unless a build or somebody else needs them, delete {what} (about {size}):"),
+            false => {
+                format!("unless a build or somebody else needs them, delete {what} (about {size}); on that host, run:")
+            }
         });
         lines.push(format!("  {}", advice.command));
     }
