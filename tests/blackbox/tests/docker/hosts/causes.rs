@@ -13,8 +13,8 @@ const CAUSE: &str = "when its dependency `db` lost its host pi-2";
 const DATABASE: &str = "mkdir /w; echo rows >/w/index.html; exec httpd -f -p 8080 -h /w";
 /// Each page needs the database, and waits a second for it.
 const SITE: &str = r#"mkdir -p /w/cgi-bin; cd /w/cgi-bin
-printf '%s\n' '#!/bin/sh' 'wget -qO /dev/null http://db:8080/ & call=$!' \
-  '(sleep 1; kill $call) >/dev/null 2>&1 &' 'wait $call || printf "Status: 500 Broken\r\n"' \
+printf '%s\n' '#!/bin/sh' \
+  'busybox timeout 1 busybox wget -qO /dev/null http://db:8080/ || printf "Status: 500 Broken\r\n"' \
   'printf "Content-Type: text/plain\r\n\r\nshop"' >page
 chmod +x page; exec httpd -f -p 8080 -h /w"#;
 
