@@ -2,14 +2,14 @@
 
 use proto_model::command;
 use proto_model::hint::CommandLine;
-use proto_model::id::ServiceKey;
+use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::route::Route;
 use proto_schedule::{rfc3339, utc};
 
 use super::causes::{self, Cause, present_incident, words};
 use super::{Explanation, Next, failed_requests};
-use orchestrator_engine::model::{FailedRequests, Incident, Service};
+use orchestrator_engine::model::{FailedRequests, Incident, Rollout, Service};
 use orchestrator_engine::outages::time_of;
 use orchestrator_engine::state::State;
 use orchestrator_engine::words::{ago, span};
@@ -56,17 +56,21 @@ pub(super) fn next(state: &State, service: &Service, incident: &Incident) -> Str
 
 fn steps(state: &State, service: &Service, causes: &[Cause], figures: &FailedRequests, look: String) -> String {
     // An app that asks its visitors to come back later may be doing what its release is meant to do.
-    let own = if figures.has_retry_after { look } else { with_undo(look, service, causes) };
+    let own = if figures.has_retry_after { look } else { with_undo(state, look, service, causes) };
     failed_requests::with_silence(words::steps(state, service, causes, own, state.clock()), &service.key, figures)
 }
 
-/// Adds the command that undoes the release to blame, if that is the service's latest update.
-fn with_undo(look: String, service: &Service, causes: &[Cause]) -> String {
+/// Adds the command that undoes the release to blame, if that is the latest update of the service or of a backend. A
+/// backend that writes to a database is left alone, since its earlier version may not read the data.
+fn with_undo(state: &State, look: String, service: &Service, causes: &[Cause]) -> String {
     let release = causes::blamed_release(causes);
-    let rollout = service.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
-    match rollout.filter(|rollout| rollout.back.is_none() && rollout.from.is_some()) {
-        Some(_) => {
-            format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", service.key))
+    let is_blamed = |one: &&Service| {
+        let rollout = one.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
+        rollout.is_some_and(|rollout| rollout.back.is_none() && rollout.from.is_some())
+    };
+    match state.with_backends(service).filter(is_blamed).find(|one| one.key == service.key || !one.spec.is_database()) {
+        Some(one) => {
+            format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", one.key))
         }
         None => look,
     }
@@ -87,12 +91,48 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
             (told.cause, told.next) = (cause(state, key, open), next(state, service, open).into())
         }
         Some(open) => told.detail.push(format!("{}; {}", cause(state, key, open), next(state, service, open))),
+        None if let Some((cause, next)) = of_front(state, service).filter(|_| told.next == Next::Nothing) => {
+            (told.cause, told.next) = (cause, next.into())
+        }
         None => told.detail.extend(last_ended(state, key, wall)),
     }
 }
 
-/// Repeats the warning of `ctl apply` while it is too early for an incident. `regressed` gives the services whose errors
-/// rose during a release.
+/// Errors that rose during an update, while it is too early for an incident. Only the leader knows of them.
+#[derive(Debug)]
+pub(crate) struct Rise<'a> {
+    pub service: &'a Service,
+    pub cause: String,
+    pub next: String,
+    pub command: CommandLine,
+}
+
+/// `regressed` gives the services whose errors rose during a release.
+pub(crate) fn rises<'a>(
+    state: &'a State,
+    project: &ProjectName,
+    wall: Wall,
+    regressed: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
+) -> Vec<Rise<'a>> {
+    let rollouts = state.services_of(project).filter_map(|service| service.rollout.as_ref());
+    let is_recent = |rollout: &&Rollout| {
+        rollout.back.is_none() && rollout.ended_at.is_none_or(|at| wall.0.saturating_sub(at.0) < RISE_MENTIONED_MS)
+    };
+    let Some(latest) = rollouts.max_by_key(|one| one.release).filter(is_recent) else { return Vec::new() };
+    let rise = |(key, figures): (ServiceKey, FailedRequests)| {
+        let last = state.alerts().incidents.get(&key).and_then(|all| all.last());
+        let is_recorded = last.is_some_and(|incident| incident.release == Some(latest.release));
+        let service = state.service(&key).filter(|service| !is_recorded && service.is_active())?;
+        let command = command!("ctl why {} --since 5m", key);
+        let causes = causes::of_rising_errors(state, service, latest, time_of(state, wall));
+        let when = causes.first().and_then(words::when).map(|when| format!(", {when}")).unwrap_or_default();
+        let next = steps(state, service, &causes, &figures, format!("`{command}` shows the failing paths"));
+        Some(Rise { service, cause: format!("errors rose during the update{when}: {figures}"), next, command })
+    };
+    regressed(latest.release).into_iter().filter_map(rise).collect()
+}
+
+/// Repeats the warning of `ctl apply`, for the service with the route and for the updated service behind it.
 pub fn add_regression_warning(
     told: &mut Explanation,
     state: &State,
@@ -100,21 +140,48 @@ pub fn add_regression_warning(
     wall: Wall,
     regressed: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
 ) {
-    let rollouts = state.services_of(&key.project).filter_map(|service| service.rollout.as_ref());
-    let (Some(service), Some(latest)) = (state.service(key), rollouts.max_by_key(|one| one.release)) else { return };
-    let is_old = latest.ended_at.is_some_and(|at| wall.0.saturating_sub(at.0) >= RISE_MENTIONED_MS);
-    let last = state.alerts().incidents.get(key).and_then(|all| all.last());
-    let is_recorded = last.is_some_and(|incident| incident.release == Some(latest.release));
-    if told.next != Next::Nothing || latest.back.is_some() || is_old || is_recorded {
-        return;
+    let Some(service) = state.service(key).filter(|_| told.next == Next::Nothing) else { return };
+    let latest = state.project(&key.project).map(|project| project.release);
+    let is_behind = |front: &Service| {
+        front.spec.fronts(&key.service, &service.spec) && service.rollout.as_ref().map(|own| own.release) == latest
+    };
+    let all = rises(state, &key.project, wall, regressed);
+    if let Some(rise) = all.iter().find(|rise| rise.service.key == *key) {
+        (told.cause, told.next) = (rise.cause.clone(), rise.next.clone().into());
+    } else if let Some(rise) = all.iter().find(|rise| is_behind(rise.service)) {
+        (told.cause, told.next) = (in_front(rise.service, &rise.cause), rise.next.clone().into());
     }
-    if let Some((_, figures)) = regressed(latest.release).into_iter().find(|(of, _)| of == key) {
-        let look = format!("`{}` shows the failing paths", command!("ctl why {} --since 5m", key));
-        let causes = causes::of_rising_errors(state, service, latest, time_of(state, wall));
-        let when = causes.first().and_then(words::when).map(|when| format!(", {when}")).unwrap_or_default();
-        told.cause = format!("errors rose during the update{when}: {figures}");
-        told.next = steps(state, service, &causes, &figures, look).into();
+}
+
+/// The same for a project.
+pub fn add_regression_to_project(
+    told: &mut Explanation,
+    state: &State,
+    project: &ProjectName,
+    wall: Wall,
+    regressed: impl FnOnce(u64) -> Vec<(ServiceKey, FailedRequests)>,
+) {
+    if told.next == Next::Nothing
+        && let Some(rise) = rises(state, project, wall, regressed).into_iter().next()
+    {
+        (told.cause, told.next) = (format!("{}: {}", rise.service.key.service, rise.cause), rise.next.into());
     }
+}
+
+fn in_front(front: &Service, cause: &str) -> String {
+    format!("at `{}`, which depends on this service: {cause}", front.key.service)
+}
+
+/// The cause and the next step, if the requests of a service in front of this one fail because of its update.
+fn of_front(state: &State, service: &Service) -> Option<(String, String)> {
+    let release = service.rollout.as_ref().filter(|rollout| rollout.back.is_none())?.release;
+    let mut others = state.services_of(&service.key.project);
+    others.find_map(|front| {
+        let open = present_incident(state, front).filter(|_| front.spec.fronts(&service.key.service, &service.spec))?;
+        let is_blamed =
+            causes::blamed_release(&causes::of_incident(state, front, open, state.clock())) == Some(release);
+        is_blamed.then(|| (in_front(front, &cause(state, &front.key, open)), next(state, front, open)))
+    })
 }
 
 fn last_ended(state: &State, key: &ServiceKey, wall: Wall) -> Option<String> {

@@ -2,6 +2,7 @@
 //!
 //! Pure. Reuses the explanations of the individual services. Called by `api`.
 
+use proto_model::command;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::revision::Wall;
 use proto_model::states::ServiceState;
@@ -81,6 +82,7 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
     // With only one troubled service, `cause` and `next` already cover it.
     let listed_below = if troubled.len() > 1 { troubled.as_slice() } else { &[] };
     let detail = listed_below.iter().flat_map(|(summary, service)| of_service(state, summary, service, wall)).collect();
+    let is_stopped = troubled.iter().filter(|(summary, _)| summary.state == ServiceState::Stopped).count() == all;
     let (cause, next) = match troubled.first() {
         _ if project.deletion.is_some() => (
             "the project is being deleted".to_owned(),
@@ -92,6 +94,11 @@ pub fn why(state: &State, name: &ProjectName, wall: Wall) -> Option<Explanation>
         }
         None if let Some((cause, next)) = super::copies::trouble(state, name, wall) => (cause, next.into()),
         None => ("all of the project's services are in the desired state".to_owned(), Next::Nothing),
+        Some((_, service)) if all > 1 && is_stopped && state.preview(name).is_none() => {
+            let next =
+                format!("the project stays stopped until you run `{}` or `ctl apply`", command!("ctl start {}", name));
+            (cause_and_next(state, service, wall).0, next.into())
+        }
         Some((_, service)) => cause_and_next(state, service, wall),
     };
     let mut told = Explanation { now, cause, next, detail };

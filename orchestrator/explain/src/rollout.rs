@@ -27,7 +27,7 @@ pub(super) fn summarize(state: &State, service: &Service, worst: &str) -> Option
             let summary = super::canary::summary(canary);
             Some(Summary::new(ServiceState::Updating, if starts { format!("{summary}; {worst}") } else { summary }))
         }
-        (RolloutState::Running, None) if worst.is_empty() && service.guarded_rollout().is_some() => {
+        (RolloutState::Running, None) if worst.is_empty() && state.guarded_rollout(service).is_some() => {
             let done = done_words(state, service);
             Some(Summary::new(ServiceState::Updating, format!("{done}; its requests are being watched for errors")))
         }
@@ -206,7 +206,7 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
                 span(service.policy().deadline_ms)
             ),
             None if let Some(canary) = service.open_canary() => super::canary::next(name, canary),
-            None if service.guarded_rollout().is_some() && !super::has_outdated(state, service) => format!(
+            None if state.guarded_rollout(service).is_some() && !super::has_outdated(state, service) => format!(
                 "the update ends {} after its last new task became ready, and is rolled back if errors rise until then",
                 span(orchestrator_engine::model::incident::UPDATE_WATCHED_MS.max(service.policy().monitor_ms))
             ),

@@ -149,7 +149,9 @@ impl Api {
         with_logs: Option<&ProjectSet>,
     ) -> Vec<v1::Alert> {
         let moment = self.alerting().moment(state);
-        let (present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
+        let (mut present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
+        let regressed = |project: &ProjectName, release| self.load.errors_during(state, project, release).regressed;
+        present.extend(crate::explain::alerts::rises(state, moment.wall, regressed));
         let mut all = Vec::from_iter(
             present
                 .iter()

@@ -137,7 +137,12 @@ impl Api {
             }
             (project, "") => {
                 let name = parsed("project", project).map_err(invalid)?;
-                (format!("project `{project}`"), explain::project::why(&state, &name, wall))
+                let mut answer = explain::project::why(&state, &name, wall);
+                if let Some(answer) = &mut answer {
+                    let regressed = |release| self.load.errors_during(&state, &name, release).regressed;
+                    explain::incidents::add_regression_to_project(answer, &state, &name, wall, regressed);
+                }
+                (format!("project `{project}`"), answer)
             }
             (_, node) => {
                 let id = parsed("node", node).map_err(invalid)?;

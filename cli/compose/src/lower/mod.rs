@@ -121,7 +121,7 @@ fn lower_sections(
     }
     let mut services = services_and_jobs(cx, sections, &declared);
     proxy_labels::add_routes(cx, &mut services, sections.services.as_ref());
-    services.iter().for_each(|service| update::warn_of_unmonitored_errors(cx, service.at, &service.spec));
+    update::warn_of_unmonitored_errors(cx, &services);
     volumes_from::apply(cx, &mut services);
     volumes_from::wait_for_links(&mut services);
     pre_start::add(cx, &mut services);

@@ -3,9 +3,10 @@
 //! Called by `deploy` and `service`.
 
 use proto_model::limits::REPLICAS_MAX;
-use proto_model::spec::{CanarySpec, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
+use proto_model::spec::{CanarySpec, DependencyCondition, FailureAction, ServiceSpec, UpdateOrder, UpdateSpec};
 
 use super::super::tree::Mark;
+use super::model::Service;
 use crate::context::{Context, Field, Fields};
 use crate::notice_kind::NoticeKind;
 
@@ -132,11 +133,27 @@ fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
     })
 }
 
-/// Only the gateway counts errors.
-pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, at: Mark, spec: &ServiceSpec) {
-    if spec.update.rollback_on_errors && spec.routes.iter().all(|route| route.error_threshold().is_none()) {
-        let text = "`on_errors: rollback` has no effect, because the service has no route whose errors are watched";
-        cx.notice(NoticeKind::ErrorsNotWatched, at, text);
+/// Only the gateway counts errors, and the key guards only the updates of the service that has it.
+pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, services: &[Service]) {
+    for Service { name, at, spec, .. } in services.iter().filter(|service| service.spec.update.rollback_on_errors) {
+        if !spec.is_watched() && !services.iter().any(|other| other.spec.fronts(name, spec)) {
+            let text = "`on_errors: rollback` has no effect, because the service has no route whose errors are watched";
+            cx.notice(NoticeKind::ErrorsNotWatched, *at, text);
+        }
+        // Only the project's own code is meant, and not a database or a migration.
+        let is_app = |other: &Service| {
+            let runs =
+                spec.depends_on.get(&other.name).is_some_and(|it| it.condition != DependencyCondition::Completed);
+            runs && other.build.is_some() && !other.spec.is_database()
+        };
+        let backends = services.iter().filter(|other| spec.fronts(&other.name, &other.spec) && is_app(other));
+        for other in backends.filter(|other| !other.spec.update.rollback_on_errors) {
+            let text = format!(
+                "`on_errors: rollback` of `{name}` does not roll back an update of `{0}` alone; set it for `{0}` too",
+                other.name
+            );
+            cx.notice(NoticeKind::ErrorsNotWatched, *at, &text);
+        }
     }
 }
 

@@ -481,6 +481,14 @@ fn errors() {
     check(keys, "/routes/1/error_percent", json!(0));
     let without_route = "services: {web: {image: a, x-wherry: {update: {on_errors: rollback}}}}";
     assert_eq!(noticed(&loaded(without_route), NoticeKind::ErrorsNotWatched).len(), 1);
+    let key = "update: {on_errors: rollback}";
+    for (of_proxy, of_app, notices) in [("", key, 0), (key, key, 0), (key, "", 1)] {
+        let file = format!(
+            "services: {{proxy: {{image: a, depends_on: [app], x-wherry: {{http: {{host: a.test, port: 80}}, \
+             {of_proxy}}}}}, app: {{build: ., x-wherry: {{{of_app}}}}}}}"
+        );
+        assert_eq!(noticed(&loaded(&file), NoticeKind::ErrorsNotWatched).len(), notices, "{file}");
+    }
 }
 
 #[test]

@@ -38,7 +38,9 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
             replace_open(state, key, Incident { latest: figures.clone(), worst, outages, ..open });
         }
         (ErrorStep::End { ago_ms }, Some(open)) => end(state, &service, open, before(ago_ms)),
-        (ErrorStep::RollBack { since, figures }, _) if service.guarded_rollout().is_some_and(|r| r.since == *since) => {
+        (ErrorStep::RollBack { since, figures }, _)
+            if state.guarded_rollout(&service).is_some_and(|r| r.since == *since) =>
+        {
             // Neither can be refused: a guarded rollout has a release to go back to.
             let _ = rollout::fail_slot(state, key, Slot(1), None, &format!("errors rose during the update: {figures}"));
             let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);

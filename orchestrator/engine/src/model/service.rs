@@ -77,15 +77,6 @@ impl Service {
         self.rollout.as_ref().is_some_and(|rollout| !rollout.is_done())
     }
 
-    /// The running update, if rising errors would roll it back. Canary steps have a comparison of their own.
-    pub fn guarded_rollout(&self) -> Option<&Rollout> {
-        let is_guarded = self.spec.update.rollback_on_errors
-            && self.spec.routes.iter().any(|route| route.error_threshold().is_some())
-            && self.is_active()
-            && self.open_canary().is_none();
-        self.rollout.as_ref().filter(|r| is_guarded && r.is_running() && r.back.is_none() && r.from.is_some())
-    }
-
     /// The canary of an unfinished rollout, in any phase.
     pub fn canary(&self) -> Option<&Canary> {
         self.rollout.as_ref().filter(|rollout| !rollout.is_done())?.canary.as_deref()

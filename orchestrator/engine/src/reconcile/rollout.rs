@@ -318,7 +318,7 @@ fn is_release_finished(state: &State, service: &Service, now: Time) -> bool {
             let set = SlotSet::of(state, other);
             let slots = slots(state, other, &set);
             set.iter().all(|slot| slots.get(&slot).is_some_and(|tasks| tasks.done(other, now).is_some()))
-                && watched_until(other, &slots).is_none_or(|at| at <= now)
+                && watched_until(state, other, &slots).is_none_or(|at| at <= now)
         })
 }
 
@@ -481,7 +481,7 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
             }
         }
     }
-    if undone == 0 && watched_until(service, slots).is_some_and(|at| at > now) {
+    if undone == 0 && watched_until(draft.state, service, slots).is_some_and(|at| at > now) {
         return;
     }
     let key = service.key.clone();
@@ -498,8 +498,8 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
 // --- Shared functions ---
 
 /// Until when an update stays open, so that rising errors can still roll it back.
-fn watched_until(service: &Service, slots: &Slots<'_>) -> Option<Time> {
-    service.guarded_rollout()?;
+fn watched_until(state: &State, service: &Service, slots: &Slots<'_>) -> Option<Time> {
+    state.guarded_rollout(service)?;
     let last_ready = slots.values().flat_map(|tasks| &tasks.current).filter_map(|task| task.ready_since).max()?;
     Some(last_ready.after_ms(UPDATE_WATCHED_MS))
 }
@@ -532,7 +532,7 @@ fn deadlines(state: &State, service: &Service, now: Time) -> BTreeSet<Time> {
         deadlines.extend(overdue_at(service, task));
     }
     deadlines.extend(delayed_until(service, &slots, now));
-    deadlines.extend(watched_until(service, &slots));
+    deadlines.extend(watched_until(state, service, &slots));
     let held = service.rollout.iter().flat_map(|r| r.unplaced.values());
     deadlines.extend(held.map(|since| since.after_ms(service.policy().deadline_ms)));
     deadlines

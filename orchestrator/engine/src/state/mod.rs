@@ -8,6 +8,7 @@ mod audit;
 pub(crate) mod clients;
 mod data;
 mod events;
+mod guarded;
 pub(crate) mod hash;
 mod history;
 pub mod invariant;

@@ -9,6 +9,7 @@ mod grouping;
 mod hosts;
 mod origins;
 mod restore;
+mod rises;
 mod schedules;
 mod services;
 mod sources;
@@ -25,6 +26,7 @@ use orchestrator_engine::model::Alert;
 use orchestrator_engine::state::State;
 
 pub use grouping::UNGROUPED_MAX;
+pub use rises::rises;
 pub use timing::{RESOLVED_AFTER_MS, STEPS_MAX, is_ending, is_listed, state_of, steps};
 
 const AT_ONCE: u64 = 0;

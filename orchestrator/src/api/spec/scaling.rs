@@ -1,5 +1,6 @@
 //! Checks updates and autoscaling for the problems that the engine's admission does not look for.
 
+use proto::compat::versions::GUARDED_BACKENDS;
 use proto::id::{ServiceKey, ServiceName};
 use proto::image_name::is_data_image;
 use proto::node::{FEATURE_CLIENT_ERRORS, FEATURE_LOAD, FEATURE_MONITORS};
@@ -69,9 +70,12 @@ pub(super) fn ignored_keys(spec: &ProjectSpec, state: &State) -> Vec<String> {
         let node = state.nodes().find(|node| is_used && node.is_up() && !node.info.features.contains(feature))?;
         Some(format!("node {} ignores `{key}`; upgrade the agent there", node.info.hostname))
     });
-    let is_unwatched = |service: &ServiceSpec| service.routes.iter().all(|route| route.error_threshold().is_none());
-    let unwatched =
-        spec.services.iter().filter(|(_, service)| service.update.rollback_on_errors && is_unwatched(service));
+    let has_front = |name, service: &ServiceSpec| {
+        state.version() >= GUARDED_BACKENDS && spec.services.values().any(|other| other.fronts(name, service))
+    };
+    let unwatched = spec.services.iter().filter(|(name, service)| {
+        service.update.rollback_on_errors && !service.is_watched() && !has_front(name, service)
+    });
     let why = "it has no route whose errors the gateway counts";
     notices.chain(unwatched.map(|(name, _)| format!("`on_errors` has no effect on {name}, because {why}"))).collect()
 }

@@ -145,3 +145,5 @@ pub const OVERLAPPING_WRITERS: u32 = 13;
 pub const KNOWN_NOTICES: u32 = 13;
 /// Incidents and failed updates record which services were down, and a crash loop records its start.
 pub const OUTAGES: u32 = 13;
+/// `on_errors` works for a service without a route, by the errors of the services that depend on it.
+pub const GUARDED_BACKENDS: u32 = 13;

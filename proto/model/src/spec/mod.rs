@@ -231,6 +231,16 @@ impl ServiceSpec {
         self.scale.as_ref().map_or(self.replicas, |scale| scale.max)
     }
 
+    /// Whether the gateway counts the errors of one of its routes.
+    pub fn is_watched(&self) -> bool {
+        self.routes.iter().any(|route| route.error_threshold().is_some())
+    }
+
+    /// Whether its routes show the errors of a dependency that has none, as those of a proxy do.
+    pub fn fronts(&self, name: &ServiceName, other: &ServiceSpec) -> bool {
+        self.is_watched() && self.depends_on.contains_key(name) && !other.is_watched()
+    }
+
     /// Whether it scales to zero.
     pub fn can_sleep(&self) -> bool {
         self.scale.as_ref().is_some_and(|scale| scale.min == 0)

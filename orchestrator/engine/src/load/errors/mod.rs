@@ -138,8 +138,8 @@ impl ErrorWatch {
                     Some(open) => watch.end(service, open, now).or_else(|| watch.revise(open, now)),
                     None => watch.begin(now),
                 };
-                let of_update = watch.evaluate_update(state, service);
-                steps.extend(of_incident.into_iter().chain(of_update).map(|step| (key.clone(), step)));
+                steps.extend(of_incident.map(|step| (key.clone(), step)));
+                steps.extend(watch.evaluate_update(state, service, now).unwrap_or_default());
             }
             open.is_some() || !watch.routes.is_empty()
         });
@@ -261,7 +261,7 @@ impl ServiceWatch {
         open.routes.iter().all(is_over)
     }
 
-    fn evaluate_update(&mut self, state: &State, service: &Service) -> Option<ErrorStep> {
+    fn evaluate_update(&mut self, state: &State, service: &Service, now: Time) -> Option<Vec<(ServiceKey, ErrorStep)>> {
         let update = self.update?;
         // A new leader has no responses from before the update, but State knows which routes failed then.
         let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
@@ -274,14 +274,21 @@ impl ServiceWatch {
             self.routes.iter().filter_map(|(name, route)| Some((name, route.paths.regression(update.release)?)));
         let figures = figures(regressed).or_else(|| figures(broken).map(of_paths))?;
         self.regression = Some((update.release, figures.clone()));
-        let rollout = service.guarded_rollout().filter(|rollout| update.is_own && rollout.release == update.release)?;
-        Some(ErrorStep::RollBack { since: rollout.since, figures })
+        let roll_back = |one: &Service| {
+            let serves =
+                if one.key == service.key { update.is_own } else { serving_release(state, one, now).is_some() };
+            let rollout = state.guarded_rollout(one).filter(|rollout| serves && rollout.release == update.release)?;
+            Some((one.key.clone(), ErrorStep::RollBack { since: rollout.since, figures: figures.clone() }))
+        };
+        Some(state.with_backends(service).filter_map(roll_back).collect())
     }
 
     fn is_undecided(&self, state: &State, service: &Service, release: u64, now: Time) -> bool {
         let update = self.update.filter(|update| update.release == release);
-        let new = state.tasks_of(&service.key).filter(|task| task.spec_hash == service.spec_hash);
-        let is_young = is_recent(new.filter_map(|task| task.ready_since).min(), 2 * REPORT_MS, now);
+        let is_young = state.with_backends(service).any(|one| {
+            let new = state.tasks_of(&one.key).filter(|task| task.spec_hash == one.spec_hash);
+            is_recent(new.filter_map(|task| task.ready_since).min(), 2 * REPORT_MS, now)
+        });
         let windows = self.routes.values().flat_map(RouteWatch::windows);
         let mut in_use = windows.filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
         let of_path = self.routes.values().any(|route| route.paths.may_show_regression(release));
@@ -310,11 +317,16 @@ fn threshold(service: &Service, route: &str) -> Option<u64> {
     (service.is_active() && !service.is_asleep()).then_some(u64::from(percent) * 10)
 }
 
-/// Whether the gateway had no task to send these requests to. That is intended, or has an alert of its own.
+/// Whether the gateway had no task to send these requests to, or a proxy none of a backend that is being updated. That
+/// is intended, or has an alert of its own.
 fn is_from_downtime(state: &State, service: &Service, report: &RouteResponses, now: Time) -> bool {
-    let serving = state.tasks_of(&service.key).filter(|task| !state.is_task_lost(task));
+    let was_down = |one: &Service| {
+        let serving = state.tasks_of(&one.key).filter(|task| !state.is_task_lost(task));
+        serving.filter_map(|task| task.ready_since).all(|since| now.since_ms(since) < REPORT_MS)
+    };
+    let counts = |one: &&Service| one.key == service.key || state.guarded_rollout(one).is_some();
     report.failures.iter().any(|one| (502..=504).contains(&one.status))
-        && serving.filter_map(|task| task.ready_since).all(|since| now.since_ms(since) < REPORT_MS)
+        && state.with_backends(service).filter(counts).any(was_down)
 }
 
 /// The release of the service's update, from when a new task is ready until shortly after the update's end.
