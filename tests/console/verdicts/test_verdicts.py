@@ -218,12 +218,14 @@ def test_a_release_that_breaks_one_path_is_an_incident_or_is_rolled_back(cluster
     done = attempt_apply(cluster, store("store", ERROR))
     assert done.returncode == 0 and "the errors of store/web rose" in done.stderr, done.stderr
     assert figures in done.stderr, done.stderr
+    assert figures in cluster.ctl("why project store")
+    expect(problem(ada, "store/web")).to_contain_text(figures)
 
     done = attempt_apply(cluster, store("outlet", ERROR, on_errors="rollback"))
     assert done.returncode != 0 and "rolled back" in done.stderr and figures in done.stderr, done.stderr
     expect(problem(ada, "of outlet failed and was rolled back")).to_contain_text(figures)
 
-    assert figures in alert_of(cluster, "store/web", lambda alert: alert["kind"] == "requests-failing")["cause"]
+    assert figures in alert_of(cluster, "store/web", lambda alert: alert["severity"] == "critical")["cause"]
     assert cluster.items("get projects", name="store", state="degraded")
     expect(problem(ada, "store/web fails")).to_contain_text(re.compile(f"{figures}.*with release 2"))
     expect(card(ada, "store")).to_contain_text("degraded")

@@ -225,6 +225,13 @@ fn copies(draw: &Draw<'_>) -> CopyPolicy {
 }
 
 pub(super) fn operate(draw: &Draw<'_>) -> Command {
+    // A start changes only a service that is stopped, and the next apply ends that.
+    if let Some(stopped) = draw.known(draw.state.services().filter(|one| one.is_stopped()))
+        && draw.chance(600)
+    {
+        let (project, services) = (stopped.key.project.clone(), [stopped.key.service.clone()].into());
+        return Command::ChangeLifecycle { project, services, action: LifecycleAction::Start, message: None };
+    }
     let service = if draw.flip() { draw.service() } else { draw.service_that(|service| service.is_stopped()) };
     let project = service.project.clone();
     match draw.range(0, 10) {
@@ -238,11 +245,6 @@ pub(super) fn operate(draw: &Draw<'_>) -> Command {
             let replicas =
                 if draw.is_odd() { draw.one(&[REPLICAS_MAX + 1, u32::MAX]) } else { draw.range(0, 4) as u32 };
             Command::ScaleService { service, replicas }
-        }
-        // A start changes only a service that is stopped, which a draw among all services rarely finds.
-        5 if let Some(stopped) = draw.known(draw.state.services().filter(|one| one.is_stopped())) => {
-            let (project, services) = (stopped.key.project.clone(), [stopped.key.service.clone()].into());
-            Command::ChangeLifecycle { project, services, action: LifecycleAction::Start, message: None }
         }
         5..8 => {
             let action = draw.one(&[LifecycleAction::Stop, LifecycleAction::Start, LifecycleAction::Restart]);
