@@ -37,7 +37,7 @@ fn the_printed_commands_bring_three_servers_back() {
     let (host, dir) = (&cluster.hosts[first], cluster.hosts[first].path(""));
     let refused = ctl(host, &format!("server recover --dir {dir}")).expect(1).err;
     println!("{refused}");
-    assert!(refused.contains("put_project") && !refused.contains("poison"), "{refused}");
+    assert!(refused.contains("put_release") && !refused.contains("poison"), "{refused}");
     let said = follow(host, refused.split('`').nth(1).expect("a command")).expect(0);
     let line = said.out.lines().last().and_then(|line| line.strip_prefix("WHERRY_TOKEN=")).expect("a join command");
     let (token, join) = line.split_once(' ').expect("a token and a command");

@@ -79,7 +79,8 @@ fn a_release_that_hangs_as_it_starts_is_rolled_back() {
     let hangs =
         "    entrypoint: [/bin/sh, -c, 'echo waiting for the database; exec sleep 1000']\n    stop_grace_period: 1s\n";
     let said = refused("hang", &format!("{hangs}{check}{DEADLINE}"));
-    assert!(said.err.contains("not ready"), "the cause is told: {}", said.err);
+    let is_told = ["health check failed", "Connection refused"].iter().all(|part| said.err.contains(part));
+    assert!(is_told, "the cause is told: {}", said.err);
     assert!(said.err.contains("waiting for the database"), "its last words are told: {}", said.err);
 }
 

@@ -273,7 +273,7 @@ while [ -e config ] && [ ! -e go ]; do sleep 0.1; done
         self.ctl("stop shop/web --no-wait");
         self.until_served(0, "root.pem", "https://shop.test/", " 503");
         assert_has(&self.pebble.read("log"), &["shop.test", "!b.apps.test", "!own.test"]);
-        self.until_explained("shop.test", "an operator stopped the service");
+        self.until_explained("shop.test", "stays stopped until you run `ctl start shop/web`");
         ["shop", "chat"].iter().for_each(|name| _ = self.ctl(&format!("delete project {name} --yes --no-wait")));
         eventually("the ports are free", || self.first().net.sh("ss -Hltn 'sport = 80 or sport = 443'").is_empty());
     }
