@@ -49,7 +49,7 @@ struct Arguments {
     /// Create a new cluster if the data directory does not contain a cluster
     #[arg(long)]
     bootstrap: bool,
-    /// Join an existing cluster through these servers (HOST:PORT) if the data directory is empty
+    /// Join an existing cluster through these servers (HOST:PORT), or find its servers there after their addresses changed
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -133,7 +133,7 @@ pub fn main(words: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// The cluster to join. `--join` is ignored once the server has joined, so a systemd unit can keep the flag.
+/// The cluster to join. A server that has joined only looks for its peers there, so a systemd unit can keep the flag.
 fn join(arguments: &Arguments) -> anyhow::Result<Option<Join>> {
     let is_known = arguments.data_dir.join("server-id").exists() || arguments.data_dir.join("identity").exists();
     if arguments.join.is_empty() || is_known {
@@ -165,7 +165,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         return Ok(());
     }
     let join = join(&arguments)?;
-    let usual = SnapshotRule::default();
+    let (usual, data_dir) = (SnapshotRule::default(), arguments.data_dir.clone());
     let after_bytes = arguments.snapshot_after_bytes.map_or(usual.after_bytes, NonZeroU64::get);
     let config = ServerConfig {
         api_socket: arguments.run_dir.join("api.sock"),
@@ -187,12 +187,16 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         _ = terminate.recv() => return Ok(()),
         interrupted = tokio::signal::ctrl_c() => return Ok(interrupted?),
     };
+    server.look_for_servers(arguments.join.iter().map(|server| with_port(server, AGENTS_PORT)).collect());
     if let Some(file) = arguments.metrics_file {
         server.write_metrics(file);
     }
     sd_notify::notify(&[NotifyState::Ready])?;
     tokio::select! {
-        error = server.lost() => return Err(error.into()),
+        error = server.lost() => {
+            // A fenced server must not be told to restart.
+            return Err(crate::servers::fenced(&data_dir).map_or_else(|| error.into(), anyhow::Error::msg));
+        }
         () = feed_watchdog(&server) => {}
         _ = terminate.recv() => {}
         interrupted = tokio::signal::ctrl_c() => interrupted?,

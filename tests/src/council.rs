@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use agent::link::Link;
 use orchestrator::raft::RaftMetrics;
-use orchestrator::server::{Join, RunningServer, ServerConfig, Tcp, start};
+use orchestrator::server::{Join, RunningServer, ServerConfig, ServerError, Tcp, start};
 use proto::join_token::{JoinToken, TokenKind};
 use proto::v1;
 use proto::v1::control_client::ControlClient;
@@ -56,6 +56,10 @@ impl Council {
 
     /// Starts one, with the line that it is always started with.
     pub async fn start(&mut self, at: usize) {
+        self.try_start(at).await.expect("the server starts");
+    }
+
+    pub async fn try_start(&mut self, at: usize) -> Result<(), ServerError> {
         let local = "127.0.0.1".parse().expect("an address");
         let [operators, agents] = self.ports[at];
         let join = match (at, self.home(at).join("server/server-id").exists()) {
@@ -75,9 +79,33 @@ impl Council {
             snapshots: Default::default(),
             tcp: Some(Tcp { listen: local, advertise: local, operators, agents, life: LONG, tls_names: Vec::new() }),
         };
-        let running = start(config).await.expect("the server starts");
+        let running = start(config).await?;
         self.ports[at] = running.ports().expect("it listens").map(|address| address.port());
         self.servers[at] = Some(running);
+        Ok(())
+    }
+
+    /// Starts one at another address. It is told the address of the server `through`, as by `--join`.
+    pub async fn start_moved(&mut self, at: usize, through: Option<usize>) -> Result<(), ServerError> {
+        self.ports[at] = [0, 0];
+        self.try_start(at).await?;
+        let addresses = Vec::from_iter(through.map(|other| self.peers(other).to_string()));
+        self.running_server(at).look_for_servers(addresses);
+        Ok(())
+    }
+
+    /// Copies the directory of one that is stopped. Returns the index of the copy, which is stopped too.
+    pub fn copy(&mut self, at: usize) -> usize {
+        let (from, to) = (self.home(at), self.home(self.servers.len()));
+        let copied = std::process::Command::new("cp").arg("-aT").args([from, to]).status();
+        assert!(copied.expect("cp starts").success());
+        self.servers.push(None);
+        self.ports.push([0, 0]);
+        self.servers.len() - 1
+    }
+
+    pub fn running_server(&self, at: usize) -> &RunningServer {
+        self.servers[at].as_ref().expect("it runs")
     }
 
     async fn token(&self) -> JoinToken {
@@ -113,7 +141,7 @@ impl Council {
 
     /// How the log of one is doing.
     pub fn metrics(&self, at: usize) -> RaftMetrics {
-        self.servers[at].as_ref().expect("it runs").metrics()
+        self.running_server(at).metrics()
     }
 
     /// The operator API of one.

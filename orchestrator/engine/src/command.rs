@@ -150,6 +150,13 @@ pub enum Command {
     UndoProject { project: ProjectName, to: Option<u64> },
     /// Registers a new node, or updates the details of a known one.
     RegisterNode { info: NodeInfo },
+    /// Records that a machine has asked to act as a node, and the answer. Since State version 13.
+    NoteClaim {
+        node: NodeId,
+        machine: Option<proto_model::machine::Machine>,
+        address: Option<std::net::IpAddr>,
+        verdict: crate::model::ClaimVerdict,
+    },
     /// Task statuses reported by a node's agent.
     ReportStatuses { node: NodeId, reports: Vec<(TaskId, TaskStatus)> },
     /// Pins a service's image to the one that a running task uses, unless it is already pinned.
@@ -244,6 +251,11 @@ pub enum Command {
     NoteLeader { id: ServerId },
     /// Only records the event that a server's State differs from the others' after this log entry.
     NoteMismatch { id: ServerId, index: u64 },
+    /// Records that a second process with this server's identity was found at `address`.
+    NoteServerClone { id: ServerId, address: String },
+    /// Records a jump forward that the leader has seen its clock make, and the nodes whose clocks differ from it. Like
+    /// any command, it also shows State the leader's time. Since State version 13.
+    NoteClocks { jumped_ms: Option<i64>, differences: BTreeMap<NodeId, i64> },
     /// A step on the way from a backup to a working cluster.
     Recover { step: RecoveryStep },
     /// An operator acts on a volume.
@@ -333,6 +345,8 @@ impl Command {
             Command::FoundAuthority { .. } => FIRST_RELEASE,
             Command::PutToken { token } if !is_default(&token.history) => ISSUERS,
             Command::NoteTokenUse { .. } => ISSUERS,
+            Command::NoteClocks { .. } => proto_model::compat::versions::CLOCK_JUMPS,
+            Command::NoteClaim { .. } => proto_model::compat::versions::MACHINES,
             Command::RemoveNode { .. } | Command::PutToken { token: Token { grant: Grant::Node(_), .. } } => {
                 NODE_REMOVAL
             }
@@ -344,7 +358,15 @@ impl Command {
             // It leaves one server, and so raises the version itself.
             Command::Recover { step: RecoveryStep::Restore { .. } } => FIRST_VERSION,
             Command::Recover { step: RecoveryStep::Rehearse } => CONTENTS,
+            Command::Recover {
+                step:
+                    RecoveryStep::BeginLeadership { .. }
+                    | RecoveryStep::EndWait
+                    | RecoveryStep::SkipIds
+                    | RecoveryStep::ReportRevision { .. },
+            } => proto_model::compat::versions::LINEAGE,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
+            Command::NoteServerClone { .. } => proto_model::compat::versions::SERVER_CLONES,
             Command::UndoProject { .. } => UNDO_TO_SERVED,
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { manifest, .. }, .. }
                 if manifest.inputs.is_some() =>
@@ -353,6 +375,9 @@ impl Command {
             }
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {
                 POOLS
+            }
+            Command::ReportConditions { conditions, .. } if conditions.is_reverted => {
+                proto_model::compat::versions::REVERTED_NODES
             }
             Command::ReportConditions { conditions, .. } if !conditions.unlisted_tasks.is_empty() => POOLS,
             Command::ChangeConsole { change } => change.version(),

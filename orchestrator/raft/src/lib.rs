@@ -74,7 +74,7 @@ pub use options::{RaftOptions, SnapshotRule, Timing};
 pub use orchestrator_codec as codec;
 pub use peer::Peer;
 pub use peer_receiver::{PeerError, PeerReceiver};
-pub use peers::{PeerIdentity, Peers};
+pub use peers::{PeerIdentity, Peers, Routing};
 pub use replay::{Replay, Replayed};
 pub use round_trip::{Stored, round_trip};
 pub use snapshot_file::SnapshotFile;

@@ -73,6 +73,11 @@ impl RaftHandle {
         sets.get(1).map(|goal| goal.iter().copied().map(ServerId).collect())
     }
 
+    /// The index of the newest membership entry in this server's log.
+    pub fn membership_index(&self) -> u64 {
+        self.core().metrics().borrow().membership_config.log_id().map_or(0, |id| id.index)
+    }
+
     /// Removes a learner from the Raft group.
     pub async fn drop_learner(&self, id: ServerId) -> Result<(), RaftError> {
         let change = ChangeMembers::RemoveNodes(BTreeSet::from([id.0]));

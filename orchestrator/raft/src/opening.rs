@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use openraft::StorageHelper;
+use openraft::storage::RaftLogStorage;
 use proto::id::ServerId;
 use proto::sync::Mutex;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -31,7 +33,7 @@ use super::proposer::{Log, Proposer};
 use super::record::SnapshotRecord;
 use super::snapshot::Snapshots;
 use super::state_machine::StateMachine;
-use super::type_config::Raft;
+use super::type_config::{Raft, Vote};
 
 /// Capacity of the proposal queue; further callers wait.
 const PROPOSALS_WAITING: usize = 1024;
@@ -87,6 +89,18 @@ fn core_config(options: &RaftOptions) -> Result<Arc<openraft::Config>, RaftError
     config.validate().map(Arc::new).map_err(|e| RaftError::Settings { cause: e.to_string() })
 }
 
+/// openraft would resume as the leader of its last term. From a snapshot or a clone of its disk, it would then write
+/// other entries under ids that its followers already have. Errors are left to `Raft::new`, which reads the same.
+async fn require_new_election(store: &mut LogStore, machine: &mut StateMachine, id: ServerId) {
+    let has_led = |vote: Vote| vote.committed && vote.leader_id.voted_for() == Some(id.0);
+    if store.read_vote().await.is_ok_and(|vote| vote.is_some_and(has_led))
+        && let Ok(members) = StorageHelper::new(store, machine).get_membership().await
+        && members.effective().voter_ids().any(|voter| voter != id.0)
+    {
+        store.hide_leadership();
+    }
+}
+
 /// A lone voter need not wait for a timeout to learn that nobody else leads.
 async fn elect_if_alone(raft: &Raft, id: ServerId) -> Result<(), RaftError> {
     if is_alone(raft, id).await? {
@@ -107,10 +121,11 @@ impl RaftHandle {
             let (options, fault, meter) = (options.clone(), fault.clone(), meter.clone());
             tokio::task::spawn_blocking(move || open_disk(&options, fault, meter))
         };
-        let Disk { id, store, snapshots, begin, crashes, closed } =
+        let Disk { id, mut store, snapshots, begin, crashes, closed } =
             on_disk.await.map_err(|e| RaftError::Fatal { cause: e.to_string() })??;
         let saved = snapshots.saved();
-        let machine = StateMachine::new(snapshots.clone(), begin, fault.clone()).counting(crashes);
+        let mut machine = StateMachine::new(snapshots.clone(), begin, fault.clone()).counting(crashes);
+        require_new_election(&mut store, &mut machine, id).await;
         let (state, checkpoints) = (machine.subscribe(), machine.checkpoints());
         let (answers, pause) = (Answers::none(), Pause::default());
         let network = Network { transport: options.transport.clone(), answers: answers.clone(), pause: pause.clone() };

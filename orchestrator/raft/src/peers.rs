@@ -1,6 +1,6 @@
 //! The gRPC/TLS transport between servers. Large messages have a separate connection, so as not to delay heartbeats.
 //!
-//! Never retries: openraft does. Knows no address but those it is given with each message.
+//! Never retries: openraft does. Each message names its recipient's recorded address, and `Routing` has the exceptions.
 
 use async_trait::async_trait;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse};
@@ -10,7 +10,7 @@ use proto::peer::{Credentials, KeyError, PrivateKey, Remote, Trust, explain_stat
 use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::servers_client::ServersClient;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -68,6 +68,22 @@ enum Use {
     Calls,
 }
 
+/// The servers whose Raft messages do not go to their recorded addresses.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Routing {
+    /// These get none, because they have not recognized this process.
+    pub held: BTreeSet<ServerId>,
+    /// The recorded and the new address of each server that has moved. It applies until the record changes.
+    pub moved: BTreeMap<ServerId, (String, String)>,
+}
+
+impl Routing {
+    /// Where the server with this record is reached.
+    pub fn address<'a>(&'a self, id: ServerId, recorded: &'a str) -> &'a str {
+        self.moved.get(&id).filter(|(from, _)| from == recorded).map_or(recorded, |(_, to)| to)
+    }
+}
+
 /// Connections to the other servers. All calls fail until `show` has set this server's credentials.
 #[derive(Debug, Default)]
 pub struct Peers(Mutex<Inner>);
@@ -76,6 +92,7 @@ pub struct Peers(Mutex<Inner>);
 struct Inner {
     me: Option<PeerIdentity>,
     links: BTreeMap<(String, Use), Arc<Remote>>,
+    routing: Routing,
 }
 
 // === impl Peers ===
@@ -89,6 +106,19 @@ impl Peers {
         }
         inner.me = Some(me);
         Ok(())
+    }
+
+    pub fn routing(&self) -> Routing {
+        self.0.lock().routing.clone()
+    }
+
+    pub fn set_routing(&self, routing: Routing) {
+        self.0.lock().routing = routing;
+    }
+
+    /// Whether that very server answers at the address. Every release answers this, and it changes nothing.
+    pub async fn answers(&self, peer: &Peer, timeout: Duration) -> bool {
+        self.canvass(peer, PreVote { last: None }, timeout).await.is_ok()
     }
 
     /// The connection for forwarding calls and commands to the server at `address`.
@@ -126,7 +156,14 @@ impl Peers {
     }
 
     fn client(&self, to: &Peer, what: Use) -> Result<ServersClient<Channel>, TransportError> {
-        let channel = self.channel(&to.address, what).map_err(|cause| unreachable(to.id, cause))?;
+        let address = {
+            let routing = &self.0.lock().routing;
+            if what != Use::Calls && routing.held.contains(&to.id) {
+                return Err(unreachable(to.id, "it has not recognized this server yet"));
+            }
+            routing.address(to.id, &to.address).to_owned()
+        };
+        let channel = self.channel(&address, what).map_err(|cause| unreachable(to.id, cause))?;
         Ok(ServersClient::new(channel)
             .max_decoding_message_size(servers::Append.response_max_bytes())
             .max_encoding_message_size(servers::Append.request_max_bytes))

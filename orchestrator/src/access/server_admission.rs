@@ -17,12 +17,13 @@ use crate::engine::State;
 use crate::not_leader::not_leading;
 
 /// RPCs that Raft validates itself. `TakeLead` is excluded: it starts an election without a pre-vote, and its target
-/// has the leader's whole log, so it knows the sender.
-const OF_THE_LOG: [&str; 4] = [
+/// has the leader's whole log, so it knows the sender. `Greet` precedes the others, and learns only from members.
+const OF_THE_LOG: [&str; 5] = [
     "/wherry.v1.Servers/Append",
     "/wherry.v1.Servers/Vote",
     "/wherry.v1.Servers/InstallSnapshot",
     "/wherry.v1.Servers/Canvass",
+    "/wherry.v1.Servers/Greet",
 ];
 
 /// Checks whether server `id`, whose certificate is valid, may call the gRPC method `call`.

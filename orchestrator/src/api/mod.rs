@@ -111,12 +111,13 @@ pub struct Api {
 }
 
 /// Facts about this server that the API reports to clients.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub struct ServerSelf {
     /// A one-node cluster made by `ctl dev`.
     pub dev: bool,
     /// Advertised `HOST:PORT` for operators and for agents; empty if the server does not listen on TCP.
     pub reached: [String; 2],
+    pub whereabouts: crate::servers::Whereabouts,
 }
 
 /// The other server components that the API depends on.

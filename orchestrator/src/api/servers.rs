@@ -97,6 +97,8 @@ impl Api {
                 if let Some(follower) = self.raft.followers().into_iter().find(|f| f.peer.id == id) {
                     server.last_log = follower.reached.unwrap_or(0);
                 }
+            } else {
+                server.problems = self.place.whereabouts.problems();
             }
             if let Some(known) = state.server(id) {
                 state.server_name(known).clone_into(&mut server.hostname);

@@ -3,6 +3,7 @@
 use futures_util::future::BoxFuture;
 use proto::id::{ClusterId, ServerId};
 use proto::ranges::{self, Cidr, RANGE_PREFIX_DEFAULT};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -36,13 +37,15 @@ use crate::raft::{
     Applied, OfflineLog, Peers, ProposeError, RaftError, RaftHandle, RaftMetrics, RaftOptions, SnapshotRule,
 };
 use crate::rotation;
-use crate::servers::{self, ServersService};
+use crate::servers::{self, ServersService, Whereabouts, whereabouts};
 use crate::switchboard::Switchboard;
 use crate::test_slack::slack_ms;
 use joining::Joined;
 
 /// Longest wait for leadership at the start of a one-server cluster, in seconds.
 const LEAD_WITHIN_S: u64 = 30;
+/// Longest wait at start for the certificate that replaces the one from enrolment.
+const RENEWED_WITHIN: Duration = Duration::from_secs(2);
 
 mod joining;
 mod listeners;
@@ -151,6 +154,7 @@ pub struct RunningServer {
     tasks: Vec<JoinHandle<()>>,
     sockets: [PathBuf; 2],
     ports: Option<[SocketAddr; 2]>,
+    whereabouts: Whereabouts,
 }
 
 /// Starts Raft, the background tasks and the listeners. On return the server accepts calls, but may still be catching
@@ -205,6 +209,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
     }
     let (given, known_servers) = joined.map_or((None, Vec::new()), |j| (Some(j.identity), j.servers));
     let joins = given.as_ref().map(|identity| identity.cluster);
+    let mut recorded = whereabouts::recorded_addresses(&raft);
     let ports = match &config.tcp {
         None => None,
         Some(tcp) => {
@@ -216,12 +221,29 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
                 hosts: listeners::hosts(tcp),
                 peers: peers.clone(),
             };
+            whereabouts::hold_messages(&raft, &peers);
+            let is_renewing = given.is_some() && authority.now().is_ok();
             let tls = own.tls(given, stop.clone()).await?;
+            let (address, suspects) = original_addresses(tcp, &recorded);
+            if is_renewing && !suspects.is_empty() {
+                // The original would refuse a certificate that has expired, and so seem to be gone.
+                let _ = tokio::time::timeout(RENEWED_WITHIN, tls.clone().changed()).await;
+            }
+            if let Some(cause) =
+                whereabouts::refuse_clone(raft.id(), &peers, &address, &suspects, &config.data_dir).await
+            {
+                stop.cancel();
+                raft.shutdown().await?;
+                return Err(ServerError::Fenced(cause));
+            }
             Some(listeners::Ports::open(tcp, &tls, &stop)?)
         }
     };
     let reached = ports.as_ref().map(listeners::Ports::advertised).unwrap_or_default();
-    let place = ServerSelf { dev: config.dev, reached: reached.clone() };
+    recorded.remove(&reached[1]);
+    let listen = config.tcp.as_ref().map(|tcp| tcp.listen);
+    let whereabouts = Whereabouts::new(raft.clone(), peers.clone(), reached[1].clone(), listen, stop.clone());
+    let place = ServerSelf { dev: config.dev, reached: reached.clone(), whereabouts: whereabouts.clone() };
     let (stuck, trouble) = rotation::trouble();
     let forward = Forward::new(raft.leadership(), peers.clone());
     let agreement = servers::Agreement::default();
@@ -261,7 +283,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
             authority.clone(),
             clock.clone(),
         ),
-        servers: ServersService::new(raft.clone(), sealer.clone(), agreement.clone()),
+        servers: ServersService::new(raft.clone(), sealer.clone(), agreement.clone(), whereabouts.clone()),
         forward,
     };
     let store = CertificateStore {
@@ -290,8 +312,10 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         tokio::spawn(copier.run(stop.clone())),
         tokio::spawn(load.run(stop.clone())),
         tokio::spawn(sources.run(stop.clone())),
+        tokio::spawn(services.dispatcher.clocks().run(stop.clone())),
         tokio::spawn(crate::jobs::run(raft.clone(), clock.clone(), stop.clone())),
         tokio::spawn(agreement.run(raft.clone(), peers.clone(), config.data_dir.clone(), stop.clone())),
+        tokio::spawn(whereabouts.clone().run(recorded, config.data_dir.clone())),
         tokio::spawn(membership::keep(raft.clone(), stop.clone())),
         tokio::spawn(rotation::hold(raft.clone(), sealer.clone(), peers.clone(), stop.clone())),
         tokio::spawn(rotation::lead(raft.clone(), sealer.clone(), stuck, stop.clone())),
@@ -300,6 +324,7 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
             peers,
             info(raft.id(), reached),
             known_servers,
+            whereabouts.clone(),
             sealer.held(),
             stop.clone(),
         )),
@@ -314,7 +339,23 @@ async fn assemble(config: ServerConfig) -> Result<RunningServer, ServerError> {
         let enrolment = EnrolmentService::new(raft.clone(), authority, sealer, clock, tcp.life);
         tasks.extend(ports.serve(services, &enrolment, &gate, &stop).await);
     }
-    Ok(RunningServer { raft, stop, tasks, sockets: [config.api_socket, config.agents_socket], ports: opened })
+    Ok(RunningServer {
+        raft,
+        stop,
+        tasks,
+        sockets: [config.api_socket, config.agents_socket],
+        ports: opened,
+        whereabouts,
+    })
+}
+
+/// This server's address, and those of its `recorded` ones at which its original may run. Another host cannot have the
+/// address that this one is about to bind.
+fn original_addresses(tcp: &Tcp, recorded: &BTreeSet<String>) -> (String, BTreeSet<String>) {
+    let own = SocketAddr::new(tcp.advertise, tcp.agents).to_string();
+    let binds_it = tcp.listen == tcp.advertise && whereabouts::is_own(tcp.listen);
+    let others = recorded.iter().filter(|address| !binds_it || **address != own).cloned().collect();
+    (own, others)
 }
 
 /// The credentials from joining a cluster, now or at an earlier start; `None` for the server that bootstraps.
@@ -350,6 +391,11 @@ impl RunningServer {
     /// Starts writing Prometheus metrics to `file`.
     pub fn write_metrics(&mut self, file: PathBuf) {
         self.tasks.push(tokio::spawn(metrics::keep(self.raft.clone(), file, self.stop.clone())));
+    }
+
+    /// Looks for the other servers at these addresses too, in case their recorded ones have changed.
+    pub fn look_for_servers(&self, addresses: Vec<String>) {
+        self.whereabouts.look_at(addresses);
     }
 
     /// Resolves when Raft stops. The process must then exit, because it can no longer acknowledge writes.

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Status};
 
+use super::whereabouts::Whereabouts;
 use crate::access::{CallContext, Caller};
 use crate::engine::model::ServerInfo;
 use crate::engine::{Command, Outcome};
@@ -25,6 +26,7 @@ const KEYS_MAX: usize = 16;
 /// On the leader: validates another server's announcement and proposes it.
 pub(super) async fn take(
     raft: &RaftHandle,
+    whereabouts: &Whereabouts,
     request: Request<v1::AnnounceRequest>,
 ) -> Result<v1::AnnounceResponse, Status> {
     let call = CallContext::of(request.extensions())?;
@@ -44,6 +46,13 @@ pub(super) async fn take(
     if request.sealing_keys.len() > KEYS_MAX {
         return Err(Status::invalid_argument(format!(
             "the server reported more than {KEYS_MAX} sealing keys; this is a bug in Wherry"
+        )));
+    }
+    let recorded = raft.state().borrow().server(id).map(|server| server.info.peers.clone()).unwrap_or_default();
+    if whereabouts.is_still_at(id, &recorded, &request.peers).await {
+        return Err(Status::failed_precondition(format!(
+            "server {id} still answers at {recorded}, so the host at {} may be a clone of it",
+            request.peers
         )));
     }
     let info = ServerInfo {
@@ -70,6 +79,7 @@ pub async fn announce(
     peers: Arc<Peers>,
     mut info: ServerInfo,
     known: Vec<String>,
+    whereabouts: Whereabouts,
     mut keys: watch::Receiver<Vec<String>>,
     stop: CancellationToken,
 ) {
@@ -79,10 +89,16 @@ pub async fn announce(
     loop {
         let state = states.borrow_and_update().clone();
         info.sealing_keys = keys.borrow_and_update().clone();
-        let is_known = state.server(info.id).is_some_and(|server| server.info == info);
+        let leads = leadership.borrow_and_update().clone();
+        // A server that the others expect elsewhere gets no entries, so its own State and leader are out of date.
+        let unconvinced = if leads.leading().is_some() { Vec::new() } else { whereabouts.unconvinced() };
+        let is_known = unconvinced.is_empty() && state.server(info.id).is_some_and(|server| server.info == info);
         if !is_known {
-            let leads = leadership.borrow_and_update().clone();
-            match say(&raft, &peers, &info, &leads, &known).await {
+            let said = match unconvinced.is_empty() {
+                true => say(&raft, &peers, &info, &leads, &known).await,
+                false => say(&raft, &peers, &info, &Leadership::Following { leader: None }, &unconvinced).await,
+            };
+            match said {
                 Ok(()) => last_problem.clear(),
                 Err(problem) if problem != last_problem => {
                     tracing::warn!(problem, "cannot register this server with the leader; retrying");
@@ -100,6 +116,7 @@ pub async fn announce(
         tokio::select! {
             () = stop.cancelled() => return,
             () = again => {}
+            () = whereabouts.doubted(), if is_known => {}
             changed = states.changed(), if is_known => if changed.is_err() { return },
             changed = keys.changed() => if changed.is_err() { return },
         }

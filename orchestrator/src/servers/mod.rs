@@ -1,9 +1,11 @@
-//! The server-to-server gRPC service: Raft RPCs, forwarded commands, announcements and sealing key transfer.
+//! The server-to-server gRPC service: Raft RPCs, forwarded commands, announcements, greetings and sealing key
+//! transfer.
 //!
 //! Membership decisions are in `membership`, authorization is in `access`.
 
 mod agreement;
 mod announce;
+pub mod whereabouts;
 
 use proto::id::ServerId;
 use proto::v1;
@@ -18,21 +20,28 @@ use crate::raft::{PeerError, PeerReceiver, RaftHandle};
 
 pub use agreement::{Agreement, FENCED, fenced};
 pub use announce::announce;
+pub use whereabouts::Whereabouts;
 
 #[derive(Debug, Clone)]
 pub struct ServersService {
     raft: RaftHandle,
     receiver: PeerReceiver,
     agreement: Agreement,
+    whereabouts: Whereabouts,
     sealer: Arc<Sealer>,
 }
 
 // === impl ServersDoor ===
 
 impl ServersService {
-    pub fn new(raft: RaftHandle, sealer: Arc<Sealer>, agreement: Agreement) -> ServersService {
+    pub fn new(
+        raft: RaftHandle,
+        sealer: Arc<Sealer>,
+        agreement: Agreement,
+        whereabouts: Whereabouts,
+    ) -> ServersService {
         let receiver = raft.receiver();
-        ServersService { raft, receiver, agreement, sealer }
+        ServersService { raft, receiver, agreement, whereabouts, sealer }
     }
 }
 
@@ -84,7 +93,15 @@ impl Servers for ServersService {
     }
 
     async fn announce(&self, request: Request<v1::AnnounceRequest>) -> Answer<v1::AnnounceResponse> {
-        announce::take(&self.raft, request).await.map(Response::new)
+        announce::take(&self.raft, &self.whereabouts, request).await.map(Response::new)
+    }
+
+    async fn greet(&self, request: Request<v1::GreetRequest>) -> Answer<v1::GreetResponse> {
+        let call = CallContext::of(request.extensions())?;
+        let Caller::Server(id) = call.caller() else {
+            return Err(Status::internal("the call was not authenticated; this is a bug in the server"));
+        };
+        self.whereabouts.answer(*id, &call.asker().from, request.into_inner()).await.map(Response::new)
     }
 
     async fn exchange_state_hashes(&self, request: Request<v1::StateHashes>) -> Answer<v1::StateHashes> {

@@ -73,7 +73,9 @@ event_kinds! {
         VolumeLost = "volume-lost", VolumeMissing = "volume-missing", VolumeMoved = "volume-moved",
         VolumePromoted = "volume-promoted", VolumeRemoved = "volume-removed", VolumeRestored = "volume-restored",
         VolumeReused = "volume-reused", VolumeSetAside = "volume-set-aside", VolumeUnlocked = "volume-unlocked",
+        VolumeReverted = "volume-reverted",
         // Nodes.
+        NodeReverted = "node-reverted",
         NodeRegistered = "node-registered", NodeAdopted = "node-adopted", NodeLabelled = "node-labelled",
         NodeUp = "node-up", NodeDown = "node-down", NodeDraining = "node-draining", NodeActivated = "node-activated",
         NodeShuttingDown = "node-shutting-down", NodeRemoved = "node-removed", BrakeOn = "brake-on",
@@ -81,14 +83,19 @@ event_kinds! {
         EngineUsable = "engine-usable", DiskFilling = "disk-filling", DiskProblem = "disk-problem",
         DiskUsable = "disk-usable", NetworkProblem = "network-problem", NetworkRepaired = "network-repaired",
         NetworkUsable = "network-usable", CertificateProblem = "certificate-problem",
-        CertificateRenewed = "certificate-renewed",
+        CertificateRenewed = "certificate-renewed", NodeCloned = "node-cloned",
+        NodeMachineChanged = "node-machine-changed",
         // The gateway.
         GatewayProblem = "gateway-problem", CertificateIssued = "certificate-issued",
         CertificateFailed = "certificate-failed", ZoneDelegation = "zone-delegation",
         // Servers and identities.
         ServerJoined = "server-joined", ServerPromoted = "server-promoted", ServerRemoved = "server-removed",
+        ServerCloned = "server-cloned",
         LeaderElected = "leader-elected", StateMismatch = "state-mismatch", ClusterRestored = "cluster-restored",
         KeyRotationBegun = "key-rotation-begun", KeyRotated = "key-rotated", Enrolled = "enrolled", Revoked = "revoked",
+        // Clocks.
+        ClockJumped = "clock-jumped", ClockGap = "clock-gap", ClockTrusted = "clock-trusted",
+        ClockDiffers = "clock-differs", ClockAgrees = "clock-agrees",
         // Alerts and exports.
         AlertFired = "alert-fired", AlertResolved = "alert-resolved", AlertUndelivered = "alert-undelivered",
         AlertsDropped = "alerts-dropped", ExportTested = "export-tested",

@@ -7,9 +7,13 @@ use crate::states::states;
 
 /// A clock that is off by more than this confuses logs and schedules.
 const CLOCK_WARNING_MS: u64 = 5_000;
-/// Certificates are backdated by an hour. From half of that on, a refusal is near.
+/// Version 0.4.0 backdates certificates by an hour. From half of that on, a refusal is near.
 const CLOCK_ERROR_MS: u64 = 1_800_000;
 pub const SYSTEM_CHECK: &str = "system";
+/// A server is not at the address at which the other hosts expect it.
+pub const SERVER_ADDRESS_CHECK: &str = "server-address";
+/// Two processes have the identity of one server.
+pub const SERVER_CLONE_CHECK: &str = "server-clone";
 
 states! {
     Level {

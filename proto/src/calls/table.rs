@@ -89,6 +89,7 @@ calls! {
         PushLog              No  Own No  No  No  No  LeaderStream;
         FindUnusedImages     No  Own No  No  No  No  Leader;
         ReportInventory      No  Own No  No  No  No  Leader;
+        ClaimNode            No  Own No  No  No  No  Leader;
     }
     control "wherry.v1.Control", max FULL {
         GetVersion           No  No  Yes Yes Yes No  Leader      Read   "requesting the server's version"   |_| Nothing;
@@ -248,6 +249,7 @@ calls! {
         Announce             Yes No  No  No  No  No  Leader;
         FetchSealingKey      Yes No  No  No  No  No  Here;
         ExchangeStateHashes  Yes No  No  No  No  No  Here;
+        Greet                Yes No  No  No  No  No  Here;
     }
     health "grpc.health.v1.Health", max USUAL {
         Check                No  No  Yes Yes Yes No  Here;

@@ -30,6 +30,7 @@ mod screens;
 mod sealing_key;
 mod second_node;
 mod server;
+mod server_clones;
 mod servers_lab;
 mod three_servers;
 mod variables;

@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
-use proto::v1;
+use proto::{command, v1};
 
 use super::transport::ClusterAddress;
 use crate::exit::{Exit, Failure};
+use crate::paths::exited_server_hint;
 
 #[derive(Debug, Clone, PartialEq, thiserror::Error)]
 pub enum CallError {
@@ -22,6 +23,9 @@ pub enum CallError {
     /// A read that timed out, and these voters accept no connection.
     #[error("{} of {voters} servers do not answer ({})", silent.len(), silent.join(", "))]
     NoQuorum { silent: Vec<String>, voters: usize },
+    /// A read that timed out, because servers have new addresses.
+    #[error("{}", .0.message)]
+    ServerAddress(v1::ServerProblem),
     /// The server rejected the request; `refusal` has per-field details.
     #[error("{message}")]
     Refused { message: String, refusal: v1::Refusal },
@@ -47,20 +51,29 @@ impl From<CallError> for Failure {
                          --server HOST --token-file FILE`",
                 )
             }
-            CallError::Unreachable { place: ClusterAddress::Socket(_), .. } => Failure::new(Exit::Unreachable, message)
-                .hint("start a local cluster with `ctl dev`, or select another server with --socket PATH"),
-            CallError::Unreachable { .. } => Failure::new(Exit::Unreachable, message)
-                .hint("if the server did not respond, check that it is running and that this machine can reach it"),
+            CallError::Unreachable { place: ClusterAddress::Socket(socket), .. } => {
+                Failure::new(Exit::Unreachable, message).hint(exited_server_hint(&socket).unwrap_or_else(|| {
+                    "start a local cluster with `ctl dev`, or select another server with --socket PATH".to_owned()
+                }))
+            }
+            CallError::Unreachable { place, .. } => {
+                let failure = Failure::new(Exit::Unreachable, message)
+                    .hint("if the server did not respond, check that it is running and that this machine can reach it");
+                let ClusterAddress::Context { name, .. } = place else { return failure };
+                let add = command!("ctl context add {} --server HOST", name);
+                failure.hint(format!("if the server has a new address, run `{add}`"))
+            }
             CallError::Forbidden { .. } => Failure::new(Exit::Unreachable, message).hint("use `sudo ctl`"),
             CallError::OutcomeUnknown { .. } => {
                 Failure::new(Exit::TimedOut, message).hint("see `ctl ps` for the current state; it is safe to retry")
             }
             CallError::Deadline { .. } => Failure::new(Exit::TimedOut, message)
-                .hint("the server is slow, or too few servers are reachable; check with `ctl get servers`"),
+                .hint("the server is slow, or too few servers are reachable; check with `ctl get servers --stale`"),
             CallError::NoQuorum { .. } => Failure::new(Exit::TimedOut, message).hint(
-                "start the unreachable servers, or check their network connections. Containers keep running, \
-                     and `ctl ps --stale` shows their last known state",
+                "start the unreachable servers, or check their network connections and addresses with `sudo wherry \
+                 doctor --local` there. Containers keep running, and `ctl ps --stale` shows their last known state",
             ),
+            CallError::ServerAddress(problem) => Failure::new(Exit::TimedOut, message).hint(problem.remedy),
             CallError::Refused { refusal, .. } => refused(message, &refusal),
             CallError::NotFound { .. } | CallError::Unsupported { .. } | CallError::Failed { .. } => {
                 Failure::refused(message)

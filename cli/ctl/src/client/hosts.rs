@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use proto::calls::control;
+use proto::finding::SERVER_ADDRESS_CHECK;
 use proto::states::ServerRole;
 use proto::v1;
 use tokio::net::TcpStream;
@@ -12,6 +13,11 @@ use tokio::time::timeout;
 use super::{CallError, Client};
 
 const PROBE_WITHIN: Duration = Duration::from_millis(1_500);
+
+/// What the server that has listed these `servers` knows to be wrong with their addresses.
+pub fn address_problem(servers: &[v1::Server]) -> Option<&v1::ServerProblem> {
+    servers.iter().flat_map(|server| &server.problems).find(|problem| problem.check == SERVER_ADDRESS_CHECK)
+}
 
 impl Client {
     /// What a drain of the node would do from now on.
@@ -47,9 +53,13 @@ impl Client {
         self.call(v1::ChangeVolumeRequest { project, name, node, action, to_node, ..Default::default() }).await
     }
 
-    /// Explains a read that timed out, if so many voters accept no connection that the others cannot elect a leader.
+    /// Explains a read that timed out, if servers have new addresses, or if so many voters accept no connection that
+    /// the others cannot elect a leader.
     pub(super) async fn missing_servers(&self) -> Option<CallError> {
         let servers = timeout(PROBE_WITHIN, self.stale_snapshot()).await.ok()?.ok()?.servers;
+        if let Some(problem) = address_problem(&servers) {
+            return Some(CallError::ServerAddress(problem.clone()));
+        }
         let voters = servers.into_iter().filter(|s| s.role() != Some(ServerRole::Learner) && !s.operators.is_empty());
         let probes: JoinSet<_> = voters
             .map(|server| async move {

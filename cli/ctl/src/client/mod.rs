@@ -39,6 +39,7 @@ mod wire;
 
 pub use error::CallError;
 use failover::{Refusals, has_no_leader};
+pub use hosts::address_problem;
 pub use transport::ClusterAddress;
 use transport::Transport;
 pub use wire::Incoming;

@@ -6,11 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proto::finding::{Finding, Level};
-use proto::states::{AlertKind, NodeState, ServerState};
+use proto::states::{AlertKind, NodeState, ServerState, VolumeState};
 use proto::{command, v1};
 use serde::Serialize;
 
 use crate::args::{DoctorArgs, Format};
+use crate::client::address_problem;
 use crate::exit::{Exit, Failure};
 use crate::output::findings;
 use crate::output::json::{to_json, to_yaml};
@@ -60,7 +61,14 @@ pub async fn run(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failu
 async fn local(session: &mut Session, args: &DoctorArgs) -> Result<Exit, Failure> {
     crate::dev::checks::root("a host's agent", "run this command again with sudo, or as root")?;
     let host = super::cluster::host_programs::supervisor(session, args.host.dir.as_deref()).with_configured_dirs()?;
-    let report = Box::pin(crate::host::survey::report(&host, &args.host)).await?;
+    let mut report = Box::pin(crate::host::survey::report(&host, &args.host)).await?;
+    // The survey has a more exact remedy for an address that this host has lost.
+    if report.listen.is_some_and(crate::host::survey::is_own)
+        && let Some(problem) = Box::pin(super::cluster::host_programs::server_address_problem(&host.layout)).await
+    {
+        crate::host::survey::blame_server(&mut report.findings, &problem.remedy);
+        report.findings.push(Finding::new(&problem.check, Level::Warning, problem.message).remedy(problem.remedy));
+    }
     let format = if args.output.format == Format::Table { Format::Wide } else { args.output.format };
     print(session, format, &report, &Vec::from_iter(report.findings.iter().map(|finding| ("", finding))))
 }
@@ -98,6 +106,11 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     let client = session.client().await?;
     let snapshot = client.snapshot("", 0).await?;
     report.cluster = of_cluster(&snapshot);
+    for volume in snapshot.volumes.iter().filter(|volume| volume.state() == Some(VolumeState::Reverted)) {
+        let text = format!("volume {} has older data than it had before", proto::copies::title(volume));
+        let remedy = format!("`{}` shows how to choose its data", proto::command!("ctl why {}", volume.project));
+        report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
+    }
     // An older server has no exports.
     for export in client.exports("").await.map(|answer| answer.exports).unwrap_or_default() {
         let failing = |problem| {
@@ -111,6 +124,20 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     // Only an admin gets this far, so no refusal is added to the audit log.
     report.cluster.extend(super::token::findings(&client).await);
     let alerts = client.call(v1::GetAlertsRequest::default()).await.map(|answer| answer.alerts).unwrap_or_default();
+    let is_present = |alert: &&v1::Alert| alert.state != proto::states::AlertState::Ending.as_str();
+    for alert in alerts.iter().filter(is_present).filter(|alert| alert.kind == AlertKind::NodeCloned.as_str()) {
+        report.cluster.push(Finding::new("clone", Level::Error, alert.cause.clone()).remedy(&alert.next));
+    }
+    for alert in alerts.iter().filter(|alert| alert.kind == AlertKind::StateWentBack.as_str()) {
+        let text = format!("{}: {}", alert.summary, alert.cause);
+        report.cluster.push(Finding::new("restore", Level::Error, text).remedy(alert.next.clone()));
+    }
+    // A clock that only differs is among the checks of its host.
+    for alert in
+        alerts.iter().filter(|alert| alert.kind == AlertKind::ClockJumped.as_str() && alert.state != "resolved")
+    {
+        report.cluster.push(Finding::new("clock", Level::Warning, alert.summary.clone()).remedy(&alert.next));
+    }
     for alert in alerts.into_iter().filter(|alert| alert.kind == AlertKind::RestoreIncomplete.as_str()) {
         let text = format!("since the cluster was restored, {}", alert.summary);
         report.cluster.push(Finding::new("restore", Level::Warning, text).remedy(alert.next));
@@ -124,6 +151,9 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     for node in &snapshot.nodes {
         let info = node.info.clone().unwrap_or_default();
         let mut findings = of_node(node, &info.hostname);
+        if node.state() == Some(NodeState::Down) && address_problem(&snapshot.servers).is_some() {
+            "first correct the server's address, as described above".clone_into(&mut findings[0].remedy);
+        }
         if node.state() != Some(NodeState::Down) {
             findings.extend(of_host(checks.remove(&info.id)));
         }
@@ -144,6 +174,10 @@ fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {
                 command!("ctl server remove {}", name)
             ),
         )
+    }));
+    findings.extend(snapshot.servers.iter().flat_map(|server| &server.problems).map(|problem| {
+        let level = problem.level.parse().unwrap_or(Level::Warning);
+        Finding::new(&problem.check, level, &problem.message).remedy(&problem.remedy)
     }));
     if findings.is_empty() {
         findings.push(Finding::new("servers", Level::Ok, format!("all servers are responding; {safety}")));

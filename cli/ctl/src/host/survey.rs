@@ -18,6 +18,9 @@ use crate::exit::Failure;
 use crate::host_report::HostReport;
 use crate::time::now_ms;
 
+/// In the directory of a server that must not start again.
+const FENCED: &str = "fenced";
+
 pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostReport, Failure> {
     let layout = &host.layout;
     let node = processes::id(layout, Role::Agent).filter(|_| agent_files::is_node(layout));
@@ -37,19 +40,34 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         finding.remedy = format!("have your init system run `{start}` at each boot");
     }
     let listen = saved_flags::listen(host);
-    if let Some(gone) = listen.filter(|ip| server.is_some() && !is_own(*ip)) {
-        let message = format!("the server listens on {gone}, which is no longer an address of this host");
-        findings.push(
-            Finding::new("server", Level::Warning, message)
-                .remedy(format!("run `{start} --listen IP` with this host's current address")),
-        );
-    }
-    let reconnect = reconnect_remedy(server.is_some(), &dir_flag(host, asked));
+    let gone = listen.filter(|ip| server.is_some() && !is_own(*ip));
+    // An agent beside a server needs no certificate to reach it.
+    let reconnect = match server.is_none() && agent_files::identity(layout).is_some_and(|own| own.is_over(now_ms())) {
+        true => expiry_remedy(&start),
+        false => reconnect_remedy(server.is_some(), &dir_flag(host, asked)),
+    };
     let running = [(Role::Agent, &node), (Role::Server, &server)].map(|(role, id)| {
         let executable = host.executable(role);
         findings.extend(id.as_ref().map(|_| of_program(host, role, executable.is_some(), &start, &reconnect)));
         executable
     });
+    if let Some(cause) = server.as_ref().and_then(|_| std::fs::read_to_string(layout.server.join(FENCED)).ok()) {
+        // The cause ends with its remedy.
+        findings.retain(|finding| finding.check != Role::Server.word());
+        findings.push(Finding::new(Role::Server.word(), Level::Warning, cause));
+        blame_server(&mut findings, "see the finding about this host's server");
+    } else if let Some(gone) = gone {
+        let message = format!("the server listens on {gone}, which is no longer an address of this host");
+        let remedy = moving_remedy(host, asked);
+        blame_server(&mut findings, &remedy);
+        findings.push(Finding::new(Role::Server.word(), Level::Warning, message).remedy(remedy));
+    }
+    if let Some((why, node)) = agent_files::refusal(layout).zip(node.as_ref()) {
+        // The usual remedies for an agent without a session would mislead.
+        findings.retain(|finding| finding.check != Role::Agent.word());
+        let remedy = proto::machine::clone_remedy(node, &dir_flag(host, asked));
+        findings.push(Finding::new("clone", Level::Warning, why).remedy(remedy));
+    }
     let running: Vec<PathBuf> = running.into_iter().flatten().collect();
     let in_use = running.first().and_then(|link| std::fs::read_link(link).ok()).filter(|path| path.is_file());
     let program = in_use.unwrap_or_else(|| layout.program.clone());
@@ -87,9 +105,37 @@ fn start_command(host: &Supervisor, asked: &HostSelection, has_server: bool) -> 
     command!("wherry cluster {} {} {}", verb, dir_flag(host, asked), keep).into()
 }
 
+/// For a server whose address is gone. The addresses that it has joined through may be gone too.
+fn moving_remedy(host: &Supervisor, asked: &HostSelection) -> String {
+    let flags = command!("{} --keep-flags --listen IP", dir_flag(host, asked));
+    match host.layout.server.join(JOINED_AS_SERVER).exists() {
+        true => format!(
+            "run `{}` with this host's current address as IP, and another server's current address as SERVER",
+            command!("wherry cluster join SERVER {}", flags)
+        ),
+        false => format!("run `{}` with this host's current address", command!("wherry cluster init {}", flags)),
+    }
+}
+
+/// Replaces the usual remedies for programs that do not work, when the cause is known to be this host's server.
+pub fn blame_server(findings: &mut [Finding], remedy: &str) {
+    let is_of_program = |finding: &Finding| [Role::Agent.word(), Role::Server.word()].contains(&&*finding.check);
+    for finding in findings.iter_mut().filter(|finding| is_of_program(finding) && !finding.remedy.is_empty()) {
+        remedy.clone_into(&mut finding.remedy);
+    }
+}
+
 fn dir_flag(host: &Supervisor, asked: &HostSelection) -> CommandLine {
     let dir = asked.dir.as_ref().map(|_| command!("--dir {}", host.layout.log.display()));
     dir.unwrap_or_default()
+}
+
+/// A clock that is far ahead makes a valid certificate look expired.
+fn expiry_remedy(start: &str) -> String {
+    format!(
+        "check this host's clock. If it is right, the node's certificate has expired: create a token with `ctl token \
+         create agent` on a server's host, and run `{start} --token-file FILE` here"
+    )
 }
 
 /// For an agent without a session. A removed server only reports that it finds no leader, as a cut-off one does.

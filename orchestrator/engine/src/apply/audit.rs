@@ -236,13 +236,20 @@ fn what(command: &Command) -> Option<What> {
                 RecoveryStep::Restore { .. } => "Restore",
                 RecoveryStep::Rehearse => "Rehearse",
                 RecoveryStep::Adopt { .. } => "Adopt",
-                RecoveryStep::ReportTask { .. } | RecoveryStep::ReportNode(_) => return None,
+                RecoveryStep::ReportTask { .. }
+                | RecoveryStep::ReportNode(_)
+                | RecoveryStep::BeginLeadership { .. }
+                | RecoveryStep::EndWait
+                | RecoveryStep::SkipIds
+                | RecoveryStep::ReportRevision { .. } => return None,
             };
             about(call, "", "cluster".to_owned(), String::new())
         }
         Command::RenewLeases { .. }
         | Command::NoteMismatch { .. }
+        | Command::NoteServerClone { .. }
         | Command::NoteLeader { .. }
+        | Command::NoteClocks { .. }
         | Command::NoteTokenUse { .. }
         | Command::ChangeGateway { .. }
         | Command::UseNewKey { .. }
@@ -252,6 +259,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::PutServer { .. }
         | Command::RaiseVersion { .. }
         | Command::RegisterNode { .. }
+        | Command::NoteClaim { .. }
         | Command::ReportStatuses { .. }
         | Command::ReportConditions { .. }
         | Command::ReportInventory { .. }

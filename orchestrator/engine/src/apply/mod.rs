@@ -12,6 +12,10 @@ mod author;
 mod backup_targets;
 mod canary;
 mod canary_start;
+mod claims;
+#[cfg(test)]
+mod clock_tests;
+mod clocks;
 mod completions;
 mod conditions;
 mod console;
@@ -98,13 +102,14 @@ use crate::state::{POOLS, PRESENT_WALL, STATE_VERSION, State};
 use proto_model::compat::versions::{REQUESTS_BY_CALLER, UNATTENDED};
 use std::sync::Arc;
 
+pub use crate::lineage::COUNTER_MAX;
 pub use alert_queue::QUEUE_MAX;
 pub use backup_targets::TARGETS_MAX;
 pub use console::TOKENS_MAX;
 pub use identity::EXPIRED_TOKEN_KEPT_MS;
 pub use jobs::{CAUSE_MAX_BYTES, CONTAINER_KEPT_MAX_MS, FIRED_RANGES_MAX, OVERLAPPING_MAX, RUNS_KEPT};
 pub use middlewares::NAMED_MAX;
-pub use recovery::{COUNTER_MAX, trust_nodes_since};
+pub use recovery::trust_nodes_since;
 pub use source_release::limited as limit_warnings;
 pub use variables::REMOVED_VARIABLES_KEPT;
 
@@ -120,9 +125,11 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
     if let Some(outcome) = request.and_then(|request| state.clients.recall(request, by_caller)) {
         return outcome;
     }
+    let jump_ms = state.unseen_jump_ms(stamped.at, stamped.wall);
     state.clock = state.clock.max(stamped.at);
     state.wall = now.unwrap_or(state.wall.max(stamped.wall));
     state.revision.0 += 1;
+    clocks::follow(state, jump_ms);
     let (services, before) = (state.services.clone(), predecessor::Before::of(state));
     let release = author::release_of(state, &stamped.command);
     let refusal = refuse_upload(state, stamped).or_else(|| source::refuse_outdated(state, stamped));
@@ -139,7 +146,10 @@ pub fn apply(state: &mut State, stamped: &Stamped) -> Outcome {
         source::follow(state, by, &stamped.command, &outcome);
         audit::record(state, by, &stamped.command, &outcome);
     }
+    let services = state.services.clone();
     predecessor::follow(state, &before, stamped, &mut outcome);
+    // That removes the previews of a deleted project, which may have jobs.
+    jobs::follow_services(state, &services);
     if let Some(request) = request {
         state.clients.remember(request, &outcome, by_caller);
     }
@@ -237,9 +247,19 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         // Unreachable: handled before the version check above.
         Command::RaiseVersion { .. } => done(state, false),
         Command::RegisterNode { info } => node::register(state, info),
-        Command::ReportStatuses { node, reports } => status::report(state, *node, reports),
+        Command::NoteClaim { node, machine, address, verdict } => {
+            claims::note(state, *node, machine.as_ref(), *address, *verdict)
+        }
+        Command::ReportStatuses { node, reports } => {
+            recovery::lineage::follow_statuses(state, *node, reports);
+            status::report(state, *node, reports)
+        }
         Command::SettleImage { task, id, digest } => image::settle(state, *task, id, digest),
-        Command::ReportConditions { node, conditions } => conditions::report(state, *node, conditions),
+        Command::ReportConditions { node, conditions } => {
+            let outcome = conditions::report(state, *node, conditions);
+            recovery::lineage::follow_orphans(state, *node);
+            outcome
+        }
         Command::ApplyPlan { plan } => plan::apply_plan(state, plan),
         Command::FoundAuthority { authority } => identity::create_authority(state, authority),
         Command::PutToken { token } => identity::put_token(state, token),
@@ -267,6 +287,8 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::RenewLeases { node } => failover::renew_leases(state, *node),
         Command::Recover { step } => recovery::step(state, step),
         Command::NoteMismatch { id, index } => server::note_mismatch(state, *id, *index),
+        Command::NoteServerClone { id, address } => server::note_clone(state, *id, address),
+        Command::NoteClocks { jumped_ms, differences } => clocks::note(state, *jumped_ms, differences),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),
         Command::ReportInventory { node, inventory } => volume::report_inventory(state, *node, inventory),

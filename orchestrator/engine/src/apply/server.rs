@@ -53,6 +53,17 @@ pub(super) fn note_mismatch(state: &mut State, id: ServerId, index: u64) -> Outc
     done(state, true)
 }
 
+pub(super) fn note_clone(state: &mut State, id: ServerId, address: &str) -> Outcome {
+    let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
+    let message = format!(
+        "server {} runs at {}, and a host with a copy of its data was started at {address}; see `ctl doctor`",
+        state.server_name(server),
+        server.info.peers
+    );
+    state.record(EventSubject::cluster(format!("server/{id}")), EventKind::ServerCloned, message);
+    done(state, true)
+}
+
 /// Removes a server permanently: its certificates stop working and its id cannot be reused.
 pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     let known = state.servers.remove(&id);

@@ -60,6 +60,8 @@ pub(super) struct LogStore {
     meter: Arc<Meter>,
     /// First index that no durable snapshot covers; only entries below it may be purged.
     snapshots_reach: Option<watch::Receiver<u64>>,
+    /// Whether the saved vote is read as that of an election that has not been won.
+    hides_leadership: bool,
 }
 
 struct Store {
@@ -112,7 +114,11 @@ impl LogStore {
         let bounds = store.read_through(&meter)?;
         store.compare(reached, bounds)?;
         *store.bounds.lock() = bounds;
-        Ok(LogStore { store: Arc::new(store), fault, meter, snapshots_reach: None })
+        Ok(LogStore { store: Arc::new(store), fault, meter, snapshots_reach: None, hides_leadership: false })
+    }
+
+    pub(super) fn hide_leadership(&mut self) {
+        self.hides_leadership = true;
     }
 
     /// The id stored beside the log.

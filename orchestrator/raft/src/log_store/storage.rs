@@ -124,7 +124,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
         match self.store.get::<VoteRecord>(VOTE) {
-            Ok(vote) => Ok(vote.map(Vote::from)),
+            Ok(vote) => Ok(vote
+                .map(Vote::from)
+                .map(|vote| Vote { committed: vote.committed && !self.hides_leadership, ..vote })),
             Err(e) => Err(StorageIoError::read_vote(self.fault.report(e)).into()),
         }
     }

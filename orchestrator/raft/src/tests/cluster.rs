@@ -112,6 +112,19 @@ async fn writes_reach_all_and_survive_the_loss_of_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_restarts_does_not_resume_its_term() {
+    let Cluster { servers, dirs, network } = Cluster::of_three(SnapshotRule::default()).await;
+    for server in &servers {
+        server.shutdown().await.unwrap();
+    }
+    drop((servers, network));
+    let restarted = RaftHandle::open(RaftOptions::new(dirs[0].path())).await.unwrap();
+    assert!(!restarted.is_alone().await.unwrap());
+    assert_eq!(restarted.metrics().leader, None);
+    restarted.shutdown().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_that_has_rested_alone_sends_heartbeats_to_new_members() {
     let two_timeouts = Duration::from_millis(2 * PATIENCE_MAX_MS);
     let cluster = Cluster::grown_after(two_timeouts, SnapshotRule::default()).await;

@@ -143,7 +143,18 @@ pub const BROKEN_PATHS: u32 = 13;
 pub const OVERLAPPING_WRITERS: u32 = 13;
 /// A project remembers the notices of its last apply, and those about data come first.
 pub const KNOWN_NOTICES: u32 = 13;
-/// Incidents and failed updates record which services were down, and a crash loop records its start.
+/// Incidents and failed updates record which services were down. Crash loops, failures of tasks, stops of services and
+/// faults of hosts record their times.
 pub const OUTAGES: u32 = 13;
 /// `on_errors` works for a service without a route, by the errors of the services that depend on it.
 pub const GUARDED_BACKENDS: u32 = 13;
+/// A node records its machine, and the other machines that ask to act as it.
+pub const MACHINES: u32 = 13;
+/// The clone of a server's host is recorded as an event.
+pub const SERVER_CLONES: u32 = 13;
+/// State follows the jumps of the leader's wall clock, and nothing expires because of a short one.
+pub const CLOCK_JUMPS: u32 = 13;
+/// Each leader skips revisions and task ids, and a node that has seen a skipped one pauses the cluster.
+pub const LINEAGE: u32 = 13;
+/// Volumes have marks, by which a node that was reverted to a snapshot is noticed.
+pub const REVERTED_NODES: u32 = 13;

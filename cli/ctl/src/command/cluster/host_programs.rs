@@ -5,7 +5,7 @@
 use std::ffi::OsString;
 use std::net::{IpAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use proto::hint::CommandLine;
 use proto::ranges::Cidr;
@@ -13,7 +13,7 @@ use proto::states::NodeState;
 use proto::{command, v1};
 
 use crate::args::HostArgs;
-use crate::client::{CallError, Client};
+use crate::client::{CallError, Client, address_problem};
 use crate::dev::checks;
 use crate::exit::{Exit, Failure};
 use crate::host::install::{Installation, check_order};
@@ -28,6 +28,8 @@ use crate::session::Session;
 pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
 /// For each look at a server that is starting.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+/// How long a server waits for others with new addresses. The same person may have to start those next.
+const FOUND_WITHIN: Duration = Duration::from_secs(20);
 
 const TOKEN_FILE: &str = "join-token";
 
@@ -124,6 +126,10 @@ pub(super) async fn start_both(
     })?;
     let server = Launch::new(server_words(host, &flags, plan)?);
     let steps = async {
+        // A server reads `--join` only when it starts.
+        if !plan.servers.is_empty() && server_address_problem(layout).await.is_some() {
+            host.stop(Role::Server).await?;
+        }
         let mut started = vec![start(session, host, Role::Server, &program, &server).await?];
         let answers = async || server_answers(layout).await;
         let answered = host.until(&mut session.terminal, &mut started, READY_WITHIN, answers).await;
@@ -134,10 +140,36 @@ pub(super) async fn start_both(
         saved_flags::write_listen(layout, plan.listen)?;
         let agent = Launch::new(layout.agent_words(&ServerLocation::Here, &flags));
         started.push(start(session, host, Role::Agent, &program, &agent).await?);
-        host.until(&mut session.terminal, &mut started, READY_WITHIN, async || own_node_ready(layout).await).await
+        until_node_ready(session, host, &mut started).await
     };
     let outcome = Box::pin(steps).await;
     change.end(&[Role::Server, Role::Agent], processes::id(layout, Role::Server).is_some(), outcome)
+}
+
+/// Gives up early if only commands on other hosts can help.
+async fn until_node_ready(
+    session: &mut Session,
+    host: &Supervisor,
+    started: &mut [(Role, Started)],
+) -> Result<(), Failure> {
+    let (layout, begun, mut stuck) = (&host.layout, Instant::now(), None);
+    let is_settled = async || {
+        let outcome = own_node_ready(layout).await;
+        if outcome.is_err() && begun.elapsed() >= FOUND_WITHIN {
+            stuck = server_address_problem(layout).await;
+        }
+        if stuck.is_some() { Ok(()) } else { outcome }
+    };
+    host.until(&mut session.terminal, started, READY_WITHIN, is_settled).await?;
+    let Some(v1::ServerProblem { message, remedy, .. }) = stuck else { return Ok(()) };
+    Err(Failure::new(Exit::TimedOut, message)
+        .hint(remedy)
+        .hint("the server and the agent keep running here, so you do not have to repeat this command"))
+}
+
+/// What this host's server, if it runs, knows to be wrong with the servers' addresses.
+pub async fn server_address_problem(layout: &Layout) -> Option<v1::ServerProblem> {
+    address_problem(&impatient_client(layout).await.ok()?.stale_snapshot().await.ok()?.servers).cloned()
 }
 
 fn server_words(host: &Supervisor, flags: &AgentOptions, plan: ServerPlan<'_>) -> Result<Vec<OsString>, Failure> {
@@ -246,6 +278,7 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
                 "electing a leader needs a majority of the servers, but {error}; start the other servers"
             ));
         }
+        Err(CallError::ServerAddress(problem)) => return Err(format!("{}; {}", problem.message, problem.remedy)),
         Err(error) => return Err(error.to_string()),
     };
     // No node is ready before it is adopted.
@@ -255,6 +288,11 @@ async fn own_node_ready(layout: &Layout) -> Result<(), String> {
         .is_ok_and(|a| !a.waiting.is_empty() || a.paused && agent_files::assignments(layout).is_none())
     {
         return Ok(());
+    }
+    // The node that the cluster lists may be another host's, of which this one is a copy.
+    if proto::machine_file::is_in_doubt(&layout.agent) {
+        let why = agent_files::refusal(layout);
+        return Err(why.unwrap_or_else(|| "the cluster has not yet accepted this machine as its node".to_owned()));
     }
     // Until it has reached Docker, a node has not said what it allows and can do.
     let id = processes::id(layout, Role::Agent);

@@ -138,14 +138,20 @@ pub async fn join(session: &mut Session, args: &ClusterJoinArgs) -> Result<Exit,
         ));
     }
     if args.reset_server {
+        // Other hardware alone proves nothing: the cluster must have turned the agent or the server away.
+        let was_refused = agent_files::refusal(&layout).is_some() || layout.server.join("fenced").exists();
         restore::reset(session, &host, given.as_ref()).await?;
+        if was_refused && proto::machine_file::is_in_doubt(&layout.agent) {
+            Box::pin(super::leave::drop_copied_node(session, &host)).await?;
+        }
     }
     let authority = agent_files::identity(&layout).and_then(|identity| identity.authority().ok());
     if given.as_ref().zip(authority).is_some_and(|(token, authority)| !token.pins(&authority)) {
         restore::forget_certificate(&layout)?;
     }
-    // A server that was started by hand beside an agent of `join` is left alone.
-    let has_server = processes::id(&layout, Role::Server).is_some() && layout.server.join(JOINED_AS_SERVER).exists();
+    // A server that was started by hand beside an agent of `join` is left alone, unless `--listen` addresses it.
+    let is_meant = layout.server.join(JOINED_AS_SERVER).exists() || args.listen.is_some();
+    let has_server = processes::id(&layout, Role::Server).is_some() && is_meant;
     if has_server || given.as_ref().is_some_and(|token| token.kind == TokenKind::Server) {
         let own = args.listen.or(args.host.advertise_ip.map(IpAddr::V4).filter(|ip| is_own(*ip)));
         let listen = listen_address(&host, own, Some(&servers[0]))?;
@@ -203,14 +209,18 @@ async fn join_as_node(
             host.stop(Role::Agent).await?;
         }
     }
-    let has_session = async || match agent_files::session(layout) {
+    let has_answer = async || match agent_files::session(layout) {
+        _ if is_accepted() && agent_files::present_refusal(layout).is_some() => Ok(()),
         _ if !is_accepted() => Err(format!("no server at {} has accepted this host", args.servers.join(", "))),
         session => session.unwrap_or_else(|| Err("this host's agent has not connected to a server yet".to_owned())),
     };
     let steps = async {
         let mut started = [start(session, host, Role::Agent, &program, &Launch::new(words)).await?];
         let within = if was_accepted { SESSION_WITHIN } else { READY_WITHIN };
-        host.until(&mut session.terminal, &mut started, within, has_session).await
+        host.until(&mut session.terminal, &mut started, within, has_answer).await?;
+        let Some(why) = agent_files::present_refusal(layout) else { return Ok(()) };
+        let node = processes::id(layout, Role::Agent).unwrap_or_default();
+        Err(Failure::refused(why).hint(proto::machine::clone_remedy(&node, &dir_flag(&args.host))))
     };
     let outcome = steps.await.map_err(|failure| match failure.exit {
         Exit::TimedOut if is_accepted() => failure.hint(

@@ -3,12 +3,15 @@
 use orchestrator::engine::command::Enrolling;
 use orchestrator::engine::model::console::{ConsoleChange, GroupRole, OpenIdProvider, SignInProof};
 use orchestrator::engine::model::issuer::{Principal, TokenHistory};
-use orchestrator::engine::model::{AuditNote, Authority, ConsoleUser, Grant, RotationPhase, ServerInfo, Token};
+use orchestrator::engine::model::{
+    AuditNote, Authority, ClaimVerdict, ConsoleUser, Grant, RotationPhase, ServerInfo, Token,
+};
 use orchestrator::engine::placement::rebalance;
 use orchestrator::engine::{Command, STATE_VERSION};
 use proto::compat::versions::ISSUERS;
 use proto::id::{NodeId, ServerId};
 use proto::identity::{OperatorRole, Subject};
+use proto::machine::Machine;
 use proto::needs::{Ability, Permission};
 use proto::node::{self, NodeInfo};
 use proto::revision::Wall;
@@ -65,7 +68,17 @@ pub(super) fn register(draw: &Draw<'_>, id: NodeId) -> Command {
 
 pub(super) fn node(draw: &Draw<'_>) -> Command {
     let node = draw.node();
-    match draw.range(0, 13) {
+    match draw.range(0, 15) {
+        14 | 15 => Command::NoteClaim {
+            node,
+            machine: draw.maybe(800, || Machine {
+                boot: draw.range(0, 6),
+                board: draw.range(0, 2),
+                interfaces: vec![1],
+            }),
+            address: draw.maybe(800, || IpAddr::from([192, 0, 2, draw.range(1, 6) as u8])),
+            verdict: draw.one(&[ClaimVerdict::Admit, ClaimVerdict::Wait, ClaimVerdict::Refuse]),
+        },
         0 | 1 => register(draw, NodeId(draw.range(1, 5))),
         2 | 12 => draw.plausible(&|| Command::RemoveNode { node: NodeId(draw.range(2, 5)) }),
         3..6 => Command::DrainNode { node, draining: draw.chance(400) },
@@ -184,9 +197,15 @@ pub(super) fn announce(draw: &Draw<'_>, id: ServerId) -> Command {
 
 pub(super) fn server(draw: &Draw<'_>) -> Command {
     let id = draw.server();
-    match draw.range(0, 9) {
+    match draw.range(0, 10) {
         0 => Command::RemoveServer { id },
+        6 => Command::NoteServerClone { id, address: format!("10.0.0.{}:7421", draw.number(100)) },
         1 => Command::PromoteServer { id },
+        2 if draw.range(0, 1) == 0 => {
+            let ms = || (draw.number(1 << 40) as i64).wrapping_sub(draw.number(1 << 40) as i64);
+            let nodes = (0..draw.range(0, 3)).map(|_| (proto::id::NodeId(draw.range(1, 5)), ms()));
+            Command::NoteClocks { differences: nodes.collect(), jumped_ms: draw.maybe(300, ms) }
+        }
         2 => Command::NoteLeader { id },
         3 => Command::NoteMismatch { id, index: draw.number(100) },
         4 => Command::RaiseVersion { to: draw.count(u64::from(STATE_VERSION)) },
