@@ -6,8 +6,10 @@
 //! `figures` keeps what was measured.
 //! `engine_kind` says which Docker a private engine is. `quorum` is three hosts that are all servers.
 //! `host` is a whole host as `cluster init` makes it, `cluster` several of them, `netns` runs clients and servers in any network namespace.
+//! `snapshot` rolls hosts back and clones them, and `clock` gives them a wrong wall clock.
 //! Never skips: without an engine, without `ctl` or the example images a test fails and says what to do.
 
+pub mod clock;
 pub mod cluster;
 pub mod daemon;
 pub mod dev;
@@ -24,6 +26,7 @@ pub mod private_engine;
 pub mod proxy;
 pub mod quorum;
 pub mod registry;
+pub mod snapshot;
 pub mod sshd;
 pub mod team;
 pub mod traces;

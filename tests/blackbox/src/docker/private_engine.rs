@@ -193,7 +193,38 @@ impl PrivateEngine {
         sh(&["mount", "-o", &format!("remount,size={data_mb}m"), &self.data().display().to_string()]);
     }
 
-    fn data(&self) -> PathBuf {
+    pub fn options(&self) -> Options {
+        self.options.clone()
+    }
+
+    /// Kills its containers, stops its daemons, lets `act` change its data directory, and starts them again.
+    #[track_caller]
+    pub fn while_off(&mut self, act: impl FnOnce(&Path)) {
+        let ids = self.docker(&["ps", "-q"]);
+        // Fails if there is no container, or if one has just exited.
+        let _ = self.attempt(&["kill"].into_iter().chain(ids.lines()).collect::<Vec<_>>());
+        self.stop();
+        for mut companion in self.companions.drain(..) {
+            let _ = companion.kill();
+            let _ = companion.wait();
+        }
+        act(&self.data());
+        self.start_containerd();
+        self.begin();
+    }
+
+    /// The processes that have a path below `dir` on their command line.
+    pub fn processes_naming(&self, dir: &Path) -> Vec<Pid> {
+        let dir = dir.display().to_string();
+        let line = |pid: &Pid| std::fs::read(format!("/proc/{}/cmdline", pid.as_raw_nonzero())).unwrap_or_default();
+        // The agents of other hosts name the first host's token.
+        let token = format!("--token-file\0{dir}");
+        let names_it = |pid: &Pid| String::from_utf8_lossy(&line(pid)).replace(&token, "").contains(&dir);
+        self.processes().into_iter().filter(names_it).collect()
+    }
+
+    /// Docker's data directory.
+    pub fn data(&self) -> PathBuf {
         self.dir.path().join("data")
     }
 

@@ -37,6 +37,7 @@ mod restarts;
 mod scaling;
 mod shipping;
 mod shop;
+mod snapshots;
 mod sources;
 mod stack;
 mod torture;
