@@ -105,6 +105,21 @@ impl Contexts {
         Ok(kept)
     }
 
+    /// Replaces a context's addresses, but only if a server there proves that it belongs to the context's cluster.
+    pub async fn set_servers(&self, name: &str, servers: Vec<String>) -> Result<StoredIdentity, Failure> {
+        let mut kept = self.kept(name)?;
+        (kept.servers, kept.learned) = (servers, Vec::new());
+        if kept.is_over(now_ms()) {
+            return Err(expired(name, &kept));
+        }
+        if let Err(error) = kept.remote().map_err(|e| unusable(name, &e))?.connect().await {
+            let message = format!("cannot connect to {}: {}", kept.servers.join(","), peer::explain(&error));
+            return Err(Failure::new(Exit::Unreachable, message).hint(format!("context {name} is unchanged")));
+        }
+        self.write(&self.file(name), &kept.write())?;
+        Ok(kept)
+    }
+
     /// Reuses the key of an unfinished join, whose response may have been lost, or generates and saves a new one.
     fn pending_key(&self, path: &Path) -> Result<PrivateKey, Failure> {
         if let Some(key) = fs::read(path).ok().and_then(|bytes| PrivateKey::from_pkcs8(&bytes).ok()) {
@@ -138,12 +153,7 @@ impl Contexts {
         let kept = self.kept(name)?;
         let now = now_ms();
         if kept.is_over(now) {
-            return Err(Failure::refused(format!("the certificate of context {name} has expired"))
-                .hint("ask an admin to create a new token with `ctl token create operator`")
-                .hint(format!(
-                    "then run `{}`",
-                    command!("ctl context add {} --server {} --token-file FILE", name, kept.servers.join(","))
-                )));
+            return Err(expired(name, &kept));
         }
         let remote = kept.remote().map_err(|e| unusable(name, &e))?;
         // The old certificate is still valid, and the command's own call will report any connection error.
@@ -153,7 +163,7 @@ impl Contexts {
 
     /// Renews the certificate if it is past half its lifetime, then uses and saves the new one.
     async fn renew_if_due(&self, name: &str, kept: &StoredIdentity, remote: &Arc<Remote>) -> Result<(), Failure> {
-        if now_ms() < kept.half_unix_ms() {
+        if now_ms() < kept.half_unix_ms() && !kept.is_from_future(now_ms()) {
             return Ok(());
         }
         let renewed = peer::renew(kept, remote).await.map_err(|e| Failure::refused(e.to_string()))?;
@@ -229,6 +239,15 @@ fn absent(name: &str, others: &[String]) -> Failure {
         )),
         others => failure.hint(format!("available: {}", others.join(", "))),
     }
+}
+
+fn expired(name: &str, kept: &StoredIdentity) -> Failure {
+    Failure::refused(format!("the certificate of context {name} has expired"))
+        .hint("ask an admin to create a new token with `ctl token create operator`")
+        .hint(format!(
+            "then run `{}`",
+            command!("ctl context add {} --server {} --token-file FILE", name, kept.servers.join(","))
+        ))
 }
 
 fn unusable(name: &str, error: &IdentityFileError) -> Failure {

@@ -12,6 +12,8 @@ use crate::platform::environment;
 
 /// The socket of the server a package installs.
 pub const SYSTEM_SOCKET: &str = "/run/wherry/api.sock";
+/// The data directory of that server.
+const SYSTEM_SERVER_DIR: &str = "/var/lib/wherry/server";
 /// The default name of a dev cluster.
 pub const DEFAULT_DEV: &str = "default";
 
@@ -72,7 +74,7 @@ impl Places {
         match running.as_slice() {
             [one] => Ok(of_dev(one)),
             _ if self.system_socket.exists() => Ok(self.system_socket.clone()),
-            [] => Err(nothing_runs(&names)),
+            [] => Err(nothing_runs(&names, &self.system_socket)),
             several => Err(several_run(several)),
         }
     }
@@ -92,6 +94,17 @@ pub fn alive(path: &Path) -> bool {
     }
 }
 
+/// What to do if nobody listens on `socket` although `cluster init` or `cluster join` has set up a server for it.
+pub fn exited_server_hint(socket: &Path) -> Option<String> {
+    let (data, doctor) = if socket == Path::new(SYSTEM_SOCKET) {
+        (PathBuf::from(SYSTEM_SERVER_DIR), command!("sudo wherry doctor --local"))
+    } else {
+        let dir = socket.parent().filter(|run| run.ends_with("run"))?.parent()?;
+        (dir.join("server"), command!("sudo wherry doctor --local --dir {}", Path::new(".").join(dir).display()))
+    };
+    data.is_dir().then(|| format!("this host has a server, which is not running; to find out why, run `{doctor}`"))
+}
+
 fn no_such(name: &str, others: &[String]) -> Failure {
     let failure = Failure::new(Exit::Unreachable, format!("there is no dev cluster `{name}`"));
     match others {
@@ -100,13 +113,16 @@ fn no_such(name: &str, others: &[String]) -> Failure {
     }
 }
 
-fn nothing_runs(stopped: &[String]) -> Failure {
+fn nothing_runs(stopped: &[String], system_socket: &Path) -> Failure {
     if !cfg!(target_os = "linux") {
         return Failure::new(Exit::Unreachable, "no cluster is selected")
             .hint("add a cluster with `ctl context add NAME --server HOST --token-file FILE`")
             .hint("or select an existing context with `ctl context use NAME`");
     }
     let failure = Failure::new(Exit::Unreachable, "no server is running on this machine");
+    if let Some(hint) = exited_server_hint(system_socket) {
+        return failure.hint(hint);
+    }
     let failure = match stopped {
         [one] if one != DEFAULT_DEV => {
             failure.hint(format!("start your dev cluster with `{}`", command!("ctl dev --name {}", one)))
@@ -168,6 +184,17 @@ mod tests {
         check(&["default"], true, &any, Ok("system.sock"));
         check(&["default"], false, &any, Err(Exit::Unreachable));
         check(&[], false, &any, Err(Exit::Unreachable));
+    }
+
+    #[test]
+    fn a_host_with_a_servers_directory_is_sent_to_the_doctor() {
+        let dir = tempfile::tempdir().expect("temporary directory");
+        let (state, system_socket) = (dir.path().join("state"), dir.path().join("run/api.sock"));
+        let places = Places { state, system_socket, ..Places::default() };
+        let hint = || places.socket(&Target::default(), |_| false).expect_err("nothing runs").hints.remove(0);
+        assert!(!hint().contains("doctor"), "{}", hint());
+        std::fs::create_dir(dir.path().join("server")).expect("creates");
+        assert_eq!(hint().contains("wherry doctor --local --dir /"), cfg!(target_os = "linux"), "{}", hint());
     }
 
     #[test]

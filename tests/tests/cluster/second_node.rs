@@ -101,6 +101,17 @@ async fn an_operator_on_another_host_uses_a_context() {
     // It is in use, because it is the first.
     let (exit, _, notes) = ctl(laptop.path(), "ps").await;
     assert_eq!(exit, 0, "{notes}");
+    // Its addresses change without a token, but only to those of a server of its cluster.
+    let (other, before) = (Site::new(LONG).await, std::fs::read(&file).expect("is there"));
+    let (exit, _, notes) = ctl(laptop.path(), &format!("context add prod --server {}", other.operators())).await;
+    assert!(exit != 0 && notes.contains("belongs to another cluster"), "{notes}");
+    assert_eq!(std::fs::read(&file).expect("is there"), before);
+    other.shutdown().await;
+    let (exit, _, notes) = ctl(laptop.path(), &format!("context add new --server {}", site.operators())).await;
+    assert!(exit == 2 && notes.contains("no join token was given"), "{notes}");
+    let (exit, _, notes) = ctl(laptop.path(), &format!("context add prod --server {}", site.operators())).await;
+    assert_eq!(exit, 0, "{notes}");
+    assert!(!ctl(laptop.path(), "context list").await.1.contains("127.0.0.1:1,"));
     let (exit, _, notes) = ctl(laptop.path(), "--context prod scale other/web=2").await;
     assert_eq!(exit, 1, "{notes}");
     let (exit, _, notes) = ctl(laptop.path(), "token create agent").await;

@@ -181,6 +181,8 @@ exchanged for a certificate that is valid for 30 days. ctl renews the
 certificate when you use the context. After 30 days without use, add the
 context again with a new token; the private key is reused.
 
+To change the addresses of an existing context, add it again without a token.
+
 EXAMPLES
   ctl context add prod --server 10.0.0.1,10.0.0.2 --token-file token
   ssh host-a ctl token create operator --name alice \\

@@ -14,12 +14,17 @@ use crate::time::{age, now_ms, rfc3339};
 use crate::token_text;
 
 pub async fn add(session: &mut Session, args: &ContextAddArgs) -> Result<Exit, Failure> {
-    let given = token_text::read(session, args.token_file.as_deref(), TokenKind::Operator)?.ok_or_else(|| {
-        Failure::usage("no join token was given")
-            .hint("specify a token file with --token-file, or use `--token-file -` for standard input")
-    })?;
     let servers = args.server.iter().map(|server| with_port(server, OPERATORS_PORT)).collect();
     let contexts = Contexts::of(&session.places);
+    let Some(given) = token_text::read(session, args.token_file.as_deref(), TokenKind::Operator)? else {
+        if !contexts.names().contains(&args.name) {
+            return Err(Failure::usage("no join token was given")
+                .hint("specify a token file with --token-file, or use `--token-file -` for standard input"));
+        }
+        let kept = contexts.set_servers(&args.name, servers).await?;
+        session.terminal.say(&format!("context {} now uses {}", args.name, kept.servers.join(",")));
+        return Ok(Exit::Done);
+    };
     let kept = contexts.join(&args.name, servers, &given.token).await?;
     let who = kept.subject().map(|subject| subject.name()).unwrap_or_default();
     session.terminal.say(&format!("context {} added: you are operator {who} in that cluster", args.name));
