@@ -3,7 +3,7 @@
 # === Simulation and fuzzing ===
 .PHONY: sim mutants fuzz
 
-sim: ## 10 000 simulated clusters with faults, 10 000 projects of mixed features, 10 000 single faults whose cause must be named, 2 000 groups of servers, 2 000 clusters each with data, copies, commits and priorities, and 500 streams of commands; a seed is a bug report
+sim: ## 10 000 simulated clusters with faults, 10 000 projects of mixed features, 10 000 single faults whose cause must be named, 2 000 groups of servers, 2 000 clusters each with data, copies, commits, priorities and snapshots, and 500 streams of commands; a seed is a bug report
 	cargo run -p tests --bin sim -- --seeds 10000
 
 mutants: ## break one rule of the engines at a time: the simulator must notice each

@@ -1,10 +1,14 @@
 //! For background work that only the leader does.
 
+use std::time::Duration;
+
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-use crate::engine::{Command, Outcome};
+use crate::engine::{Command, Outcome, lineage};
 use crate::raft::RaftHandle;
+
+const BEGIN_AGAIN_AFTER: Duration = Duration::from_millis(50);
 
 /// Starts `work` in each term that this server leads, and drops it when the term ends.
 pub async fn in_each_term<F: Future<Output = ()>>(raft: &RaftHandle, stop: CancellationToken, work: impl Fn() -> F) {
@@ -14,8 +18,24 @@ pub async fn in_each_term<F: Future<Output = ()>>(raft: &RaftHandle, stop: Cance
         tokio::select! {
             () = stop.cancelled() => return,
             changed = leadership.changed() => if changed.is_err() { return },
-            () = Box::pin(work()), if leads => return,
+            () = Box::pin(async { until_begun(raft).await; work().await }), if leads => return,
         }
+    }
+}
+
+/// Records this server's leadership in State, unless that has it. Before that, State may have gone back unnoticed.
+pub async fn begin(raft: &RaftHandle) -> Result<(), Status> {
+    let term = raft.leadership().borrow().leading().copied();
+    let command = term.and_then(|term| lineage::begin(&raft.state().borrow(), term.id, term.is_cold));
+    match command {
+        Some(command) => commit(raft, command).await,
+        None => Ok(()),
+    }
+}
+
+async fn until_begun(raft: &RaftHandle) {
+    while begin(raft).await.is_err() {
+        tokio::time::sleep(BEGIN_AGAIN_AFTER).await;
     }
 }
 

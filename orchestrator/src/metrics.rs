@@ -81,7 +81,12 @@ pub(crate) fn text(raft: &RaftMetrics, leads: bool, revision: u64) -> String {
             Gauge,
             number(raft.state_mismatches),
         ),
-        Metric("wherry_state_revision", "Number of commands applied to the cluster state.", Counter, number(revision)),
+        Metric(
+            "wherry_state_revision",
+            "Revision of the cluster state. It grows with each command, and skips ahead after an election or the loss of a node.",
+            Counter,
+            number(revision),
+        ),
         Metric(
             "wherry_commands_passed_on_total",
             "Number of operator commands that were forwarded to the leader and got a response.",

@@ -33,7 +33,7 @@ async fn lead(raft: &RaftHandle, copier: &Copier, clock: &dyn Clock) {
     let (mut states, mut restores) = (raft.state(), BTreeMap::<(ProjectName, Revision), AbortOnDropHandle<()>>::new());
     loop {
         let (state, wall) = (states.borrow_and_update().clone(), clock.wall());
-        let previews = Vec::from_iter(state.previews().filter(|_| !state.is_paused()));
+        let previews = Vec::from_iter(state.previews().filter(|_| !state.is_on_hold()));
         let mut earlier = std::mem::take(&mut restores);
         for (project, preview) in &previews {
             if preview.phase == PreviewPhase::Seeding && state.project(project).is_some() {
@@ -48,7 +48,8 @@ async fn lead(raft: &RaftHandle, copier: &Copier, clock: &dyn Clock) {
             commit(raft, &preview.parent, PreviewChange::Advance((*project).clone())).await;
         }
         let expiries = previews.iter().filter(|(_, preview)| !preview.is_removing()).map(|(_, it)| it.expires_at.0);
-        let pause = expiries.min().map(|at| Duration::from_millis(at.saturating_sub(wall.0)).min(PAUSE_MAX));
+        let pause =
+            expiries.min().map(|at| Duration::from_millis(at.saturating_sub(state.earliest(wall).0)).min(PAUSE_MAX));
         let is_used = !previews.is_empty();
         drop(state);
         if is_used {

@@ -7,6 +7,7 @@
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -22,13 +23,28 @@ pub(super) struct Intake {
     /// The most recently received server addresses.
     servers: watch::Sender<Vec<String>>,
     accepted: watch::Sender<Option<Arc<AssignmentSet>>>,
+    /// The servers' revision at the last heartbeat. It is not persisted, because it may change every second.
+    seen_revision: Arc<AtomicU64>,
 }
 
 // === impl Intake ===
 
 impl Intake {
     pub(super) fn new(accepted: watch::Sender<Option<Arc<AssignmentSet>>>) -> Intake {
-        Intake { set: watch::channel(None).0, servers: watch::channel(Vec::new()).0, accepted }
+        Intake {
+            set: watch::channel(None).0,
+            servers: watch::channel(Vec::new()).0,
+            accepted,
+            seen_revision: Arc::default(),
+        }
+    }
+
+    pub(super) fn seen_revision(&self) -> u64 {
+        self.seen_revision.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn take_revision(&self, revision: u64) {
+        self.seen_revision.store(revision, Ordering::Relaxed);
     }
 
     /// The newest assignment set, whether pending or already persisted.

@@ -17,6 +17,8 @@ use proto::id::{NodeId, TaskId};
 use proto::inventory::Inventory;
 use proto::limits::HEARTBEAT_MS;
 use proto::load::LoadReport;
+use proto::machine::MachineClaim;
+use proto::machine_file::this_machine;
 use proto::node::{CONNECTED, NodeConditions};
 use proto::peer::{explain_status, usable_addresses};
 use proto::revision::{Epoch, Revision, Time};
@@ -75,6 +77,9 @@ pub enum SessionError {
     /// The cluster was restored, and has not adopted this node yet.
     #[error("{cause}")]
     Held { cause: String, must_report: bool },
+    /// Another machine acts as this node.
+    #[error("{cause}")]
+    Clone { cause: String },
     #[error("the connection to the server ended: {cause}")]
     Ended { cause: String },
 }
@@ -113,7 +118,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// Keeps a session open until `stop`, reconnecting with backoff.
+    /// Keeps a session open until `stop`, reconnecting with backoff. Cancels `stop` if this machine is a clone.
     pub async fn run(self, stop: CancellationToken) {
         let intake = Intake::new(self.accepted.clone());
         tokio::select! {
@@ -141,6 +146,11 @@ impl Session {
             };
             match &ended {
                 SessionError::Removed { cause, at } => self.dismiss(intake, cause, *at),
+                SessionError::Clone { cause } => {
+                    tracing::error!("{cause}; this host's containers are being stopped, but its volumes stay");
+                    self.ledger.keep_machine(Some(cause));
+                    return stop.cancel();
+                }
                 SessionError::Refused { .. } => tracing::error!(remedy = self.join_again(), "{ended}"),
                 _ => {
                     tracing::info!(error = %ended, "no connection to a server; containers keep running \
@@ -189,7 +199,8 @@ impl Session {
         mine.features.extend([ENDPOINT_CHANGES, proto::hello::INVENTORY, proto::hello::VOLUMES].map(str::to_owned));
         let node = fingerprint(self.node, facts.0.as_ref(), &self.labels, &facts.1);
         let wants_join_token = self.wants_token().await;
-        let said = v1::AgentHello { hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
+        let claim = Some((&MachineClaim { machine: this_machine(), was_refused: false }).into());
+        let said = v1::AgentHello { claim, hello: Some(mine.clone()), node: Some((&node).into()), wants_join_token };
         let connect = |cause: String| SessionError::Connect { address: self.link.address(), cause };
         out.try_send(message(v1::agent_message::Message::Hello(said))).map_err(|e| connect(e.to_string()))?;
         let opened = self.link.client().session(ReceiverStream::new(outgoing)).await;
@@ -200,6 +211,9 @@ impl Session {
                 let takes_inventory = has_feature(welcome.hello.as_ref(), proto::hello::VOLUMES);
                 accept(&mine, &welcome.hello.unwrap_or_default())?;
                 self.deregistrations.send_replace(keeps_track.then(Deregistrations::new));
+                let ledger = Arc::clone(&self.ledger);
+                // The machine may have been in doubt so far. A slow disk must not delay the first heartbeat.
+                tokio::task::spawn_blocking(move || ledger.keep_machine(None));
                 tracing::info!(session = welcome.session, "connected to a server");
                 publish(&self.status, CONNECTED.to_owned());
                 Ok((incoming, takes_inventory))
@@ -267,6 +281,9 @@ fn refused(status: &Status, otherwise: impl FnOnce(String) -> SessionError) -> S
         Some(at) => SessionError::Removed { cause: status.message().to_owned(), at },
         None if let Some(next) = status.metadata().get(proto::ADOPTION) => {
             SessionError::Held { cause: status.message().to_owned(), must_report: next == proto::ADOPTION_REPORT }
+        }
+        None if status.metadata().get(proto::NODE_HELD).is_some_and(|word| word == proto::NODE_HELD_CLONE) => {
+            SessionError::Clone { cause: status.message().to_owned() }
         }
         None if status.code() == tonic::Code::Unauthenticated => {
             SessionError::Refused { cause: explain_status(status) }
@@ -413,7 +430,13 @@ impl<'a> Connection<'a> {
         self.heartbeats += 1;
         let endpoint_revision = self.session.endpoints.borrow().revision.0;
         let assignment_revision = self.session.accepted.borrow().as_ref().map_or(0, |set| set.revision.0);
-        let beat = v1::Heartbeat { number: self.heartbeats, endpoint_revision, assignment_revision };
+        let beat = v1::Heartbeat {
+            at_unix_ms: proto::peer::now_ms(),
+            number: self.heartbeats,
+            endpoint_revision,
+            assignment_revision,
+            seen_revision: self.intake.seen_revision(),
+        };
         self.send(v1::agent_message::Message::Heartbeat(beat)).await
     }
 
@@ -496,7 +519,10 @@ impl<'a> Connection<'a> {
                     host.offered(offer);
                 }
             }
-            Some(Message::Heartbeat(echo)) => publish(&self.session.tasks_to_hand_over, echo.tasks_to_hand_over),
+            Some(Message::Heartbeat(echo)) => {
+                self.intake.take_revision(echo.revision);
+                publish(&self.session.tasks_to_hand_over, echo.tasks_to_hand_over);
+            }
             Some(Message::Welcome(_)) | None => {}
         }
     }

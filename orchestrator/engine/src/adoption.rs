@@ -35,7 +35,8 @@ const ROUTE_LIST_BYTES: usize = 160;
 const FINGERPRINTS_READ: usize = 4_096;
 const NAMES_SHOWN: usize = 10;
 pub(crate) const RECREATED: &str = "the project was deleted and created again after the backup, so the backup's \
-    releases, variables, secrets and registry logins are not restored for it";
+    releases, variables, secrets and registry logins are not restored for it, and any that were stored since the \
+    restore are removed too";
 
 /// Something that a restore has left for a person to decide.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,8 +150,9 @@ fn volume_key(node: NodeId, name: &str, labels: &BTreeMap<String, String>) -> Op
 /// The names of the nodes that existed before the restore and have not been heard since.
 pub fn missing(state: &State) -> Vec<String> {
     let Some(recovery) = state.recovery() else { return Vec::new() };
-    let is_missing =
-        |id: NodeId| !recovery.reported.contains(&id) && !state.was_node_removed(id) && !state.is_node_up(id);
+    // A node can be up and held at once if the servers went back.
+    let is_heard = |id: NodeId| recovery.reported.contains(&id) || state.is_node_up(id) && !recovery.holds(id);
+    let is_missing = |id: NodeId| !is_heard(id) && !state.was_node_removed(id);
     let mut names: Vec<_> =
         recovery.expected.iter().filter(|(id, _)| is_missing(**id)).map(|(_, name)| name.clone()).collect();
     names.sort();

@@ -11,19 +11,22 @@
 //! 1. Data: `model`, `notice`, `outcome`, `words` and `state`; and `liveness`.
 //! 2. Entries of the log: `reason`, `plan` and `command`.
 //! 3. Rules, which answer questions about a State: `placement`, `networking`, `dependency`, `jobs`, `copies`, `load`,
-//!    `outages` and `git`.
+//!    `outages`, `git` and `clock_watch`.
 //! 4. `projection`, which computes what nodes are told.
-//! 5. What State may accept: `adoption`, `admission`, `shipping` and `pools`.
+//! 5. What State may accept: `adoption`, `lineage`, `admission`, `shipping` and `pools`.
 //! 6. `apply`, which writes State, and `reconcile`, which plans.
 
 pub mod admission;
 pub mod adoption;
 pub mod apply;
+pub mod claim;
+pub mod clock_watch;
 pub mod command;
 pub mod copies;
 mod dependency;
 pub mod git;
 pub mod jobs;
+pub mod lineage;
 pub mod liveness;
 pub mod load;
 pub mod model;

@@ -50,7 +50,7 @@ pub(super) fn without_engine(state: &State, service: &Service, task: &Task) -> O
 /// The reason beside a task on a lost node.
 pub(super) fn reason(state: &State, task: &Task) -> String {
     let host = state.node_name(task.node);
-    match state.recovery().filter(|recovery| recovery.holds(task.node) && !task.fenced_off) {
+    match state.recovery().filter(|recovery| recovery.holds(task.node) && !task.fenced_off && !state.has_gone_back()) {
         Some(recovery) if recovery.reported.contains(&task.node) => {
             return format!(
                 "{host} has reported its running containers, and is waiting for you to run `ctl cluster adopt`"
@@ -76,6 +76,20 @@ pub(super) fn reason(state: &State, task: &Task) -> String {
         None => String::new(),
     };
     format!("{host} cannot be reached{rest}")
+}
+
+/// Why a node is held, if that is because the servers went back. For any other node that is down, its silence is the cause.
+pub(super) fn went_back(state: &State, node: NodeId) -> Option<&'static str> {
+    let recovery = state.recovery().filter(|recovery| recovery.has_witnesses() && recovery.holds(node))?;
+    match recovery.witnesses.contains_key(&node) {
+        true if state.is_node_up(node) || !recovery.is_paused() => Some(
+            "the servers went back to an earlier state, and this node has seen a later one. Its containers keep \
+             running, and the node is waiting for you to run `ctl cluster adopt`",
+        ),
+        _ => state.is_node_up(node).then_some(
+            "the servers went back to an earlier state, so the cluster is paused until you run `ctl cluster adopt`",
+        ),
+    }
 }
 
 /// The `next` line for a node that counts as down only because of a restore, and for its tasks.

@@ -10,7 +10,8 @@ use proto_model::states::{NodeState, TaskState};
 use std::collections::BTreeMap;
 
 use super::{Explanation, Next, Summary, global, port_problem_of};
-use orchestrator_engine::model::{Brake, EventKind, Node, Reachability, Service, Task};
+use orchestrator_engine::model::node::CLOSED_GRACE_MS;
+use orchestrator_engine::model::{Brake, EventKind, Node, Reachability, Recovery, Service, Task};
 use orchestrator_engine::placement::FreeCapacity;
 use orchestrator_engine::placement::filter::{self, Bytes, Cpus};
 use orchestrator_engine::placement::moves;
@@ -25,7 +26,11 @@ const NAMED: usize = 4;
 /// A node's status and reason.
 pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
     let (id, conditions) = (node.info.id, &node.conditions);
-    if state.recovery().is_some_and(|recovery| recovery.holds(id) && recovery.reported.contains(&id)) {
+    if let Some(cause) = super::lost::went_back(state, id) {
+        return Summary::new(if node.is_up() { NodeState::Degraded } else { NodeState::Down }, cause);
+    }
+    let is_restored = |recovery: &&Recovery| !recovery.has_witnesses();
+    if state.recovery().filter(is_restored).is_some_and(|it| it.holds(id) && it.reported.contains(&id)) {
         return Summary::new(
             NodeState::Down,
             "the cluster's state was restored. The node's containers keep running, and the node is waiting for you \
@@ -70,6 +75,11 @@ pub fn summarize(state: &State, node: &Node, wall: Wall) -> Summary<NodeState> {
 
 /// The answer of `ctl why` for a node.
 pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
+    why_with_session(state, id, wall, true)
+}
+
+/// `why` for the leader, which knows whether the node's agent has a session.
+pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool) -> Option<Explanation> {
     let node = state.node(id)?;
     let host = &node.info.hostname;
     let summary = summarize(state, node, wall);
@@ -84,9 +94,21 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
             let of_lost = || format!("{}; {hint}", next_of_lost(state, host, &tasks));
             (summary.reason, super::lost::until_adopted(state, id).unwrap_or_else(of_lost).into())
         }
+        (Reachability::Up, _) if let Some(next) = super::lost::until_adopted(state, id) => {
+            (summary.reason, next.into())
+        }
         (Reachability::Up, _) if node.is_shutting_down() => {
             (summary.reason, "tasks without data move to other nodes; the others wait until the node is back".into())
         }
+        (Reachability::Up, _) if !has_session => (
+            "the node's agent is not connected; it may be restarting, or the servers may be refusing it".to_owned(),
+            format!(
+                "Wherry waits up to {} for the agent before the node counts as down. If it does not come back, run \
+                 `sudo wherry doctor --local` on that host",
+                span(CLOSED_GRACE_MS)
+            )
+            .into(),
+        ),
         (Reachability::Up, "") if summary.state == NodeState::Degraded => (
             summary.reason,
             "the node gets no new tasks until it has free disk space; tasks that are not serving move to other nodes"
@@ -128,6 +150,18 @@ pub fn why(state: &State, id: NodeId, wall: Wall) -> Option<Explanation> {
     let next = match port_problem_of(state, node) {
         Some(problem) if node.is_up() && next == Next::Nothing => super::ports::keeps_trying(problem.port.published),
         _ => next,
+    };
+    let (cause, next) = match (super::clones::refused(node, wall), super::clones::awaited(node, wall)) {
+        (Some((clone, remedy)), _) if next == Next::Nothing => {
+            detail.insert(0, cause);
+            (clone, remedy.into())
+        }
+        (Some((clone, remedy)), _) => {
+            detail.splice(0..0, [clone, remedy]);
+            (cause, next)
+        }
+        (None, Some(awaited)) => (cause, awaited.into()),
+        (None, None) => (cause, next),
     };
     Some(Explanation { now, cause, next, detail })
 }

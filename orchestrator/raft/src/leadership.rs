@@ -50,13 +50,18 @@ pub struct RaftTerm {
     pub term: u64,
     /// Cluster time when this server became the leader.
     pub since: Time,
+    /// Random. Unlike the term's number, it does not repeat if the servers go back to a snapshot.
+    pub id: u64,
+    /// This process has neither led nor followed before, so its State comes from disks that may have gone back.
+    pub is_cold: bool,
     began_ms: u64,
 }
 
 impl RaftTerm {
     /// Starts the term's clock at cluster time `since`.
     pub fn begin(term: u64, since: Time, clock: &dyn Clock) -> RaftTerm {
-        RaftTerm { term, since, began_ms: clock.monotonic_ms() }
+        let id = getrandom::u64().unwrap_or(clock.wall().0);
+        RaftTerm { term, since, id, is_cold: false, began_ms: clock.monotonic_ms() }
     }
 
     /// Cluster time now: `since`, plus our monotonic time from then on.
@@ -116,6 +121,7 @@ pub(super) async fn follow(
     leadership: watch::Sender<Leadership>,
 ) {
     let (mut metrics, mut last_entry) = (raft.metrics(), LastEntry::default());
+    let (mut is_cold, mut first_index) = (true, None);
     loop {
         let seen = look(&metrics.borrow_and_update());
         match &seen {
@@ -124,7 +130,8 @@ pub(super) async fn follow(
                 announce(&leadership, Leadership::Following { leader: None });
                 if passes_barrier(&raft, &seen).await {
                     let since = last_entry.cluster_time(&state.borrow(), clock.monotonic_ms());
-                    let term = RaftTerm::begin(*term, since, &*clock);
+                    let is_cold = std::mem::take(&mut is_cold);
+                    let term = RaftTerm { is_cold, ..RaftTerm::begin(*term, since, &*clock) };
                     announce(&leadership, Leadership::Leading(term));
                 } else {
                     tokio::time::sleep(RETRY).await;
@@ -135,6 +142,10 @@ pub(super) async fn follow(
             RaftView::Follower { leader } => {
                 if leader.is_some() {
                     last_entry.observe(&state.borrow(), clock.monotonic_ms());
+                    // A server that has just started names the leader of its last vote. Only an entry proves it alive.
+                    let index = metrics.borrow().last_log_index;
+                    first_index = first_index.or(index);
+                    is_cold &= index == first_index;
                 }
                 announce(&leadership, Leadership::Following { leader: leader.clone() });
             }

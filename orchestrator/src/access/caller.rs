@@ -58,7 +58,7 @@ pub(super) fn unknown(state: &State, subject: &Subject) -> Status {
 /// The error for a removed node's agent. It makes the agent stop its tasks, unless it has seen a later revision.
 pub fn removed(state: &State, node: NodeId) -> Status {
     let mut status = Status::unauthenticated(Rejection::NodeRemoved(node).to_string());
-    let at = format!("{} {}", state.epoch().0, state.revision());
+    let at = format!("{} {}", state.epoch().0, crate::engine::lineage::removal_revision(state, node));
     if let Ok(value) = MetadataValue::try_from(at) {
         status.metadata_mut().insert(proto::NODE_REMOVED, value);
     }

@@ -39,7 +39,7 @@ pub(super) fn of_node(state: &State, node: NodeId, answer: Result<Vec<v1::NodeDi
     };
     let spare = std::mem::take(&mut disks.spare_images);
     // A State that was restored from a backup has yet to learn what runs.
-    if !spare.is_empty() && state.version() >= SHIPPING && !state.is_paused() {
+    if !spare.is_empty() && state.version() >= SHIPPING && !state.is_on_hold() {
         let unused = images::unused(state, spare.iter().map(|it| (it.id.clone(), it.digests.clone())).collect());
         let releases = state.projects().flat_map(|project| project.releases.iter());
         let containers = releases.flat_map(|release| release.spec.services.values()).map(|spec| &spec.container);

@@ -8,7 +8,7 @@ use super::changes::changed;
 use super::{Answer, Api, Flow};
 use crate::access::{admit, admit_change};
 use crate::engine::model::RecoveryStep;
-use crate::engine::{Command, State, adoption};
+use crate::engine::{Command, State, adoption, lineage};
 use crate::explain::dry_run;
 use crate::restore::backup_file;
 
@@ -42,6 +42,7 @@ impl Recovery for Api {
             waiting: adoption::waiting(&state).map(|node| state.node_name(node)).collect(),
             missing: adoption::missing(&state),
             services: services.collect(),
+            witnesses: lineage::witnesses(&state),
         }))
     }
 

@@ -20,7 +20,7 @@ use super::claims::{Claim, Claims};
 use super::progress::Progress;
 use super::{Copier, NO_MIRROR};
 use crate::engine::State;
-use crate::engine::copies::{self, Group, Work, restore_test, standby};
+use crate::engine::copies::{self, Group, Work, restore_test, reverted, standby};
 use crate::engine::model::copies::{CopyChange, CopyKind};
 use crate::leading;
 
@@ -31,7 +31,7 @@ const PAUSE_PER_WORK: u32 = 20;
 const AT_ONCE: usize = 4;
 /// Agents need a moment to find a new leader, and a copy that is asked for before then would count as failed.
 const SESSIONS_AWAITED: Duration = Duration::from_secs(3);
-/// How often nodes are asked whether they still have their standby copies.
+/// How often nodes are asked whether they still have their standby copies, and for the marks of their volumes.
 const LOOK_UP_EVERY: Duration = Duration::from_secs(15);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
@@ -51,8 +51,9 @@ impl Copier {
                 copies::due(&state, self.now(), self.clock.wall()).into_iter().filter_map(|work| self.begin(work)),
             );
             running.extend(self.sweeps(&state));
-            if began >= next_look_up && !state.is_paused() {
+            if began >= next_look_up && !state.is_on_hold() {
                 running.extend(self.look_ups(&state));
+                running.extend(self.comparisons(&state));
                 next_look_up = began + LOOK_UP_EVERY;
             }
             let is_idle = !copies::is_in_use(&state) && self.claims.mirrors().is_empty();
@@ -133,7 +134,7 @@ impl Copier {
             let Some(claim) = self.claims.try_claim(&format!("look-up-{node}")) else { continue };
             let asked = Arc::clone(state);
             look_ups.push(Box::pin(async move {
-                match self.ask(node, NO_MIRROR, Step::LookUp(v1::LookUpStep { mirrors })).await {
+                match self.ask(node, NO_MIRROR, Step::LookUp(v1::LookUpStep { mirrors, volumes: Vec::new() })).await {
                     Ok(answer) => {
                         for change in standby::after_answer(&asked, node, &answer.complete) {
                             // The next answer brings it again.
@@ -150,6 +151,21 @@ impl Copier {
         look_ups
     }
 
+    fn comparisons(&self, state: &Arc<State>) -> Vec<BoxFuture<'_, ()>> {
+        let mut comparisons: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for volumes in reverted::questions(state) {
+            let Some(claim) = self.claims.try_claim(&format!("compare-{}", volumes[0].key.node)) else { continue };
+            let asked = Arc::clone(state);
+            comparisons.push(Box::pin(async move {
+                if let Err(status) = self.compare(&asked, &volumes, None).await {
+                    tracing::debug!(cause = status.message(), "cannot ask a node whether its volumes were reverted");
+                }
+                drop(claim);
+            }));
+        }
+        comparisons
+    }
+
     fn sweeps(&self, state: &State) -> Vec<BoxFuture<'_, ()>> {
         let (mut kept, claimed) = (copies::mirrors_kept(state), self.claims.claimed());
         kept.iter().for_each(|(node, names)| self.claims.note(*node, names.iter().cloned()));
@@ -160,7 +176,7 @@ impl Copier {
                 self.claims.swept(node, &BTreeSet::new());
             } else if has_surplus
                 && state.is_node_up(node)
-                && !state.is_paused()
+                && !state.is_on_hold()
                 && let Some(claim) = self.claims.try_claim(&format!("sweeper-{node}"))
             {
                 sweeps.push(Box::pin(async move {
@@ -181,7 +197,8 @@ impl Copier {
         let mut keep = self.claims.claimed();
         self.raft.read_barrier().await.map_err(|error| Status::aborted(error.to_string()))?;
         keep.extend(copies::mirrors_kept(&self.state()).remove(&node).unwrap_or_default());
-        self.ask(node, NO_MIRROR, Step::Sweep(v1::SweepStep { keep: keep.iter().cloned().collect() })).await?;
+        let step = v1::SweepStep { keep: keep.iter().cloned().collect() };
+        self.ask(node, NO_MIRROR, Step::Sweep(step)).await?;
         self.claims.swept(node, &keep);
         Ok(())
     }

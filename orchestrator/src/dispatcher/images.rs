@@ -47,9 +47,12 @@ impl Inner {
         request: v1::FindUnusedImagesRequest,
     ) -> Result<v1::FindUnusedImagesResponse, Status> {
         let (node, state) = (own_node(call, &request.node)?, self.state.borrow().clone());
+        // A State that was restored, or has gone back, has yet to learn what runs.
+        if !crate::engine::lineage::may_instruct(&state, node) {
+            return Ok(v1::FindUnusedImagesResponse::default());
+        }
         let ids = images::unused(&state, request.images.into_iter().map(|image| (image.id, image.digests)).collect());
-        // A State that was restored from a backup has yet to learn what runs.
-        let is_complete = state.version() >= SHIPPING && !state.is_paused();
+        let is_complete = state.version() >= SHIPPING;
         let used: BTreeMap<_, _> = state.projects().map(|p| (&p.name, artifacts::used_by(&state, &p.name))).collect();
         let is_unused = |asked: &v1::ArtifactKey| {
             let Ok(key) = project(&asked.project).map(|project| ArtifactKey::of(&project, &asked.id)) else {

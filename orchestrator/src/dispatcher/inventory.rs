@@ -1,4 +1,5 @@
-//! After a restore, a node gets no session until it has reported what it runs and that is adopted.
+//! After a restore, a node gets no session until it has reported what it runs and that is adopted. A node
+//! that proves that the servers went back reports in the same way.
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,7 @@ use proto::convert::{ConvertError, required};
 use proto::hello::{INVENTORY, has_feature};
 use proto::id::{NodeId, TaskId};
 use proto::node::NodeInfo;
+use proto::revision::Epoch;
 use proto::v1;
 use tonic::Status;
 use tonic::metadata::MetadataValue;
@@ -22,22 +24,26 @@ const TASKS_MAX: usize = 256;
 
 pub(super) fn admit(state: &State, node: NodeId, hello: &v1::Hello) -> Result<(), Status> {
     let Some(recovery) = state.recovery() else { return Ok(()) };
-    let has_inventory = (1..state.epoch().0).contains(&hello.epoch) && has_feature(Some(hello), INVENTORY);
-    let next = match has_inventory && is_awaited(state, node) {
+    let is_held = recovery.is_paused() || recovery.ahead.contains_key(&node);
+    let next = match has_feature(Some(hello), INVENTORY) && is_awaited(state, node, Epoch(hello.epoch)) {
         true => proto::ADOPTION_REPORT,
-        false if recovery.holds(node) => "wait",
+        // If the servers went back, nodes keep their sessions, which renew the leases of their fenced tasks.
+        false if is_held && !state.has_gone_back() => "wait",
         false => return Ok(()),
     };
-    let mut status = Status::failed_precondition(
-        "the cluster was restored; this node is waiting for an admin to run `ctl cluster adopt`",
-    );
+    let cause =
+        if recovery.has_witnesses() { "the servers went back to an earlier state" } else { "the cluster was restored" };
+    let mut status =
+        Status::failed_precondition(format!("{cause}; this node is waiting for an admin to run `ctl cluster adopt`"));
     status.metadata_mut().insert(proto::ADOPTION, MetadataValue::from_static(next));
     Err(status)
 }
 
-/// Whether the node has neither reported nor a session.
-fn is_awaited(state: &State, node: NodeId) -> bool {
-    state.recovery().is_some_and(|recovery| !recovery.reported.contains(&node)) && !state.is_node_up(node)
+/// Whether the node has yet to report assignments of this epoch: those of a witness, or from before a restore.
+fn is_awaited(state: &State, node: NodeId, epoch: Epoch) -> bool {
+    let Some(recovery) = state.recovery().filter(|recovery| !recovery.reported.contains(&node)) else { return false };
+    (1..state.epoch().0).contains(&epoch.0) && !state.is_node_up(node)
+        || epoch == state.epoch() && recovery.awaits_witness(node)
 }
 
 pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inventory) -> Result<(), Status> {
@@ -49,7 +55,7 @@ pub(super) async fn take(raft: &RaftHandle, caller: &Caller, inventory: v1::Inve
     let statuses = inventory.statuses.into_iter().map(|(task, status)| Ok((TaskId(task), status.try_into()?)));
     let statuses: BTreeMap<_, _> = statuses.collect::<Result<_, _>>().map_err(invalid)?;
     let state = raft.state().borrow().clone();
-    if !is_awaited(&state, info.id) || Some(set.cluster) != state.cluster() || set.epoch >= state.epoch() {
+    if !is_awaited(&state, info.id, set.epoch) || Some(set.cluster) != state.cluster() {
         return Err(Status::failed_precondition(
             "the report is not needed, because the cluster is not waiting to adopt this node's containers after \
              a restore",

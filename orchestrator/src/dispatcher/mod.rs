@@ -2,10 +2,12 @@
 //!
 //! Makes no scheduling decisions and changes State only through Raft. Independent of the operator API.
 
+mod claims;
 pub mod delivery_state;
 mod deregistration;
 mod images;
 mod inventory;
+mod lineage;
 mod outgoing;
 mod projections;
 mod session;
@@ -32,6 +34,7 @@ use zeroize::Zeroizing;
 
 use crate::access::CallContext;
 use crate::artifacts::Artifacts;
+use crate::clocks::ClockControl;
 use crate::engine::model::AuditNote;
 use crate::engine::{Command, Outcome, State};
 use crate::errors::Answer;
@@ -65,6 +68,7 @@ struct Inner {
     sealer: Arc<Sealer>,
     authority: AuthorityWatch,
     clock: Arc<dyn Clock>,
+    clocks: ClockControl,
     sessions: SharedSessions,
     variable_audit: VariableAudit,
 }
@@ -78,6 +82,8 @@ struct Line {
     fence: CancellationToken,
     /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
+    /// Counts the agent's heartbeats.
+    heartbeats: watch::Sender<u64>,
 }
 
 // === impl Dispatcher ===
@@ -97,6 +103,7 @@ impl Dispatcher {
         let projections = Projections::start(state.clone(), sessions.clone());
         Dispatcher {
             inner: Arc::new(Inner {
+                clocks: ClockControl::new(raft.clone(), clock.clone()),
                 raft,
                 state,
                 projections,
@@ -112,6 +119,11 @@ impl Dispatcher {
                 variable_audit: VariableAudit::default(),
             }),
         }
+    }
+
+    /// It hears the time of each heartbeat.
+    pub fn clocks(&self) -> ClockControl {
+        self.inner.clocks.clone()
     }
 
     /// The table that nodes are sent now.
@@ -228,6 +240,12 @@ impl Agents for Dispatcher {
         }
         let content = self.inner.unsealed(&digest)?;
         Ok(Response::new(v1::FetchBlobResponse { kind: blob.kind.number(), content: content.to_vec() }))
+    }
+
+    async fn claim_node(&self, request: Request<v1::ClaimNodeRequest>) -> Answer<v1::ClaimNodeResponse> {
+        let call = CallContext::of(request.extensions())?;
+        claims::take(&self.inner, call.caller(), request.into_inner()).await?;
+        Ok(Response::new(v1::ClaimNodeResponse {}))
     }
 
     async fn report_inventory(&self, request: Request<v1::Inventory>) -> Answer<v1::ReportInventoryResponse> {

@@ -23,16 +23,20 @@ use tonic::{Status, Streaming};
 
 use super::delivery_state::DeliveryState;
 use super::deregistration::DrainingTasks;
+use super::lineage::LineageCheck;
 use super::outgoing::{self, Outgoing, Queues};
 use super::projections::{Projections, SharedTable};
 use super::{Inner, Line};
 use crate::access::{self, Caller};
+use crate::engine::claim::Claim;
+use crate::engine::lineage;
 use crate::engine::{
     ALERTS, Command, ISOLATION, NETWORK_CONDITIONS, NODE_REMOVAL, Outcome, Rejection, SHIPPING, SHUTDOWNS, State,
     WIREGUARD,
 };
 use crate::enrolment;
 use crate::leader::LeaseEvent;
+use crate::leading;
 use crate::raft::{Applied, ProposeError};
 
 /// Reports queued for Raft per session. An agent keeps one batch in flight, so an overflow means a faulty agent.
@@ -64,6 +68,8 @@ struct Session {
     inventory: watch::Sender<Option<v1::DataInventory>>,
     /// Notified when the node's assignment set may have changed or must be resent.
     news: Arc<Notify>,
+    lineage: LineageCheck,
+    heartbeats: watch::Sender<u64>,
 }
 
 /// Reads the hello, registers the node and starts the session.
@@ -91,9 +97,15 @@ pub(super) async fn open(
         (WIREGUARD, hello.node.iter().any(|n| n.wireguard.is_some())),
         (INVENTORIES, has_feature(hello.hello.as_ref(), VOLUMES)),
     ];
+    let said = super::claims::said(hello.claim.clone())?;
+    let address = hello.node.as_ref().and_then(|node| node.addresses.first()?.parse().ok());
     let awaited = offers.into_iter().find(|(needed, offered)| *offered && version < *needed);
+    let theirs = hello.hello.clone();
+    leading::begin(&dispatcher.raft).await.map_err(|error| Status::unavailable(error.message()))?;
     let node = accept_hello(&dispatcher, caller, hello).await?;
-    let (id, Line { fence, news }) = dispatcher.begin_session(node);
+    let lineage = LineageCheck::new(&dispatcher.state.borrow(), node, theirs.as_ref());
+    let claim = Claim { node, said, address };
+    let (id, Line { fence, news, heartbeats }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
     let (queues, responses) = outgoing::open(welcome(&dispatcher, id, version), fence.clone());
     dispatcher.switchboard.plug(node, id, queues.messages.clone());
@@ -103,8 +115,10 @@ pub(super) async fn open(
     if knows_images {
         dispatcher.switchboard.knows_images(node);
     }
-    // The receiver is gone only when this server stops.
-    let _ = dispatcher.leases.send(LeaseEvent::Heard(node));
+    if lineage.has_passed() {
+        // The receiver is gone only when this server stops.
+        let _ = dispatcher.leases.send(LeaseEvent::Heard(node));
+    }
     let session = Arc::new(Session {
         dispatcher,
         node,
@@ -114,8 +128,12 @@ pub(super) async fn open(
         delivery: Mutex::default(),
         takes_changes,
         inventory: watch::Sender::new(None),
+        lineage,
         news,
+        heartbeats,
     });
+    let record = super::claims::record(session.dispatcher.clone(), claim);
+    tokio::spawn(session.fence.clone().run_until_cancelled_owned(record));
     if wants_token {
         tokio::spawn(session.clone().offer_token());
     }
@@ -141,6 +159,8 @@ async fn accept_hello(dispatcher: &Inner, caller: &Caller, hello: v1::AgentHello
     if state.was_node_removed(node) {
         return Err(access::removed(&state, node));
     }
+    let claim = Claim { node, said: super::claims::said(hello.claim)?, address: info.addresses.first().copied() };
+    super::claims::admit(dispatcher, caller, &claim).await?;
     super::inventory::admit(&state, node, &theirs)?;
     if state.node(node).is_some_and(|known| *known.info == info) {
         return Ok(node);
@@ -197,7 +217,15 @@ impl Session {
 
     /// Sends the assignment set and the endpoint table when they change, skipping intermediate versions.
     async fn write_changes(self: Arc<Self>) {
-        let Projections { sets, mut tables, mut servers } = self.dispatcher.projections.clone();
+        let released = self.lineage.may_instruct(self.dispatcher.state.clone());
+        if self.fence.run_until_cancelled(released).await != Some(true) {
+            return;
+        }
+        let Projections { mut sets, mut tables, mut servers } = self.dispatcher.projections.clone();
+        // The projections follow State a moment later, and what they had before must not be sent.
+        if sets.wait_for(|sets| lineage::may_instruct(sets.state(), self.node)).await.is_err() {
+            return;
+        }
         self.news.notify_one();
         servers.mark_changed();
         let mut version = sets.borrow().state().version();
@@ -337,7 +365,10 @@ impl Session {
         let report = match message {
             FromAgent::Hello(_) => return Err("the agent sent a second `hello` message"),
             FromAgent::Heartbeat(beat) => {
+                self.heartbeats.send_modify(|count| *count += 1);
+                self.lineage.take(&self.dispatcher.raft, &self.dispatcher.state, &beat).await?;
                 let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
+                self.dispatcher.clocks.hear(self.node, beat.at_unix_ms);
                 let has = (Revision(beat.assignment_revision), Revision(beat.endpoint_revision));
                 if !self.takes_changes {
                     self.dispatcher.loaded().insert(self.node, has.1);
@@ -356,7 +387,9 @@ impl Session {
                 let left =
                     state.and_then(|state| crate::engine::placement::shutdown::tasks_to_hand_over(&state, self.node));
                 let tasks_to_hand_over = left.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
-                self.send(ToAgent::Heartbeat(v1::HeartbeatEcho { number: beat.number, tasks_to_hand_over })).await;
+                let revision = self.dispatcher.state.borrow().revision().0;
+                let echo = v1::HeartbeatEcho { number: beat.number, tasks_to_hand_over, revision };
+                self.send(ToAgent::Heartbeat(echo)).await;
                 return Ok(());
             }
             FromAgent::LoadedEndpoints(revision) => {
@@ -380,6 +413,8 @@ impl Session {
                 self.inventory.send_replace(Some(inventory));
                 return Ok(());
             }
+            // The answer would end the leases of a witness's tasks that State does not know yet.
+            FromAgent::RenewLeases(_) if !self.lineage.has_passed() => return Ok(()),
             // Renewals must not fill the queue while the disk is slow.
             FromAgent::RenewLeases(_) if reports.capacity() < REPORTS_WAITING / 2 => return Ok(()),
             FromAgent::RenewLeases(asked) => Report::Leases(asked),
@@ -473,6 +508,7 @@ impl Session {
         );
         conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
         let state = self.dispatcher.state.borrow().clone();
+        conditions.is_reverted &= state.version() >= proto::compat::versions::REVERTED_NODES;
         conditions.unlisted_tasks.clear();
         crate::engine::admission::registrations::withhold_excess(&state, self.node, &mut conditions);
         let is_known = is_repeated && state.node(self.node).is_some_and(|node| node.conditions == conditions);

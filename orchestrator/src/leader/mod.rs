@@ -7,7 +7,8 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::engine::{Command, FAILOVER, Outcome, Plan, State};
+use crate::engine::{Command, FAILOVER, Outcome, Plan, State, lineage};
+use crate::leading;
 use crate::raft::{Applied, ProposeError, RaftHandle};
 use crate::test_slack::slack_ms;
 use term::{LeaderTerm, PAUSE_MS};
@@ -58,6 +59,19 @@ async fn lead(
         if let Some(command) = term::raised(&state, raft.id()) {
             if !raise_version(raft, command).await {
                 return;
+            }
+            continue;
+        }
+        let Some(own) = leadership.borrow().leading().copied() else { return };
+        if let Some(command) = lineage::begin(&state, own.id, own.is_cold).or_else(|| term.pending_step(&state, now)) {
+            if let Err(error) = leading::commit(raft, command).await {
+                tracing::warn!(
+                    error = error.message(),
+                    "cannot save the leader's progress in the cluster state; retrying"
+                );
+                if stop.run_until_cancelled(tokio::time::sleep(Duration::from_millis(PAUSE_MS))).await.is_none() {
+                    return;
+                }
             }
             continue;
         }

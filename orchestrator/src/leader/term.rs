@@ -3,9 +3,13 @@
 //! Pure: `now` is an argument, nothing is sent. Called by `leader` and by the simulator.
 
 use proto::id::{NodeId, ServerId};
-use proto::limits::HEARTBEAT_MS;
+use proto::limits::{HEARTBEAT_MS, LEASE_MS};
 use proto::revision::Time;
+use std::collections::BTreeSet;
 
+use crate::engine::liveness::lease::RECONNECT_ALLOWANCE_MS;
+use crate::engine::model::RecoveryStep;
+use crate::engine::plan::Change;
 use crate::engine::reconcile::{Worklist, next_deadline_listed, reconcile_listed};
 use crate::engine::{Command, Leases, Plan, STATE_VERSION, State};
 
@@ -37,6 +41,10 @@ pub struct LeaderTerm {
     proposed: Time,
     /// Added to each lease that a heartbeat renews.
     slack_ms: u64,
+    /// The nodes that were up when the term began, and have not been heard since.
+    unheard: BTreeSet<NodeId>,
+    /// The last plan has marked a node as down.
+    has_lost_node: bool,
 }
 
 #[derive(Debug)]
@@ -67,6 +75,8 @@ impl LeaderTerm {
             expected: now,
             proposed: now,
             slack_ms: 0,
+            unheard: state.nodes().filter(|node| node.is_up()).map(|node| node.info.id).collect(),
+            has_lost_node: false,
         }
     }
 
@@ -75,12 +85,28 @@ impl LeaderTerm {
         LeaderTerm { slack_ms, ..self }
     }
 
+    /// What to propose before the next round, for the sake of `engine::lineage`.
+    pub fn pending_step(&mut self, state: &State, now: Time) -> Option<Command> {
+        let has_waited = now.since_ms(self.began) >= LEASE_MS + RECONNECT_ALLOWANCE_MS;
+        let ends_wait = || has_waited || self.unheard.iter().all(|node| !self.leases.is_valid(*node, now));
+        let step = if state.lineage().awaits_nodes && ends_wait() {
+            RecoveryStep::EndWait
+        } else if std::mem::take(&mut self.has_lost_node) && state.version() >= proto::compat::versions::LINEAGE {
+            RecoveryStep::SkipIds
+        } else {
+            return None;
+        };
+        Some(Command::Recover { step })
+    }
+
     /// Runs one reconcile round. After proposing a non-empty plan, call `proposed` and start the next round at once.
     pub fn round(&mut self, state: &State, now: Time) -> Round {
         self.leases.observe_loop(now, self.expected);
         self.leases.sync_nodes(state, now);
         self.work.advance(state);
-        let plan = reconcile_listed(&self.work, &self.leases, now);
+        let is_waiting = state.lineage().awaits_nodes;
+        let plan = if is_waiting { Plan::default() } else { reconcile_listed(&self.work, &self.leases, now) };
+        self.has_lost_node |= plan.changes.iter().any(|planned| matches!(planned.change, Change::MarkDown { .. }));
         self.proposed = now;
         let deadline = if plan.is_empty() { next_deadline_listed(&self.work, &self.leases, now) } else { None };
         let sleep_ms = deadline.map_or(SLEEP_MAX_MS, |d| d.since_ms(now)).clamp(1, SLEEP_MAX_MS);
@@ -101,7 +127,10 @@ impl LeaderTerm {
     /// Updates a node's lease from a connection event.
     pub fn take(&mut self, event: LeaseEvent, now: Time) {
         match event {
-            LeaseEvent::Heard(node) => self.leases.renew(node, now.after_ms(self.slack_ms)),
+            LeaseEvent::Heard(node) => {
+                self.unheard.remove(&node);
+                self.leases.renew(node, now.after_ms(self.slack_ms));
+            }
             LeaseEvent::Closed(node) => self.leases.connection_closed(node, now),
             LeaseEvent::HostGone(node) => self.leases.withdraw_allowance(node, self.began, now),
         }
@@ -115,10 +144,11 @@ impl LeaderTerm {
 // === impl LeaseEvent ===
 
 impl LeaseEvent {
-    /// Whether the event needs an immediate round: it may change whether a node is up.
+    /// Whether the event needs an immediate round: it may change whether a node is up, or end the wait for the nodes.
     pub fn wakes(self, state: &State) -> bool {
         matches!(self, LeaseEvent::Heard(node) if state.node(node).is_none_or(|n| !n.is_up()))
             || matches!(self, LeaseEvent::HostGone(_))
+            || state.lineage().awaits_nodes
     }
 }
 

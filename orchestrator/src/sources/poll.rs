@@ -36,7 +36,7 @@ impl Driver {
         loop {
             let (state, began) = (self.control.state(), Instant::now());
             let Some(before) = state.source(&self.project).cloned() else { return };
-            let is_paused = |state: &State, source: &Source| state.is_paused() || source.is_paused;
+            let is_paused = |state: &State, source: &Source| state.is_on_hold() || source.is_paused;
             let was_paused = is_paused(&state, &before);
             let named = commit_of(&state, &self.project).cloned();
             drop(state);

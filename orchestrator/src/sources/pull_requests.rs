@@ -37,7 +37,7 @@ impl Driver {
     async fn list_pull_requests(&self, trigger: &Notify) {
         let label_in = |state: &State| state.preview_policy(&self.project).and_then(|it| it.settings.label.clone());
         let is_enabled = |state: &State, source: &Source| {
-            !state.is_paused() && !source.is_paused && pull_request_source(state, &self.project).is_some()
+            !state.is_on_hold() && !source.is_paused && pull_request_source(state, &self.project).is_some()
         };
         loop {
             self.until(is_enabled).await;

@@ -38,10 +38,13 @@ states! {
         NoReadyTask = "no-ready-task", ReplicasMissing = "replicas-missing", PortClosed = "port-closed",
         PortTaken = "port-taken", Test = "test", JobFailed = "job-failed", JobSkipped = "job-skipped",
         JobOverdue = "job-overdue", StandbyStale = "standby-stale", BackupFailed = "backup-failed", RestoreTestFailed = "restore-test-failed",
+        VolumeReverted = "volume-reverted",
         ScaleLimit = "scale-limit", ExportFailing = "export-failing", ExportLostData = "export-lost-data",
         AlertsDropped = "alerts-dropped", RequestsFailing = "requests-failing", ScaleMetric = "scale-metric-unreadable",
-        RestoreIncomplete = "restore-incomplete",
+        RestoreIncomplete = "restore-incomplete", StateWentBack = "state-went-back",
+        NodeCloned = "node-cloned",
         ForeignNameServer = "foreign-name-server", SourceFailed = "source-failed", SourceStalled = "source-stalled",
+        ClockJumped = "clock-jumped", ClockDiffers = "clock-differs",
         TokenExpiring = "token-expiring"
     }
     /// Of a project's Git source. `Overridden`: a person has changed the project since its newest commit was seen.
@@ -100,7 +103,7 @@ states! {
     /// `Missing`: its node no longer has it. `Unmanaged`: a node has it, and no project has used it.
     VolumeState {
         InUse = "in-use", Idle = "idle", Removing = "removing", Abandoned = "abandoned", Locked = "locked",
-        Missing = "missing", Unmanaged = "unmanaged"
+        Missing = "missing", Unmanaged = "unmanaged", Reverted = "reverted"
     }
     /// Of a route of the gateway. `Inactive`: the gateway may not serve it. `Refused`: it rejects all requests.
     /// `Stopped`: its service was stopped on purpose.

@@ -1,5 +1,5 @@
 //! `make sim`: runs seeds through the simulators until one breaks a promise: a share of them first through those of several
-//! servers, of data, of copies, of commits and of priorities, then all through those of a whole cluster, of features
+//! servers, of data, of copies, of commits, of priorities, of rewinds and of clocks, then all through those of a whole cluster, of features
 //! and of causes, and last a share through that of commands.
 //!
 //! Says first what it runs, then how often each trouble was seen to happen, and last how to run a failing seed again.
@@ -8,6 +8,8 @@ use std::process::ExitCode;
 
 use tests::sim::World;
 use tests::sim::causes::CauseWorld;
+use tests::sim::clocks::ClockWorld;
+use tests::sim::clones::CloneWorld;
 use tests::sim::commands::CommandWorld;
 use tests::sim::commits::CommitWorld;
 use tests::sim::copies::CopyWorld;
@@ -16,10 +18,11 @@ use tests::sim::data::DataWorld;
 use tests::sim::features::FeatureWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::priorities::PriorityWorld;
+use tests::sim::rewinds::RewindWorld;
 use tests::sim::trace::Trace;
 
-const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --causes \
-    | --commands] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
+const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --clocks | --causes \
+    | --clones | --rewinds | --commands] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers, of data, of copies, of commits and of
 /// priorities, too.
 const SHARE: u64 = 5;
@@ -40,7 +43,10 @@ struct Args {
     features: bool,
     commits: bool,
     priorities: bool,
+    rewinds: bool,
+    clocks: bool,
     causes: bool,
+    clones: bool,
     commands: bool,
 }
 
@@ -53,7 +59,10 @@ fn main() -> ExitCode {
             Some(seed) if args.commands => one::<CommandWorld>(seed, args.trace),
             Some(seed) if args.features => one::<FeatureWorld>(seed, args.trace),
             Some(seed) if args.commits => one::<CommitWorld>(seed, args.trace),
+            Some(seed) if args.clocks => one::<ClockWorld>(seed, args.trace),
             Some(seed) if args.priorities => one::<PriorityWorld>(seed, args.trace),
+            Some(seed) if args.clones => one::<CloneWorld>(seed, args.trace),
+            Some(seed) if args.rewinds => one::<RewindWorld>(seed, args.trace),
             Some(seed) if args.causes => one::<CauseWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
@@ -62,7 +71,10 @@ fn main() -> ExitCode {
             None if args.commands => all::<CommandWorld>(&args, args.seeds),
             None if args.features => all::<FeatureWorld>(&args, args.seeds),
             None if args.commits => all::<CommitWorld>(&args, args.seeds),
+            None if args.clocks => all::<ClockWorld>(&args, args.seeds),
             None if args.priorities => all::<PriorityWorld>(&args, args.seeds),
+            None if args.clones => all::<CloneWorld>(&args, args.seeds),
+            None if args.rewinds => all::<RewindWorld>(&args, args.seeds),
             None if args.causes => all::<CauseWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
@@ -90,7 +102,10 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--copies" => args.copies = true,
             "--features" => args.features = true,
             "--commits" => args.commits = true,
+            "--clocks" => args.clocks = true,
             "--priorities" => args.priorities = true,
+            "--clones" => args.clones = true,
+            "--rewinds" => args.rewinds = true,
             "--causes" => args.causes = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
@@ -123,6 +138,9 @@ fn each_simulator(args: &Args) -> ExitCode {
         && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
         && all::<CommitWorld>(args, share) == ExitCode::SUCCESS
         && all::<PriorityWorld>(args, share) == ExitCode::SUCCESS
+        && all::<ClockWorld>(args, share) == ExitCode::SUCCESS
+        && all::<CloneWorld>(args, share) == ExitCode::SUCCESS
+        && all::<RewindWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS
         && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS
         && all::<CauseWorld>(args, args.seeds) == ExitCode::SUCCESS;

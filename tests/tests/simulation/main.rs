@@ -1,6 +1,8 @@
 //! The tests that start no server and open no socket: simulated clusters, scenarios, fuzzing, and Compose keys.
 
 mod causes_sim;
+mod clocks_sim;
+mod clones_sim;
 mod commands_sim;
 mod commits_sim;
 mod copies_sim;
@@ -21,6 +23,7 @@ mod persistent_maps;
 mod plan_is_apply;
 mod previews;
 mod priorities_sim;
+mod rewinds_sim;
 mod scaling_sim;
 mod scenarios;
 mod sim;

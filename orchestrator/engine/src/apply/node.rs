@@ -62,7 +62,11 @@ pub(super) fn register(state: &mut State, info: &NodeInfo) -> Outcome {
         refill_at: super::failover::auto_refill(state),
         leases_renewed: Time(0),
         engine_down_since: None,
+        dataplane_failed_since: None,
+        last_lost: None,
         withdrawn_at: None,
+        machine: None,
+        claimants: Vec::new(),
     };
     state.record(EventSubject::cluster(&info.hostname), EventKind::NodeRegistered, format!("node {} joined", info.id));
     state.nodes.insert(info.id, Arc::new(node));
@@ -117,6 +121,9 @@ pub(super) fn remove(state: &mut State, id: NodeId) -> Outcome {
     }
     for task in tasks {
         state.remove_task(task);
+    }
+    if state.lineage.removed_by.contains_key(&id) {
+        Arc::make_mut(&mut state.lineage).removed_by.remove(&id);
     }
     let lost: Vec<VolumeKey> = state.volumes.keys().filter(|key| key.node == id).cloned().collect();
     for key in &lost {

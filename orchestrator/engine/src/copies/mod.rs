@@ -5,6 +5,7 @@
 //! - A volume that is missing or lost is never copied, and its standby copy is never dropped.
 //! - A promotion is automatic only when no fenced writer can still run, and the copy is young enough.
 //! - A copy of content that has been replaced is never promoted automatically, and a new one is due at once.
+//! - A volume that is older than its copies is never copied, and a standby copy that is newer is never overwritten.
 
 pub mod backup;
 pub mod empty;
@@ -16,6 +17,8 @@ pub mod promotion;
 pub mod replaced_data;
 pub mod restore;
 pub mod restore_test;
+pub mod reverted;
+pub mod reverted_words;
 pub mod standby;
 
 use proto_model::id::NodeId;
@@ -48,7 +51,7 @@ pub fn is_in_use(state: &State) -> bool {
 
 /// What is due now, the most urgent first. The same work is returned until its outcome is recorded.
 pub fn due(state: &State, now: Time, wall: Wall) -> Vec<Work> {
-    if state.is_paused() {
+    if state.is_on_hold() {
         return Vec::new();
     }
     let mut work = Vec::from_iter(promotion::due(state, now).map(Work::Promote));

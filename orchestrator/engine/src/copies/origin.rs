@@ -29,7 +29,8 @@ pub fn ancestors(state: &State) -> Vec<Epoch> {
         .recovery()
         .into_iter()
         .flat_map(|recovery| recovery.earlier.iter().copied().chain([FIRST_EPOCH, recovery.base.0]));
-    Vec::from_iter(BTreeSet::from_iter(known))
+    // Servers that went back to a snapshot keep their epoch.
+    Vec::from_iter(BTreeSet::from_iter(known.filter(|epoch| *epoch != state.epoch())))
 }
 
 /// The ancestors whose snapshots `keep` may delete.

@@ -34,7 +34,7 @@ pub enum PreviewStep {
 }
 
 pub fn next_step(state: &State, project: &ProjectName, preview: &Preview, wall: Wall) -> Option<PreviewStep> {
-    if !preview.is_removing() && wall >= preview.expires_at {
+    if !preview.is_removing() && state.earliest(wall) >= preview.expires_at {
         return Some(PreviewStep::Expire);
     }
     // A locked volume is being written, and a restore would create it again behind its removal.
@@ -150,7 +150,7 @@ pub fn places_taken(state: &State, parent: &ProjectName) -> usize {
 /// The pull requests that have no place, and whose commits have no status that says so. The newest comes first.
 pub fn unannounced(state: &State, parent: &ProjectName) -> Vec<(u64, String)> {
     let is_followed = pull_request_source(state, parent).is_some_and(|source| !source.is_paused);
-    let is_on = is_followed && !state.is_paused() && state.version() >= PREVIEW_CHOICES;
+    let is_on = is_followed && !state.is_on_hold() && state.version() >= PREVIEW_CHOICES;
     let Some(policy) = state.preview_policy(parent).filter(|_| is_on) else { return Vec::new() };
     // One that is being removed may still post the outcome of its build.
     let has_preview = |number: u64| {

@@ -104,7 +104,7 @@ pub fn giving_way(state: &State, project: &ProjectName, node: NodeId) -> Vec<(Pr
 
 /// Whether only its checks and the delay after an interruption can keep the due commit from an attempt on this node.
 pub fn can_begin(state: &State, project: &ProjectName, source: &Source, node: NodeId) -> bool {
-    let is_idle = !state.is_paused() && source.running().is_none();
+    let is_idle = !state.is_on_hold() && source.running().is_none();
     is_idle
         && (source.redeploy.is_some() || !source.is_paused && source.due().is_some())
         && stopped_service(state, project).is_none()

@@ -24,7 +24,7 @@ pub const ONE_OFFS_MAX: usize = 100;
 pub const STEPS_MAX: usize = 1_000;
 
 pub fn steps(state: &State, now: Time, wall: Wall) -> Vec<(ServiceKey, JobStep)> {
-    let jobs = state.jobs().filter(|_| !state.is_paused());
+    let jobs = state.jobs().filter(|_| !state.is_on_hold());
     let step = jobs.filter_map(|(key, record)| {
         let job = state.service(key)?;
         let advances = || {
@@ -61,7 +61,7 @@ pub fn next_look_ms(state: &State, wall: Wall) -> Option<u64> {
     const WHILE_ACTIVE_MS: u64 = 500;
     let looks = state.jobs().map(|(key, record)| {
         let is_busy = record.runs.iter().any(|run| run.state.is_active() || runs::service(state, key, run).is_some());
-        let next = record.next.filter(|_| !state.is_paused() && !state.is_rehearsal());
+        let next = record.next.filter(|_| !state.is_on_hold() && !state.is_rehearsal());
         let limit = if is_busy { WHILE_ACTIVE_MS } else { AT_LEAST_EVERY_MS };
         next.map_or(limit, |next| next.0.saturating_sub(wall.0).min(limit))
     });

@@ -40,6 +40,12 @@ impl Leases {
 
     /// Grants a first lease to nodes that are up and have none, and drops the leases of removed nodes.
     pub fn sync_nodes(&mut self, state: &State, now: Time) {
+        // A late witness has no session until it is adopted, and then needs time to connect like a new node.
+        let late = state.recovery().filter(|recovery| recovery.has_witnesses() && !recovery.is_paused());
+        for node in late.into_iter().flat_map(|recovery| recovery.ahead.keys()).filter(|node| !state.is_node_up(**node))
+        {
+            self.by_node.remove(node);
+        }
         for removed in state.removed_nodes() {
             self.by_node.remove(removed);
         }

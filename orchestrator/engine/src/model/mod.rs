@@ -4,6 +4,7 @@ pub mod alert;
 mod artifact;
 pub mod audit;
 pub mod blob;
+pub mod clocks;
 pub mod console;
 pub mod copies;
 pub mod data;
@@ -15,6 +16,7 @@ pub mod incident;
 pub mod issuer;
 pub mod job;
 mod lifecycle;
+pub mod lineage;
 pub mod network;
 pub mod node;
 pub mod outage;
@@ -46,8 +48,8 @@ pub use identity::{Authority, ConsoleUser, Grant, Identity, Token};
 pub use incident::{ErrorStep, FailedRequests, Incident};
 pub use lifecycle::{Lifecycle, LifecycleAction, RunOptions};
 pub use network::Ranges;
-pub use node::{Brake, Node, Reachability};
-pub use outage::{Fault, HostFault, Outage};
+pub use node::{Brake, ClaimVerdict, Claimant, Node, Reachability};
+pub use outage::{Fault, HostFault, Outage, Stop};
 pub use project::{Deletion, Origin, Project, Release};
 pub use project_settings::{
     ProjectSettings, Quota, SettingsChange, StoredLogin, StoredSecret, UnconfirmedVariables, VariablesChange,

@@ -52,6 +52,10 @@ pub struct Recovery {
     /// What adoptions could not bring back. Since State version 13.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     pub losses: OrdMap<ServiceKey, Loss>,
+    /// Empty after a restore. If the servers went back by other means: the nodes that have proved it, each with the
+    /// highest skipped revision that it has seen, or 0 if it has only containers to show. Since State version 13.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub witnesses: BTreeMap<NodeId, Revision>,
 }
 
 /// What a service lacks until its Compose file is applied again.
@@ -140,6 +144,21 @@ pub enum RecoveryStep {
     Adopt {
         force: bool,
     },
+    /// The first command of a leader: skips ids. With `is_cold`, its State comes from a disk and not from a running
+    /// leader, so it also begins to wait for the nodes. Since State version 13, like the steps below.
+    BeginLeadership {
+        id: u64,
+        is_cold: bool,
+    },
+    /// Each node has been heard, or has had its time.
+    EndWait,
+    /// Follows the loss of a node, which is all that a leader notices of a snapshot that includes its memory.
+    SkipIds,
+    /// A node has seen this revision. If State has not, the node is a witness. Otherwise it has nothing to report.
+    ReportRevision {
+        node: NodeId,
+        revision: Revision,
+    },
 }
 
 impl Recovery {
@@ -154,7 +173,22 @@ impl Recovery {
 
     /// Whether the node must get no assignments, because they could undo what it runs.
     pub fn holds(&self, node: NodeId) -> bool {
-        self.is_paused() || self.ahead.contains_key(&node)
+        self.is_paused() || self.ahead.contains_key(&node) || self.awaits_witness(node)
+    }
+
+    /// Whether nodes have proved that the servers went back, and no restore began this recovery.
+    pub fn has_witnesses(&self) -> bool {
+        !self.witnesses.is_empty()
+    }
+
+    /// Whether the node has seen a later state, and has yet to report what it runs.
+    pub fn awaits_witness(&self, node: NodeId) -> bool {
+        self.witnesses.contains_key(&node) && !self.reported.contains(&node)
+    }
+
+    /// What was changed after this revision is newer than anything that a node with a lost State knows.
+    pub fn settled_after(&self) -> Option<Revision> {
+        if self.has_witnesses() && self.is_paused() { Some(self.base.1) } else { self.resumed }
     }
 
     pub fn found_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<FoundTask>> {

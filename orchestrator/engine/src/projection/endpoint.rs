@@ -64,6 +64,10 @@ impl EndpointProjection {
         }
         let table = &mut self.table;
         let mut changed = replace(&mut table.epoch, state.epoch());
+        // A witness takes a table only if it is newer than the one that it has from a lost history.
+        let held =
+            |state: &State| state.recovery().filter(|it| it.has_witnesses()).map(|it| (it.resumed, it.reported.len()));
+        changed |= held(&before) != held(state);
         changed |= replace(&mut table.ranges, state.ranges().and_then(|r| r.nets()));
         if before.exports != state.exports {
             changed |= replace(&mut table.exports, Arc::new(exports::for_nodes(state)));

@@ -70,6 +70,10 @@ pub fn reconcile(state: &State, leases: &Leases, now: Time) -> Plan {
 pub fn reconcile_listed(work: &Worklist, leases: &Leases, now: Time) -> Plan {
     let mut draft = Draft::new(work, now);
     if work.state.is_paused() {
+        // The nodes keep their sessions, so their status must stay true.
+        if work.state.has_gone_back() {
+            liveness::pass(&mut draft, leases, now);
+        }
         return draft.finish();
     }
     liveness::pass(&mut draft, leases, now);

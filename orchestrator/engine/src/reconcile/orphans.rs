@@ -12,7 +12,8 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             if node.verdicts.contains_key(&orphan.container_id) {
                 continue;
             }
-            let may_be_newer = draft.state.recovery().is_some_and(|recovery| orphan.task < recovery.first_task);
+            let may_be_newer = draft.state.recovery().is_some_and(|recovery| orphan.task < recovery.first_task)
+                || draft.state.lineage().may_have_skipped(orphan.task);
             let was_ours =
                 !may_be_newer && orphan.task < draft.state.next_task() && draft.state.task(orphan.task).is_none();
             let (verdict, reason) =

@@ -46,7 +46,7 @@ pub enum Maintenance {
 
 pub fn pending_maintenance(state: &State) -> BTreeMap<ArtifactKey, Maintenance> {
     let mut pending = BTreeMap::new();
-    if state.version() < SHIPPING || state.is_paused() || !state.nodes().any(|node| is_capable(node)) {
+    if state.version() < SHIPPING || state.is_on_hold() || !state.nodes().any(|node| is_capable(node)) {
         return pending;
     }
     pending.extend(state.artifacts().map(|(key, artifact)| (key.clone(), Maintenance::Forget(artifact.modified))));

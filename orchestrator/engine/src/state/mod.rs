@@ -6,6 +6,7 @@
 pub(crate) mod addresses;
 mod audit;
 pub(crate) mod clients;
+mod clocks;
 mod data;
 mod events;
 mod guarded;
@@ -37,10 +38,12 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use super::model::clocks::Clocks;
 use super::model::copies::BackupTarget;
 use super::model::export::StoredExport;
 use super::model::gateway::GatewayState;
 use super::model::job::JobRecord;
+use super::model::lineage::Lineage;
 use super::model::preview::{Preview, PreviewPolicy};
 use super::model::source::Source;
 use super::model::{
@@ -93,6 +96,7 @@ pub struct State {
     /// Nodes that were removed and did not join again, oldest first.
     pub(crate) removed_nodes: Queue<NodeId>,
     pub(crate) recovery: Option<Arc<Recovery>>,
+    pub(crate) lineage: Arc<Lineage>,
     pub(crate) sealing: Arc<Sealing>,
     pub(crate) gateway: Arc<GatewayState>,
     pub(crate) settings: ClusterSettings,
@@ -116,6 +120,7 @@ pub struct State {
     /// Who has deleted a project, for as long as its deletion lasts or `kept_for` finds something of it. `None` once
     /// another caller has got that caller's name.
     pub(crate) deleted_by: OrdMap<ProjectName, Option<String>>,
+    pub(crate) clocks: Clocks,
     // Indexes, derived from the tables above. The methods that insert and remove tasks and volumes keep them.
     by_service: OrdMap<(ServiceKey, Slot, TaskId), ()>,
     by_node: OrdMap<(NodeId, TaskId), ()>,
@@ -172,6 +177,21 @@ impl State {
         self.recovery().is_some_and(Recovery::is_paused)
     }
 
+    /// Whether it is paused because a node has proved that the servers went back. Unlike after a restore, the nodes
+    /// then keep their sessions.
+    pub fn has_gone_back(&self) -> bool {
+        self.recovery().is_some_and(|recovery| recovery.is_paused() && recovery.has_witnesses())
+    }
+
+    /// Whether it may be older than what runs, so that nothing may be started, stopped or deleted because of it.
+    pub fn is_on_hold(&self) -> bool {
+        self.is_paused() || self.lineage.awaits_nodes
+    }
+
+    pub fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
     /// Whether it was restored only for practice, while the original cluster runs.
     pub fn is_rehearsal(&self) -> bool {
         self.recovery().is_some_and(|recovery| recovery.is_rehearsal)
@@ -181,7 +201,7 @@ impl State {
     pub fn epoch(&self) -> Epoch {
         self.epoch
     }
-    /// Count of applied commands.
+    /// Grows with each applied command, and skips ahead when a leadership begins or a node is lost.
     pub fn revision(&self) -> Revision {
         self.revision
     }

@@ -14,10 +14,12 @@ use super::State;
 use super::audit::Audit;
 use super::clients::Clients;
 use super::events;
+use crate::model::clocks::Clocks;
 use crate::model::copies::BackupTarget;
 use crate::model::export::StoredExport;
 use crate::model::gateway::GatewayState;
 use crate::model::job::JobRecord;
+use crate::model::lineage::Lineage;
 use crate::model::preview::{Preview, PreviewPolicy};
 use crate::model::source::Source;
 use crate::model::{Alerts, Artifact, ArtifactKey, ProjectSettings, Queue};
@@ -103,6 +105,10 @@ pub(super) struct StoredState {
     // Since version 13.
     #[serde(default, skip_serializing_if = "OrdMap::is_empty")]
     deleted_by: OrdMap<ProjectName, Option<String>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    lineage: Arc<Lineage>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    clocks: Clocks,
 }
 
 impl StoredState {
@@ -119,7 +125,8 @@ macro_rules! with_shared_fields {
             address_cooldowns, clients, next_task, authority, tokens, identities, revoked_nodes, recovery, audit,
             servers, removed_servers, sealing, gateway, settings, removed_nodes, inventories, volume_grants,
             artifacts, project_settings, alerts, jobs, backup_targets, exports, sources, preview_policies, previews,
-            deleted_by)
+            clocks,
+            lineage, deleted_by)
     };
     ($from:ident, $to:ident { $($own:ident),+ }, $($shared:ident),+) => {
         $to { $($own,)+ $($shared: $from.$shared),+ }

@@ -4,6 +4,7 @@
 //! becomes an alert, and when that is over.
 
 mod certificates;
+mod clocks;
 mod exports;
 mod grouping;
 mod hosts;
@@ -64,7 +65,7 @@ pub struct Moment {
 pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     let mut found = Conditions::new();
     // After a restore every node counts as down, and somebody is at work.
-    if state.is_paused() {
+    if state.is_paused() && !state.has_gone_back() {
         return found;
     }
     hosts::find(state, moment, &mut found);
@@ -73,6 +74,7 @@ pub fn conditions(state: &State, moment: &Moment) -> Conditions {
     exports::find(state, moment, &mut found);
     sources::find(state, moment, &mut found);
     certificates::find(state, moment.wall, &mut found);
+    clocks::find(state, moment, &mut found);
     tokens::find(state, moment.wall, &mut found);
     zone::find(state, &mut found);
     restore::find(state, &mut found);

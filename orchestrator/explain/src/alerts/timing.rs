@@ -16,7 +16,7 @@ pub const STEPS_MAX: usize = 200;
 
 pub fn steps(state: &State, conditions: &Conditions, moment: &Moment) -> Vec<(String, AlertStep)> {
     let alerts = state.alerts();
-    if alerts.channels.is_empty() || state.is_paused() {
+    if alerts.channels.is_empty() || state.is_paused() && !state.has_gone_back() {
         return Vec::new();
     }
     let present = conditions.iter().filter_map(|(key, condition)| {

@@ -288,9 +288,12 @@ fn fixtures() -> Vec<Fixture> {
     all.extend(of_history("previews-13", super::sample_previews::with_choices()));
     all.extend(of_history("pools-12", super::sample_pools::history()));
     all.extend(of_history("own-snapshots-13", super::sample_schedules::with_own_snapshots()));
+    all.extend(of_history("reverted-13", super::sample_schedules::with_reverted_volume()));
     all.extend(of_history("maintenance-13", super::sample_maintenance::history()));
     all.extend(of_history("commits-13", super::sample_commits::history()));
+    all.extend(of_history("clones-13", super::sample_clones::history()));
     all.extend(of_history("restores-13", super::sample_restores::history()));
+    all.extend(of_history("gone-back-13", super::sample_restores::gone_back()));
     let (_, scale) = sample::every_command().swap_remove(6);
     all.push(proposed(
         "scale-service-by-5",

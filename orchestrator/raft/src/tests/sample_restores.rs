@@ -4,7 +4,7 @@ use orchestrator_engine::model::gateway::GatewayChange;
 use orchestrator_engine::model::{RecoveryStep, SettingsChange, VariablesChange};
 use orchestrator_engine::{Command, Leases, Stamped, State, adoption, apply, assignments, endpoints, reconcile};
 use proto::id::{ServerId, SessionId};
-use proto::revision::{Time, Wall};
+use proto::revision::{Revision, Time, Wall};
 use proto::route::{Middleware, Route};
 use proto::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
 use proto::variable::StoredValue;
@@ -61,4 +61,24 @@ pub(super) fn history() -> (Vec<(&'static str, Command)>, State) {
     assert!(state.all_settings().any(|(_, settings)| !settings.unconfirmed.is_empty()));
     let confirm = ("confirm-variables-13", settings(SettingsChange::ConfirmVariables));
     (["report-task-13", "report-node-13"].into_iter().zip(reports).chain([confirm]).collect(), state)
+}
+
+/// The steps of servers that went back, and the State in which they wait for the witness's report.
+pub(super) fn gone_back() -> (Vec<(&'static str, Command)>, State) {
+    let mut state = State::empty();
+    for command in
+        [every_command().remove(0).1, Command::RaiseVersion { to: 13 }, Command::RegisterNode { info: node() }]
+    {
+        accept(&mut state, command);
+    }
+    let steps = [
+        ("begin-leadership-13", RecoveryStep::BeginLeadership { id: 7, is_cold: true }),
+        ("end-wait-13", RecoveryStep::EndWait),
+        ("skip-ids-13", RecoveryStep::SkipIds),
+        ("report-revision-13", RecoveryStep::ReportRevision { node: node().id, revision: Revision(9) }),
+    ];
+    let commands = Vec::from(steps.map(|(name, step)| (name, Command::Recover { step })));
+    commands.iter().for_each(|(_, command)| accept(&mut state, command.clone()));
+    assert!(state.has_gone_back());
+    (commands, state)
 }

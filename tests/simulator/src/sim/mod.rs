@@ -16,6 +16,8 @@
 pub mod agent;
 pub mod calls;
 pub mod causes;
+pub mod clocks;
+pub mod clones;
 pub mod commands;
 pub mod commits;
 pub mod copies;
@@ -33,6 +35,7 @@ pub mod many;
 pub mod operators;
 pub mod params;
 pub mod priorities;
+pub mod rewinds;
 pub mod rng;
 pub mod seen;
 pub mod session;

@@ -4,6 +4,7 @@ mod batches;
 mod histories;
 mod incidents;
 mod jobs;
+mod lineage;
 mod maintenance;
 mod predecessors;
 mod previews;

@@ -38,6 +38,13 @@ pub(super) async fn with(
         session.terminal.notes(note);
         return Ok(Exit::Done);
     }
+    if !adoption.witnesses.is_empty() {
+        session.terminal.say(&format!(
+            "the servers went back to an earlier state, for example to a snapshot. A later state was seen on {}. \
+             Below, that snapshot is called the backup, and its content the restored state",
+            adoption.witnesses.join(", ")
+        ));
+    }
     session.terminal.print(&table(&adoption).render(session.terminal.width))?;
     if let Some(missing) = missing.as_ref().filter(|_| adoption.paused && !args.force && !args.dry_run) {
         return Err(Failure::new(

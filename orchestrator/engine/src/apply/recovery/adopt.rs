@@ -106,6 +106,11 @@ pub(super) fn all(state: &mut State, mut recovery: Recovery, force: bool) -> Res
         state.next_task += TASK_GAP;
         (recovery.resumed, recovery.first_task) = (Some(state.revision), state.next_task());
     }
+    if recovery.has_witnesses() {
+        // The adopted tasks may have moved the counter in among the other ids of the lost history.
+        state.next_task = super::lineage::skip(state, state.next_task);
+        recovery.first_task = state.next_task();
+    }
     let mut after = state.clone();
     after.recovery.iter_mut().for_each(|own| Arc::make_mut(own).losses.clone_from(&recovery.losses));
     for finding in adoption::compare(&before, &after).into_iter().filter(|finding| !finding.difference.is_empty()) {

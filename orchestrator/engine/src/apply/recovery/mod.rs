@@ -5,6 +5,7 @@
 //! changes no service until an admin adopts it.
 
 mod adopt;
+pub(super) mod lineage;
 mod recreated;
 mod references;
 mod routes;
@@ -25,6 +26,7 @@ use proto_model::revision::{Epoch, Revision};
 use super::{done, doubts, node, server, status};
 use crate::command::Command;
 use crate::copies::origin::{self, EPOCHS_KEPT};
+use crate::lineage::COUNTER_MAX;
 use crate::model::gateway::GatewayState;
 use crate::model::network::task_hosts;
 use crate::model::{
@@ -37,12 +39,19 @@ use proto_model::compat::versions::{CONTENTS, RECOVERY};
 
 /// Revisions that a restore skips: clients and nodes have seen some that the backup has not.
 const REVISION_GAP: u64 = 1_000_000_000;
-/// The highest revision or task id that is believed of a node. JSON numbers are exact up to twice this.
-pub const COUNTER_MAX: u64 = 1 << 52;
 
 pub(super) fn step(state: &mut State, step: &RecoveryStep) -> Outcome {
     let made = match (step, state.recovery().cloned()) {
         (RecoveryStep::Restore { server, new_key }, _) => Ok(restore(state, *server, *new_key)),
+        (RecoveryStep::BeginLeadership { id, is_cold }, _) => return lineage::begin_leadership(state, *id, *is_cold),
+        (RecoveryStep::EndWait, _) => return lineage::end_wait(state),
+        (RecoveryStep::SkipIds, _) => {
+            lineage::skip_ids(state, Revision(0));
+            return done(state, true);
+        }
+        (RecoveryStep::ReportRevision { node, revision }, _) => {
+            return lineage::report_revision(state, *node, *revision);
+        }
         (_, None) => return done(state, false),
         (RecoveryStep::Rehearse, Some(recovery)) => {
             drop_receivers(state);
@@ -81,8 +90,12 @@ pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Ou
             | Command::ChangeCopies { .. }
             | Command::ChangePreview { .. }
     );
-    let why =
-        "the cluster was restored and has not taken over the running containers yet; run `ctl cluster adopt` first";
+    let why = if state.has_gone_back() {
+        "the servers went back to an earlier state, and have not taken over the running containers yet; run `ctl \
+         cluster adopt` first"
+    } else {
+        "the cluster was restored and has not taken over the running containers yet; run `ctl cluster adopt` first"
+    };
     (changes_tasks && state.is_paused()).then(|| Outcome::Rejected(Rejection::WrongState(why.to_owned())))
 }
 
@@ -90,9 +103,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     // A State that was still paused has learned nothing since its own base.
     let paused = state.recovery().filter(|recovery| recovery.is_paused());
     let base = paused.map_or((state.epoch, Revision(state.revision.0 - 1)), |recovery| recovery.base);
-    let mut earlier = origin::ancestors(state);
-    earlier.retain(|epoch| state.version >= CONTENTS && ![origin::FIRST_EPOCH, base.0].contains(epoch));
-    earlier.drain(..earlier.len().saturating_sub(EPOCHS_KEPT));
+    let recovery = awaiting_reports(state, base);
     // By the clock, so that restoring one backup twice gives two epochs.
     state.epoch = Epoch(u32::try_from(state.wall.0 / 1_000).unwrap_or(0).max(state.epoch.0 + 1));
     state.revision.0 += REVISION_GAP;
@@ -101,20 +112,35 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
     if new_key {
         drop_sealed(state);
     }
+    distrust_backup(state);
+    // These may have joined again since, and would be told to stop their containers.
+    state.removed_nodes.clear();
+    // Its gaps are those of an earlier epoch.
+    state.lineage = Arc::default();
+    let down = Reachability::Down { since: state.clock, since_wall: state.wall };
+    edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
+    state.record(EventSubject::cluster("cluster"), EventKind::ClusterRestored, format!("from revision {}", base.1));
+    recovery
+}
+
+/// Withdraws the decisions that may have been reversed since State was current.
+fn distrust_backup(state: &mut State) {
     // These may have been used or revoked since.
     state.tokens = only(&state.tokens, |token| matches!(token.grant, Grant::Program { .. }));
     super::source::pause_after_restore(state);
     super::preview::extend_after_restore(state);
-    // These may have joined again since, and would be told to stop their containers.
-    state.removed_nodes.clear();
     // A volume that was being deleted may have been made again since, with new data. A lock would stop its task.
     edit_all(&mut state.volumes, |volume| (volume.removing, volume.locked_until) = (false, None));
     // A node that has answered a question must answer it again.
     edit_all(&mut state.inventories, |inventory| inventory.asked.clear());
     edit_all(&mut state.projects, |project| project.deletion.iter_mut().for_each(|deletion| deletion.volumes = false));
-    let down = Reachability::Down { since: state.clock, since_wall: state.wall };
-    edit_all(&mut state.nodes, |node| (node.reachability, node.brake, node.refill_at) = (down, Brake::Off, None));
-    state.record(EventSubject::cluster("cluster"), EventKind::ClusterRestored, format!("from revision {}", base.1));
+}
+
+/// The paused recovery of a State that was last current at `base`.
+fn awaiting_reports(state: &State, base: (Epoch, Revision)) -> Recovery {
+    let mut earlier = origin::ancestors(state);
+    earlier.retain(|epoch| state.version >= CONTENTS && ![origin::FIRST_EPOCH, base.0].contains(epoch));
+    earlier.drain(..earlier.len().saturating_sub(EPOCHS_KEPT));
     Recovery {
         base,
         resumed: None,
@@ -130,6 +156,7 @@ fn restore(state: &mut State, own: ServerId, new_key: bool) -> Recovery {
         is_rehearsal: false,
         gateway: None,
         losses: doubts::lasting_losses(state),
+        witnesses: BTreeMap::new(),
     }
 }
 
@@ -221,13 +248,21 @@ fn report_node(state: &mut State, mut recovery: Recovery, found: &FoundNode) -> 
         recovery.gateway = Some(gateway.clone());
     }
     recovery.reported.insert(id);
-    if found.assigned_at > recovery.base {
+    if is_ahead(state, &recovery, found.assigned_at) {
         recovery.ahead.insert(id, found.assigned_at);
         recovery.volumes.extend(found.volumes.iter().cloned());
     } else {
         take_statuses(state, &mut recovery, id);
     }
     Ok(recovery)
+}
+
+/// Whether assignments of this version have changes that State lacks. Without a restore, State has gone on from its base.
+fn is_ahead(state: &State, recovery: &Recovery, (epoch, revision): (Epoch, Revision)) -> bool {
+    match recovery.has_witnesses() {
+        true => epoch < state.epoch || crate::lineage::is_lost(state, state.revision, revision),
+        false => (epoch, revision) > recovery.base,
+    }
 }
 
 /// Returns the index of the node's subnet, if the report fits into State.

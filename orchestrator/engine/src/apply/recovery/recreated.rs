@@ -42,6 +42,11 @@ pub(super) fn drop_tasks_of_namesakes(state: &State, recovery: &mut Recovery) {
 pub(super) fn forget_predecessors(state: &mut State, recovery: &Recovery) {
     let mut later = Vec::from_iter(recovery.found.values().map(|task| &task.assignment));
     later.retain(|task| state.project(&task.service.project).is_some_and(|own| own.uid < task.fingerprints.project));
+    // A project that was applied after the servers went back is no predecessor, whatever its id.
+    let settled = recovery.settled_after().filter(|_| recovery.has_witnesses());
+    later.retain(|task| {
+        settled.is_none_or(|at| state.project(&task.service.project).is_some_and(|own| own.modified <= at))
+    });
     let names = BTreeSet::from_iter(later.iter().map(|task| &task.service.project));
     later.retain(|task| match (state.preview(&task.service.project), &task.fingerprints.preview) {
         (Some(known), Some((parent, _))) => known.parent != *parent || names.contains(parent),

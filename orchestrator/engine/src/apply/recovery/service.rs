@@ -16,7 +16,7 @@ use proto_model::spec::{
     Connectivity, Constraint, Failover, NetworkAttachment, OnLost, PortMode, PortSpec, ServiceMode, ServiceSpec,
 };
 
-use crate::model::{FoundTask, Lifecycle, Rollout, RolloutState, Scaling, Service, Task};
+use crate::model::{FoundTask, Lifecycle, Origin, Rollout, RolloutState, Scaling, Service, Task};
 use crate::networking::networks;
 use crate::networking::routes::Obstacles;
 use crate::placement::slot_set::slot_of;
@@ -56,6 +56,7 @@ pub(super) fn blank(state: &State, assigned: &Assignment) -> Service {
         scaling: None,
         successors: Default::default(),
         maintenance: String::new(),
+        last_stop: None,
     }
 }
 
@@ -64,14 +65,13 @@ pub(super) fn follow_tasks(state: &mut State, before: &State, key: &ServiceKey, 
     let Some(mut service) = state.service(key).filter(|s| !s.is_one_off()).map(|s| (**s).clone()) else { return };
     let (tasks, earlier, known) = (wanted(state, key), wanted(before, key), before.service(key));
     // What was changed after the cluster resumed is newer than anything that a late node knows.
-    let resumed = state.recovery().and_then(|recovery| recovery.resumed);
-    let is_settled = known.zip(resumed).is_some_and(|(known, resumed)| known.modified > resumed);
+    let is_settled = known.is_some_and(|known| is_settled(before, known));
     if !is_settled && !tasks.iter().map(|task| task.id).eq(earlier.iter().map(|task| task.id)) {
         let proven = without_canary(&service, &tasks);
-        take_container(&mut service, &proven);
+        take_container(state, &mut service, &proven);
         take_count(&mut service, &tasks, &earlier);
     }
-    if let Some(newest) = found.last().filter(|_| known.is_none() || resumed.is_none()) {
+    if let Some(newest) = found.last().filter(|_| known.is_none() || state.is_paused() && !is_settled) {
         take_settings(state, &mut service, newest);
     }
     if known.is_none() {
@@ -84,6 +84,15 @@ pub(super) fn follow_tasks(state: &mut State, before: &State, key: &ServiceKey, 
         resolve_clashes(state, &mut service);
         state.services.insert(key.clone(), Arc::new(service));
     }
+}
+
+fn is_settled(state: &State, service: &Service) -> bool {
+    let Some((recovery, after)) = state.recovery().and_then(|it| Some((it, it.settled_after()?))) else { return false };
+    // The end of an update also changes a service, but only what somebody has decided overrules a witness.
+    let is_decided = state.project(&service.key.project).is_some_and(|project| {
+        project.modified > after && project.releases.last().is_some_and(|release| release.origin != Origin::Adopted)
+    });
+    service.modified > after && (!recovery.has_witnesses() || is_decided || !service.is_active())
 }
 
 fn wanted<'a>(state: &'a State, key: &'a ServiceKey) -> Vec<&'a Task> {
@@ -100,9 +109,12 @@ fn without_canary<'a>(service: &Service, tasks: &[&'a Task]) -> Vec<&'a Task> {
 }
 
 /// If the newest task is of another version, the service becomes that of the newest one that works.
-fn take_container(service: &mut Service, tasks: &[&Task]) {
-    let is_other = tasks.iter().max_by_key(|task| task.id).is_some_and(|task| task.spec_hash != service.spec_hash);
-    let Some(task) = tasks.iter().max_by_key(|task| (task.is_satisfied(), task.id)).filter(|_| is_other) else {
+fn take_container(state: &State, service: &mut Service, tasks: &[&Task]) {
+    // Servers that went back may have made tasks of an old version before a witness came, and those have higher ids.
+    let has_gone_back = state.recovery().is_some_and(|recovery| recovery.has_witnesses());
+    let age = |task: &Task| (has_gone_back.then_some(task.generation), task.id);
+    let is_other = tasks.iter().max_by_key(|task| age(task)).is_some_and(|task| task.spec_hash != service.spec_hash);
+    let Some(task) = tasks.iter().max_by_key(|task| (task.is_satisfied(), age(task))).filter(|_| is_other) else {
         return;
     };
     let spec = Arc::make_mut(&mut service.spec);

@@ -315,6 +315,9 @@ impl CommandWorld {
             }
             15..17 => return self.propose(Command::RaiseVersion { to: self.state.version() + 1 }),
             17..19 => self.backup = Some(self.state.clone()),
+            _ if self.state.version() >= proto::compat::versions::LINEAGE && self.rng.chance(400) => {
+                return self.go_back();
+            }
             _ => return self.restore(),
         }
         Ok(())
@@ -351,6 +354,31 @@ impl CommandWorld {
         }
         self.views.look(&self.state, &self.observer, self.now, self.wall);
         self.propose_all([false, true].map(|force| Command::Recover { step: RecoveryStep::Adopt { force } }).into())?;
+        self.propose_all(settings::confirmations(&self.state))
+    }
+
+    /// Goes back to the backup as a snapshot would, with nothing but the nodes to tell.
+    fn go_back(&mut self) -> Result<(), String> {
+        let Some(backup) = self.backup.take_if(|backup| backup.version() == self.state.version()) else {
+            return Ok(());
+        };
+        self.trace.say(self.now.0, format_args!("the servers go back to revision {}", backup.revision()));
+        let lost = std::mem::replace(&mut self.state, backup);
+        (self.replica, self.log, self.views) = (self.state.clone(), Log::of(&self.state), Views::of(&self.state));
+        (self.leases, self.observer, self.late, self.predecessors) = Default::default();
+        let begin = RecoveryStep::BeginLeadership { id: self.entries, is_cold: true };
+        let steps = [begin, RecoveryStep::EndWait, RecoveryStep::SkipIds];
+        self.propose_all(steps.map(|step| Command::Recover { step }).into())?;
+        for node in lost.nodes().filter(|node| !self.silent.contains(&node.info.id)).cloned().collect::<Vec<_>>() {
+            let step = RecoveryStep::ReportRevision { node: node.info.id, revision: lost.revision() };
+            self.propose(Command::Recover { step })?;
+            if self.state.recovery().is_some_and(|recovery| recovery.awaits_witness(node.info.id)) {
+                self.propose_all(agents::what_runs(&self.state, &lost, &node))?;
+            }
+            self.make_up()?;
+        }
+        self.views.look(&self.state, &self.observer, self.now, self.wall);
+        self.propose(Command::Recover { step: RecoveryStep::Adopt { force: true } })?;
         self.propose_all(settings::confirmations(&self.state))
     }
 

@@ -1,0 +1,119 @@
+//! The only server goes back to a snapshot. Nothing that was deployed since is removed, and an admin adopts it.
+
+use tests_blackbox::docker::cluster::Cluster;
+use tests_blackbox::docker::dev::{project, service};
+use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
+use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::snapshot::Scope;
+
+const ALERT: &str = "state-went-back";
+
+/// A project whose one task runs on this node.
+fn on(node: &str, name: &str, version: u32, more: &str) -> String {
+    let keys = format!(
+        "    environment: {{V: {version}}}\n    deploy: {{placement: {{constraints: [node.hostname == {node}]}}, \
+         update_config: {{monitor: 1s}}}}\n{more}"
+    );
+    project(name, &[service("app", "trap exit TERM; sleep 1d & wait", &keys)])
+}
+
+/// Empty unless the cluster knows the running task.
+fn version(server: &Host, project: &str) -> String {
+    server.sh(&format!("ctl exec {project}/app -- sh -c 'echo $V'")).out
+}
+
+fn is_alerted(server: &Host) -> bool {
+    server.get("alerts").iter().any(|alert| alert["kind"] == ALERT)
+}
+
+#[test]
+fn a_node_proves_it_and_what_it_runs_is_adopted() {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    cluster.hosts[0].apply(&on("pi-2", "db", 1, ""));
+    cluster.hosts[0].power_off();
+    cluster.power_on(0).expect(0);
+    cluster.hosts[0].apply(&on("pi", "shop", 1, ""));
+    assert!(!is_alerted(&cluster.hosts[0]), "a restart is no reason");
+
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    cluster.hosts[0].apply(&on("pi-2", "db", 2, ""));
+    cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
+    cluster.hosts[0].apply(&on("pi", "wiki", 1, ""));
+    let running = |cluster: &Cluster| Vec::from_iter(cluster.hosts.iter().map(Host::running_containers));
+    let before = running(&cluster);
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+
+    let server = &cluster.hosts[0];
+    eventually("it is named", || is_alerted(server));
+    eventually("the witness is named", || server.ok("ctl why node pi-2").contains("this node has seen a later one"));
+    let doctor = server.ctl(&["doctor"]);
+    assert!(doctor.exit != 0 && doctor.out.contains("the servers went back"), "{doctor:?}");
+    assert!(server.ok("ctl get events").contains("pi-2 has seen a later state"));
+    let refused = server.submit("apply", &on("pi", "shop", 2, ""));
+    assert!(refused.exit == 1 && refused.err.contains("ctl cluster adopt"), "{refused:?}");
+
+    let adopted = server.sh("ctl cluster adopt --yes").expect(0);
+    assert!(adopted.out.contains("blog/app") && adopted.err.contains("revoke them again"), "{adopted:?}");
+    eventually("the alert has ended", || !is_alerted(server) && cluster.node_state(1) == "ready");
+    eventually("the adopted task is managed", || version(server, "db") == "2");
+    assert_eq!(running(&cluster), before);
+    server.apply(&on("pi-2", "db", 3, ""));
+    assert_eq!(version(server, "db"), "3");
+}
+
+#[test]
+fn a_witness_that_comes_after_the_counters_have_caught_up_loses_nothing() {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    cluster.hosts[0].apply(&on("pi-2", "blog", 1, ""));
+    let before = cluster.hosts[1].running_containers();
+    cluster.disconnect(1);
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+    let server = &cluster.hosts[0];
+    server.ok("for n in $(seq 40); do ctl node label pi k=$n; done");
+    server.apply(&on("pi", "shop", 1, ""));
+    let own = server.running_containers();
+
+    cluster.reconnect(1);
+    eventually("it is named", || is_alerted(server));
+    server.ok("ctl cluster adopt --yes");
+    eventually("the adopted task is managed", || version(server, "blog") == "1");
+    assert_eq!((cluster.hosts[1].running_containers(), server.running_containers()), (before, own));
+}
+
+#[test]
+fn a_fenced_task_that_the_snapshot_lacks_gets_leases_before_the_adoption() {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    let snapshot = cluster.hosts[0].snapshot(Scope::Wherry);
+    cluster.hosts[0].apply(&on(
+        "pi-2",
+        "db",
+        1,
+        "    restart: always\n    x-wherry: {on_lost: fence, lost_after: 8s}\n",
+    ));
+    let runs =
+        |cluster: &Cluster| cluster.hosts[1].engine.docker(&["ps", "--format", "{{.Names}}"]).contains("db-app-1");
+    cluster.hosts[0].put_back(&snapshot);
+    eventually("its lease has expired", || !runs(&cluster));
+    cluster.power_on(0).expect(0);
+    eventually("it has a lease again", || runs(&cluster));
+    assert!(is_alerted(&cluster.hosts[0]));
+}
+
+#[test]
+fn on_a_single_host_the_newer_containers_are_the_proof() {
+    let mut host = Host::alone(EngineKind::Installed);
+    let app = |name| project(name, &[service("app", "trap exit TERM; sleep 1d & wait", "")]);
+    let snapshot = host.snapshot(Scope::Wherry);
+    host.apply(&app("blog"));
+    let before = host.running_containers();
+    host.put_back(&snapshot);
+    host.power_on(&["init"]).expect(0);
+    eventually("it is named", || is_alerted(&host));
+    host.ok("ctl cluster adopt --yes");
+    host.apply(&app("shop"));
+    assert!(host.running_containers().contains(before.trim()) && !is_alerted(&host));
+}
