@@ -3,6 +3,9 @@
 //! Never used by the engine, which gets both as arguments.
 
 use proto::revision::{Time, Wall};
+use proto::sync::Mutex;
+use proto::wall_clock::{DOUBTED_FOR_MS, SteadyRun};
+use std::sync::LazyLock;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
@@ -47,4 +50,11 @@ impl Clock {
     fn elapsed_ms(&self) -> u64 {
         self.started.elapsed().as_millis() as u64
     }
+}
+
+/// Whether anything may be deleted for its age. The clock may have been wrong since the start, so that counts as a jump.
+pub fn is_wall_trusted() -> bool {
+    static RUN: LazyLock<(Clock, Mutex<SteadyRun>)> = LazyLock::new(|| (Clock::real(), Mutex::default()));
+    let (clock, run) = &*RUN;
+    run.lock().observe(clock.now(), clock.wall()) >= DOUBTED_FOR_MS
 }

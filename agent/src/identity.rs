@@ -258,6 +258,8 @@ impl NodeIdentity {
     fn due(&self) -> u64 {
         if self.stored.is_over(now_ms()) || self.fresh_token().is_some() {
             return 0;
+        } else if self.stored.is_from_future(now_ms()) {
+            return now_ms() + self.stored.retry_ms().min(AGAIN_MAX.as_secs() * 1000);
         }
         // Renew at about half the lifetime, with jitter so that nodes do not all renew at once.
         let life = self.stored.until_unix_ms.saturating_sub(self.stored.from_unix_ms);

@@ -6,6 +6,7 @@ pub mod api;
 pub mod artifacts;
 pub mod audit_log;
 mod certificates;
+pub mod clocks;
 pub mod copies;
 mod delegation;
 pub mod dispatcher;

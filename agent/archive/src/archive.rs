@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fmt, fs};
 
 use agent_export::Source;
@@ -32,6 +33,7 @@ pub struct Archive {
     last_sweep: Mutex<LastSweep>,
     /// Those of the cluster. Empty if they are unknown.
     projects: Mutex<BTreeSet<ProjectName>>,
+    doubts_clock: AtomicBool,
 }
 
 #[derive(Default)]
@@ -52,11 +54,17 @@ pub enum Progress {
 
 impl Archive {
     pub fn new(dir: PathBuf, limits: Limits) -> Archive {
-        Archive { dir, limits, writers: Mutex::default(), last_sweep: Mutex::default(), projects: Mutex::default() }
+        let (writers, last_sweep, projects, doubts_clock) = Default::default();
+        Archive { dir, limits, writers, last_sweep, projects, doubts_clock }
     }
 
     pub fn limits(&self) -> Limits {
         self.limits
+    }
+
+    /// While the clock is doubted, nothing is deleted for its age. The budget still holds.
+    pub fn doubt_clock(&self, doubts: bool) {
+        self.doubts_clock.store(doubts, Ordering::Relaxed);
     }
 
     /// Other projects have been deleted. That only decides whose logs give way when the budget is used up.
@@ -166,7 +174,10 @@ impl Archive {
 
     /// Returns the bytes that are left.
     pub(crate) fn sweep(&self, shortage_bytes: u64, now_ns: u64) -> io::Result<u64> {
-        let (mut sweep, oldest_ns, mut outcome) = (Sweep::default(), self.limits.oldest_ns(now_ns), Ok(()));
+        // The clock has no say if the archive is turned off.
+        let keeps_all = self.doubts_clock.load(Ordering::Relaxed) && !self.limits.is_disabled();
+        let oldest_ns = if keeps_all { 0 } else { self.limits.oldest_ns(now_ns) };
+        let (mut sweep, mut outcome) = (Sweep::default(), Ok(()));
         let existing = self.projects.lock().clone();
         let is_deleted = |of: &Manifest| !existing.is_empty() && !existing.contains(&of.origin.service.project);
         for project in subdirectories(&self.dir)? {

@@ -286,6 +286,16 @@ fn logs_expire_and_damage_hides_no_other_log() {
 }
 
 #[test]
+fn nothing_expires_while_the_clock_is_doubted() {
+    let node = Node::new(100);
+    node.run_once("p", 0, 0..10);
+    for doubts in [true, false] {
+        node.archive.doubt_clock(doubts);
+        assert_eq!(node.archive.sweep(0, START_NS + 365 * DAY_NS).unwrap() > 0, doubts);
+    }
+}
+
+#[test]
 fn lines_are_found_after_the_clock_was_set_back() {
     let node = Node::new(100);
     let web = node.start("p", 1);

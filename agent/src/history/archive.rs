@@ -53,7 +53,12 @@ impl LogArchive {
         work: impl FnOnce(&Archive, u64) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
         let archive = self.archive.clone().ok_or(io::ErrorKind::Unsupported)?;
-        tokio::task::spawn_blocking(move || work(&archive, agent_export::unix_ns(SystemTime::now()))).await?
+        let judged = move || {
+            let now_ns = agent_export::unix_ns(SystemTime::now());
+            archive.doubt_clock(!crate::clock::is_wall_trusted());
+            work(&archive, now_ns)
+        };
+        tokio::task::spawn_blocking(judged).await?
     }
 
     pub async fn run(
@@ -101,7 +106,7 @@ impl LogArchive {
 
     async fn run_archiver(&self, mut beginnings: watch::Receiver<()>, mut tables: watch::Receiver<Arc<EndpointTable>>) {
         let (mut busy_at, mut has_failed) = (Instant::now(), false);
-        tables.mark_changed();
+        // The saved table is left out: by an old one, newer projects would count as deleted and lose their logs first.
         loop {
             if let Some(archive) = self.archive.as_ref().filter(|_| tables.has_changed().unwrap_or(false)) {
                 let table = Arc::clone(&tables.borrow_and_update());

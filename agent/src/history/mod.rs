@@ -53,6 +53,7 @@ impl NodeHistory {
         let done = tokio::task::spawn_blocking(move || {
             let store = store.ok_or("keeps no history of resource usage and logs, as its containers are simulated")?;
             let mut store = store.lock();
+            store.doubts_clock = !crate::clock::is_wall_trusted();
             work(&mut store).map_err(|error| store.after_failure(&error))
         });
         async {

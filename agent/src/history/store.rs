@@ -45,6 +45,8 @@ pub struct HistoryStore {
     open: Option<OpenStore>,
     /// When the history was last discarded.
     lost_at_ms: Option<u64>,
+    /// Then nothing is removed for its age.
+    pub doubts_clock: bool,
 }
 
 #[derive(Debug)]
@@ -81,7 +83,7 @@ impl Sizes {
 
 impl HistoryStore {
     pub fn new(dir: PathBuf) -> HistoryStore {
-        HistoryStore { dir, max_bytes: KIND_MAX_BYTES, open: None, lost_at_ms: None }
+        HistoryStore { dir, max_bytes: KIND_MAX_BYTES, open: None, lost_at_ms: None, doubts_clock: false }
     }
 
     /// Every other call does this too, if it is needed.
@@ -104,12 +106,12 @@ impl HistoryStore {
         value: Vec<u8>,
     ) -> io::Result<()> {
         let max_bytes = self.max_bytes;
+        let oldest = if self.doubts_clock { 0 } else { at_ms.saturating_sub(kind.kept_ms()) };
         let OpenStore { database, trees } = self.opened()?;
         let (tree, sizes) = &mut trees[kind as usize];
         let key = [&at_ms.to_be_bytes(), &id.to_be_bytes(), group.as_bytes()].concat();
         sizes.add(&key, &value);
         tree.insert(&key, value)?.iter().for_each(|old| sizes.subtract(&key, old));
-        let oldest = at_ms.saturating_sub(kind.kept_ms());
         while let Some(key) = next_to_remove(tree, oldest, sizes.largest_beyond(max_bytes))? {
             tree.remove(&key)?.iter().for_each(|old| sizes.subtract(&key, old));
         }

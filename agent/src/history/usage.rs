@@ -128,7 +128,9 @@ impl NodeHistory {
                 let mut frames = BTreeMap::new();
                 for (kind, moment) in moments().flat_map(|at| [(RecordKind::Usage, at), (RecordKind::HourlyUsage, at)])
                 {
-                    if let Some((at_ms, bytes)) = store.since(kind, moment)?.next().transpose()? {
+                    // A clock that was ahead may have left records in the future.
+                    let first = store.since(kind, moment)?.next().transpose()?;
+                    if let Some((at_ms, bytes)) = first.filter(|(at_ms, _)| *at_ms <= now_ms()) {
                         frames.insert(at_ms, Frame::decode(&bytes[..])?);
                     }
                 }

@@ -7,6 +7,7 @@
 
 use proto::id::NodeId;
 use proto::v1;
+use proto::wall_clock::SteadyRun;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io;
@@ -16,6 +17,7 @@ use std::time::{Duration, SystemTime};
 use tokio_util::sync::CancellationToken;
 
 use crate::artifacts::collection;
+use crate::clock::Clock;
 use crate::history::NodeHistory;
 use crate::link::Link;
 use crate::runtime::{ContainerRuntime, RuntimeError};
@@ -79,7 +81,8 @@ impl OwnImages {
     /// Removes images that have been unused for `kept_for`. `unused`: the ids that no release refers to.
     pub async fn clear(&self, runtime: &dyn ContainerRuntime, unused: &[String], kept_for: Duration) {
         for (id, since) in self.all() {
-            if !unused.contains(&id) {
+            // Its age is 0 while its date is in the future.
+            if !unused.contains(&id) || since.is_zero() && !kept_for.is_zero() {
                 let _ = self.note(&id);
             } else if since >= kept_for {
                 match runtime.remove_image(&id).await {
@@ -114,10 +117,19 @@ pub async fn collect_periodically(
 ) {
     let (own, mut builds) = (OwnImages::of(&data_dir), collection::AbandonedBuilds::default());
     let (look_every, kept_for) = periods();
+    let (clock, mut run) = (Clock::real(), SteadyRun::default());
+    let started = clock.now();
+    run.observe(started, clock.wall());
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
             () = tokio::time::sleep(look_every) => {}
+        }
+        // After a jump of the clock, what was just built would seem old.
+        let now = clock.now();
+        let steady_ms = run.observe(now, clock.wall());
+        if steady_ms < now.since_ms(started) && Duration::from_millis(steady_ms) < kept_for {
+            continue;
         }
         let mut images = Vec::new();
         for (id, _) in own.all() {

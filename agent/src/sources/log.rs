@@ -89,10 +89,12 @@ pub(super) fn read(logs: &Path, project: &ProjectName, attempt: u64, offset: u64
 }
 
 fn remove_old(logs: &Path) {
+    let is_trusted = crate::clock::is_wall_trusted();
     let paths =
         |dir: &Path| Vec::from_iter(std::fs::read_dir(dir).into_iter().flatten().flatten().map(|one| one.path()));
     let is_old = |file: &Path| {
         file.metadata().and_then(|found| found.modified()).is_ok_and(|at| at.elapsed().is_ok_and(|age| age > KEPT_FOR))
+            && is_trusted
     };
     for project in paths(logs) {
         let mut files = paths(&project);

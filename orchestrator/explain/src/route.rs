@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Next;
 use super::gateway_ports::{blocked_challenge, needs_http, remedy};
 use orchestrator_engine::model::gateway::ManagedCertificate;
-use orchestrator_engine::networking::certificates::{directory, hosts_with_secret, is_kept_from_staging};
+use orchestrator_engine::networking::certificates::{directory, hosts_with_secret, is_kept_from_staging, valid_in_ms};
 use orchestrator_engine::networking::routes::{Obstacle, Obstacles, ShownService, routes};
 use orchestrator_engine::networking::zone::is_undelegated;
 use orchestrator_engine::state::State;
@@ -128,8 +128,8 @@ pub fn route_verdict(state: &State, all: &AllRoutes<'_>, key: &ServiceKey, route
         );
         return verdict(RouteState::Refused, why, &next);
     } else if let Some(service) = state.service(key).filter(|service| service.is_stopped()) {
-        let told = super::stopped::why(state, service);
-        return verdict(RouteState::Stopped, &told.cause, &format!("requests get 503; {}", told.next));
+        let next = format!("requests get 503; {}", super::stopped::why(state, service).next);
+        return verdict(RouteState::Stopped, &super::stopped::reason(state, service), &next);
     } else if state.service(key).is_some_and(|one| one.replicas() == 0 && !one.is_global() && !one.is_asleep()) {
         let next = format!("requests get 503; to serve them, run `{}`", command!("ctl scale {}=1", key));
         return verdict(RouteState::Stopped, &format!("{key} is scaled to 0 replicas"), &next);
@@ -270,6 +270,14 @@ fn of_certificate(state: &State, name: &str, now: Wall) -> Option<RouteVerdict> 
             "a certificate will be issued automatically",
         ));
     };
+    if let Some(ms) = valid_in_ms(current, now) {
+        let cause = format!(
+            "the certificate for {name} is not valid for another {}, because the leader's clock was ahead when it was \
+             issued, or is behind now",
+            span(ms)
+        );
+        return Some(verdict(RouteState::Degraded, &cause, "a new certificate will be issued automatically"));
+    }
     let wanted = directory(&state.gateway().settings.acme, name)?;
     if is_kept_from_staging(wanted, current) {
         let cause = format!("the certificate for {name} is kept, but not renewed, while `acme` is letsencrypt-staging");

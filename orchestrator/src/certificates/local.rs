@@ -7,10 +7,8 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, KeyUsag
 
 use super::{CertificateStore, Failure};
 use crate::engine::model::gateway::{GatewayChange, KeyAndChain, ManagedCertificate};
-use crate::engine::networking::certificates::renewal_time;
+use crate::engine::networking::certificates::{LOCAL_BACKDATED_MS, LOCAL_LIFE_MS, renewal_time};
 use crate::pki::authority::{at, named, own_params};
-
-const LIFE_MS: u64 = 90 * 86_400_000;
 
 /// All are signed before the first is put to use, so that nodes learn of them together.
 pub(super) async fn issue(store: &CertificateStore, names: &[&str]) -> Result<(), Failure> {
@@ -28,7 +26,7 @@ pub(super) async fn issue(store: &CertificateStore, names: &[&str]) -> Result<()
     }
     let signer = store.state().gateway().local_authority.clone().ok_or("there is no local CA")?.key;
     let mut params = CertificateParams::default();
-    params.not_before = authority.not_before;
+    params.not_before = at(Wall(now.0.saturating_sub(LOCAL_BACKDATED_MS)));
     let (issuer, mut signing, mut setting) = (Issuer::new(authority, store.key(&signer)?), Vec::new(), Vec::new());
     for name in names {
         signing.push(sign(store, name, &issuer, params.clone(), now));
@@ -46,7 +44,7 @@ async fn sign(
     mut params: CertificateParams,
     now: Wall,
 ) -> Result<ManagedCertificate, Failure> {
-    let (key, expires_at) = (store.new_key().await?, Wall(now.0 + LIFE_MS));
+    let (key, expires_at) = (store.new_key().await?, Wall(now.0 + LOCAL_LIFE_MS));
     params.subject_alt_names = CertificateParams::new([name.to_owned()])?.subject_alt_names;
     params.distinguished_name = named(&format!("{name:.64}"));
     params.not_after = at(expires_at);

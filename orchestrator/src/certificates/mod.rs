@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::engine::networking::certificates::{CertificateStep, next_step, wanted};
+use crate::engine::networking::certificates::{CertificateStep, next_safe_step, wanted};
 use crate::engine::projection::gateway::may_differ;
 use crate::http_client::Failure;
 use acme::AcmeClient;
@@ -65,8 +65,9 @@ async fn lead(store: &Arc<CertificateStore>) {
         seen = state;
         let all: BTreeSet<&String> = names.iter().chain(seen.gateway().certificates.keys()).collect();
         let (mut to_issue, mut to_forget) = (Vec::new(), Vec::new());
+        let (now, wall) = (store.raft.now().unwrap_or(seen.clock()), store.clock.wall());
         for name in &all {
-            match next_step(seen.gateway(), name, names.contains(*name), store.clock.wall()) {
+            match next_safe_step(&seen, name, names.contains(*name), now, wall) {
                 _ if jobs.running.contains_key(*name) => {}
                 Some(CertificateStep::IssueLocally) => to_issue.push(name.as_str()),
                 Some(CertificateStep::Forget) => to_forget.push(name.as_str()),

@@ -121,6 +121,7 @@ impl Copier {
     }
 
     async fn capture_and_upload(&self, group: &Group, policy: &BackupPolicy, progress: &Progress) -> Copied {
+        Box::pin(self.refuse_if_reverted(group, None)).await?;
         let (state, target) = (self.state(), self.target(&policy.target)?);
         let (before, after) = (hooks(&state, group, &policy.before)?, hooks(&state, group, &policy.after)?);
         let excluded = backup::excluded(&state, group);
@@ -140,9 +141,10 @@ impl Copier {
             ));
         }
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
+        self.note_marks(group, &captured).await;
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, Some(group), &copy),
-            keep: Some((&backup::retention(&state, group, policy)).into()),
+            keep: self.may_remove_snapshots(group.node()).then(|| (&backup::retention(&state, group, policy)).into()),
             generation,
             ..in_series(&state, group.project().as_str(), Some(&origin::series_lineage(&state, group)))
         };
@@ -154,6 +156,10 @@ impl Copier {
             copy,
             [Vec::from_iter(emptiness.into_iter().chain(ignored)), captured.warnings, uploaded.warnings].concat(),
         ))
+    }
+
+    fn may_remove_snapshots(&self, node: NodeId) -> bool {
+        backup::may_remove_snapshots(&self.state(), node, self.now(), self.clock.wall())
     }
 
     pub(crate) async fn save_state(&self, name: &str, progress: &Progress) -> Copied {
@@ -174,7 +180,7 @@ impl Copier {
         let copy = self.good_copy(CopyPlace::Target(name.to_owned()), &size);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, None, &copy),
-            keep: Some((&target.state_keep).into()),
+            keep: self.may_remove_snapshots(node).then(|| (&target.state_keep).into()),
             file_name: STATE_FILE.to_owned(),
             ..in_series(&state, "cluster", None)
         };

@@ -14,6 +14,8 @@ use crate::engine::model::copies::GoodCopy;
 
 const OF_STATE: &str = "cluster-state";
 const UNCONFIRMED: &str = "unconfirmed";
+/// The date of a snapshot if the jump of the clock that was doubted at the time proves wrong.
+const EARLIEST: &str = "earliest";
 
 /// For the cluster's state if there is no group.
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
@@ -36,7 +38,11 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     // The first epoch too, because restic cannot select by the absence of a tag.
     tags.push(format!("epoch={}", state.epoch().0));
     tags.extend(origin::adopted(state).into_iter().map(|epoch| format!("succeeds={}", epoch.0)));
-    tags.extend([format!("bytes={}", copy.bytes), format!("taken={}", copy.taken_at.0)]);
+    // While the clock is behind, its date would rank the snapshot below older ones.
+    let behind_ms = state.clocks().doubt.map_or(0, |doubt| doubt.by_ms.min(0).unsigned_abs());
+    let (taken, earliest) = (copy.taken_at.0.saturating_add(behind_ms), state.earliest_at(copy.taken, copy.taken_at));
+    tags.extend([format!("bytes={}", copy.bytes), format!("taken={taken}")]);
+    tags.extend((earliest < copy.taken_at).then(|| format!("{EARLIEST}={}", earliest.0)));
     tags
 }
 
@@ -116,6 +122,7 @@ fn read(state: &State, target: &str, snapshot: &v1::ResticSnapshot) -> Option<v1
 pub(super) fn read_all(state: &State, target: &str, all: &[v1::ResticSnapshot]) -> Vec<v1::BackupSnapshot> {
     let (mut backups, tags): (Vec<_>, Vec<_>) =
         all.iter().filter_map(|snapshot| Some((read(state, target, snapshot)?, &snapshot.tags))).unzip();
+    correct_dates(&mut backups, &tags);
     let value =
         |at: usize, name: &str, key: &str| tags[at].iter().find_map(|tag| tag.strip_prefix(&format!("{name}={key}=")));
     // For each volume the places of its snapshots, and for each of its empty starts those that follow from it.
@@ -142,9 +149,38 @@ pub(super) fn read_all(state: &State, target: &str, all: &[v1::ResticSnapshot]) 
     backups
 }
 
+/// A snapshot from the time that a clock has skipped proves that the clock came back. What it dated meanwhile must not
+/// stay the newest.
+fn correct_dates(backups: &mut [v1::BackupSnapshot], tags: &[&Vec<String>]) {
+    let earliest =
+        |at: usize| tags[at].iter().find_map(|tag| tag.strip_prefix(EARLIEST)?.strip_prefix('=')?.parse::<u64>().ok());
+    let (doubted, sure): (Vec<_>, Vec<_>) = (0..backups.len()).partition(|at| earliest(*at).is_some());
+    for at in doubted {
+        let (own, from) = (&backups[at], earliest(at).unwrap_or_default());
+        let disproves = |other: &v1::BackupSnapshot| {
+            other.origin == own.origin && other.at_unix_ms > from && other.at_unix_ms < own.at_unix_ms
+        };
+        if sure.iter().any(|other| disproves(&backups[*other])) {
+            backups[at].at_unix_ms = from;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_snapshot_from_a_clock_that_came_back_is_not_the_newest() {
+        let dates = |last: &str| {
+            let all = ["cluster=c taken=10", "cluster=c taken=900 earliest=20", last].map(|tags| {
+                let tags = tags.split(' ').chain(["project=p", "volume=a=p_a"]).map(Into::into).collect();
+                v1::ResticSnapshot { id: "x".into(), at_unix_ms: 0, tags }
+            });
+            read_all(&State::empty(), "far", &all)[1].at_unix_ms
+        };
+        assert_eq!(["cluster=c taken=30", "cluster=c taken=910", "cluster=other taken=30"].map(dates), [20, 900, 900]);
+    }
 
     fn with(tags: &str) -> Option<v1::BackupSnapshot> {
         read(

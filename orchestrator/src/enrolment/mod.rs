@@ -74,7 +74,8 @@ impl EnrolmentService {
 
     fn certificate(&self, state: &State, subject: Subject, key: &[u8]) -> Result<v1::EnrolResponse, Status> {
         let cluster = state.cluster().ok_or_else(not_initialized)?;
-        let now = self.clock.wall();
+        // A certificate that began at a time in the past could have expired when the clock is corrected.
+        let now = state.latest(self.clock.wall());
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
         let authority = self.authority.now()?;
         let certificate = authority.issue(&name, key, now).map_err(|e| Status::internal(e.to_string()))?;

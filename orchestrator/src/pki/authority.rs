@@ -25,8 +25,9 @@ use crate::raft::PeerIdentity;
 
 /// The CA certificate is valid for 20 years. CA rotation is not implemented.
 const AUTHORITY_DAYS: u64 = 20 * 365;
-/// Certificates are backdated by this many seconds to tolerate clock skew.
-const BACKDATED_S: u64 = 3_600;
+/// The CAs and the cluster's own certificates are valid from 2020 on. One that a clock had dated next year would lock
+/// its holder out, who needs it to get another.
+const VALID_FROM: Wall = Wall(1_577_836_800_000);
 
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
@@ -119,7 +120,7 @@ impl Authority {
     ) -> Result<Vec<u8>, AuthorityError> {
         let mut params = CertificateParams::new(hosts)?;
         params.distinguished_name = named(&name.subject.to_string());
-        params.not_before = at(now) - Duration::from_secs(BACKDATED_S);
+        params.not_before = at(now.min(VALID_FROM));
         params.not_after = at(name.until);
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
@@ -165,10 +166,8 @@ pub(crate) fn own_params(cluster: ClusterId, now: Wall) -> CertificateParams {
     params.distinguished_name = named(&format!("wherry {cluster}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
-    let begin = at(now);
-    params.not_before =
-        begin.checked_sub(Duration::from_secs(BACKDATED_S).try_into().unwrap_or_default()).unwrap_or(begin);
-    params.not_after = begin + Duration::from_secs(AUTHORITY_DAYS * 86_400);
+    params.not_before = at(now.min(VALID_FROM));
+    params.not_after = at(now.max(VALID_FROM)) + Duration::from_secs(AUTHORITY_DAYS * 86_400);
     params
 }
 

@@ -194,7 +194,7 @@ impl CertificateRenewal {
         let authority = self.authority.wait().await.ok_or_else(unknown)?;
         let state = self.raft.state().borrow().clone();
         let cluster = state.cluster().ok_or_else(unknown)?;
-        let now = self.clock.wall();
+        let now = state.latest(self.clock.wall());
         let subject = Subject::Server(self.raft.id());
         let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
         Ok(PeerIdentity {
@@ -219,7 +219,7 @@ fn renewal(life: Duration) -> Duration {
 }
 
 /// A certificate also ages while the host is suspended, when timers stand still. Ends early if the clock is set back,
-/// since the certificate may then not be valid yet.
+/// since the certificate may then be due much earlier than that clock will say.
 async fn sleep_by_wall_clock(clock: &dyn Clock, pause: Duration) {
     let begun = clock.wall();
     while let Some(passed) = clock.wall().0.checked_sub(begun.0).map(Duration::from_millis)

@@ -29,6 +29,7 @@ pub mod label;
 pub mod limits;
 pub mod load;
 pub mod login;
+pub mod machine;
 pub mod names;
 pub mod needs;
 pub mod node;
@@ -51,6 +52,7 @@ pub mod syntax;
 pub mod task_state;
 pub mod template;
 pub mod variable;
+pub mod wall_clock;
 pub mod web_ports;
 pub mod zone;
 

@@ -158,8 +158,11 @@ where
 }
 
 /// Converts the response, expressing the validity period on this host's clock so that clock skew does not matter.
+/// A clock that is far behind is not used: once it is corrected, the certificate would seem to have expired.
 fn issued(answer: v1::EnrolResponse, cluster: ClusterId, token: u64, began_ms: u64) -> Result<Issued, EnrolError> {
     let life = answer.until_unix_ms.saturating_sub(answer.at_unix_ms);
+    let is_behind = answer.at_unix_ms.saturating_sub(began_ms) >= crate::wall_clock::JUMP_MIN_MS;
+    let began_ms = if is_behind { answer.at_unix_ms } else { began_ms };
     Ok(Issued {
         cluster,
         subject: answer.subject.parse().map_err(|e| EnrolError::Answer(format!("invalid server response: {e}")))?,
@@ -171,9 +174,13 @@ fn issued(answer: v1::EnrolResponse, cluster: ClusterId, token: u64, began_ms: u
     })
 }
 
-/// Waits for the time of a renewal. Wakes every hour, because the wall clock may be adjusted.
+/// Waits for the time of a renewal. Wakes every hour, because the wall clock may be adjusted. Ends early if the clock
+/// is set back, since that time may then have come from a wrong clock.
 pub async fn sleep_until(unix_ms: u64) {
-    while let left @ 1.. = unix_ms.saturating_sub(now_ms()) {
+    let earliest = now_ms().saturating_sub(crate::wall_clock::JUMP_MIN_MS);
+    while let left @ 1.. = unix_ms.saturating_sub(now_ms())
+        && now_ms() >= earliest
+    {
         tokio::time::sleep(std::time::Duration::from_millis(left.min(3_600_000))).await;
     }
 }

@@ -198,6 +198,12 @@ impl StoredIdentity {
         now_unix_ms >= self.until_unix_ms
     }
 
+    /// Whether this host's clock was ahead when it got the certificate, or is behind now. Either way, that clock does
+    /// not tell when the certificate is due.
+    pub fn is_from_future(&self, now_unix_ms: u64) -> bool {
+        self.from_unix_ms >= now_unix_ms.saturating_add(crate::wall_clock::JUMP_MIN_MS)
+    }
+
     /// The midpoint of the certificate's lifetime, after which it should be renewed.
     pub fn half_unix_ms(&self) -> u64 {
         self.from_unix_ms + self.until_unix_ms.saturating_sub(self.from_unix_ms) / 2

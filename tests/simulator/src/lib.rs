@@ -7,6 +7,7 @@
 //! `sim::council`: several servers, the same way, with promises of their own.
 //! `sim::data`: volumes and host paths, under edits of the file and what happens on hosts.
 //! `sim::features`: generated projects that combine features, under faults and updates.
+//! `sim::clocks`: all that expires or is scheduled, under wall clocks that jump both ways.
 //! `sim::jobs`: a schedule, under leaders that die and clocks that jump.
 //! `sim::traffic`: a site, under days of visitors, scanners, deploys and outages.
 

@@ -45,6 +45,7 @@ struct Summary {
 
 #[derive(Deserialize)]
 struct ForgetGroup {
+    keep: Option<Vec<Snapshot>>,
     remove: Option<Vec<Snapshot>>,
 }
 
@@ -79,8 +80,7 @@ async fn find(restic: &Restic, selector: &str, options: Options<'_>) -> Result<V
     let found: Option<Vec<Snapshot>> =
         parse(&restic.run(&["snapshots", "--no-lock", "--json", selector], options).await?)?;
     let mut found = Vec::from_iter(found.into_iter().flatten().map(|Snapshot { id, time, hostname, tags }| {
-        let at_unix_ms = time.parse().map_or(0, |at: jiff::Timestamp| at.as_millisecond().try_into().unwrap_or(0));
-        (hostname, ResticSnapshot { id, at_unix_ms, tags: tags.unwrap_or_default() })
+        (hostname, ResticSnapshot { id, at_unix_ms: unix_ms(&time), tags: tags.unwrap_or_default() })
     }));
     found.sort_by_key(|(_, snapshot)| snapshot.at_unix_ms);
     Ok(found)
@@ -129,11 +129,14 @@ pub fn exclusive() -> Options<'static> {
 
 /// Asks first what the retention would remove: after a clock was wrong, that can be the snapshot just made.
 async fn remove_old(restic: &Restic, backup: &ResticBackup, made: &str) -> Result<()> {
-    let Some(keep) = backup.keep.filter(|keep| *keep != Retention::default()).map(keep_flags) else { return Ok(()) };
-    let mut words = vec!["forget", "--dry-run", "--no-lock", "--json", TAG, "--group-by="];
-    words.extend(backup.adopted_series.iter().chain([&backup.series]).flat_map(|series| ["--host", series]));
-    words.extend(keep.iter().map(String::as_str));
-    let groups: Vec<ForgetGroup> = parse(&restic.run(&words, exclusive()).await?)?;
+    let Some(keep) = backup.keep.filter(|keep| *keep != Retention::default()) else { return Ok(()) };
+    let mut groups = plan_removal(restic, backup, keep_flags(keep, 0)).await?;
+    // Snapshots from a clock that was ahead take the first place of each rule until their date has come.
+    let limit_ms = proto::peer::now_ms().saturating_add(proto::wall_clock::JUMP_MIN_MS);
+    let all = groups.iter().flat_map(|group| group.keep.iter().chain(&group.remove).flatten());
+    if let future @ 1.. = all.filter(|one| unix_ms(&one.time) > limit_ms).count() {
+        groups = plan_removal(restic, backup, keep_flags(keep, future)).await?;
+    }
     let old = Vec::from_iter(
         groups
             .iter()
@@ -149,9 +152,21 @@ async fn remove_old(restic: &Restic, backup: &ResticBackup, made: &str) -> Resul
     prune_if_due(restic).await
 }
 
-fn keep_flags(Retention { last, hourly, daily, weekly, monthly, yearly }: Retention) -> [String; 6] {
+async fn plan_removal(restic: &Restic, backup: &ResticBackup, keep: [String; 6]) -> Result<Vec<ForgetGroup>> {
+    let mut words = vec!["forget", "--dry-run", "--no-lock", "--json", TAG, "--group-by="];
+    words.extend(backup.adopted_series.iter().chain([&backup.series]).flat_map(|series| ["--host", series]));
+    words.extend(keep.iter().map(String::as_str));
+    parse(&restic.run(&words, exclusive()).await?)
+}
+
+fn unix_ms(time: &str) -> u64 {
+    time.parse().map_or(0, |at: jiff::Timestamp| at.as_millisecond().try_into().unwrap_or(0))
+}
+
+/// Each rule that is in use keeps `more` snapshots than it says.
+fn keep_flags(Retention { last, hourly, daily, weekly, monthly, yearly }: Retention, more: usize) -> [String; 6] {
     [("last", last), ("hourly", hourly), ("daily", daily), ("weekly", weekly), ("monthly", monthly), ("yearly", yearly)]
-        .map(|(period, count)| format!("--keep-{period}={count}"))
+        .map(|(period, count)| format!("--keep-{period}={}", if count == 0 { 0 } else { count as usize + more }))
 }
 
 async fn prune_if_due(restic: &Restic) -> Result<()> {

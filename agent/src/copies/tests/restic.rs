@@ -90,3 +90,24 @@ async fn a_backup_replaces_older_ones_of_its_series_and_is_restored() {
     assert_eq!(["a", "b"].map(|name| content(&copy.dir.join(name))), ["new", ""]);
     assert_eq!(copy.dir.join("a").metadata().unwrap().permissions().mode() & 0o777, 0o751);
 }
+
+#[tokio::test]
+async fn a_snapshot_from_the_future_takes_no_place_of_the_retention() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    filled(&storage_in(dir)).await;
+    run(dir, Command::Init(true)).await.unwrap();
+    let Command::Backup(usual) = backup("shop", "") else { unreachable!() };
+    let two = Command::Backup(ResticBackup { keep: Some(Retention { last: 2, ..Default::default() }), ..usual });
+    run(dir, two.clone()).await.unwrap();
+    let mut ahead = std::process::Command::new("restic");
+    ahead.args(["backup", "--no-cache", "--stdin", "--host=shop", "--tag=wherry", "--time=2099-01-01 00:00:00", "-r"]);
+    fs::write(dir.join("input"), "x").unwrap();
+    ahead
+        .arg(dir.join("repository"))
+        .env("RESTIC_PASSWORD", "sesame")
+        .stdin(fs::File::open(dir.join("input")).unwrap());
+    assert!(ahead.output().unwrap().status.success());
+    assert_eq!(run(dir, two).await.unwrap().warnings, [""; 0]);
+    assert_eq!(run(dir, Command::List(true)).await.unwrap().snapshots.len(), 3);
+}

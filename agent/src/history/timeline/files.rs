@@ -68,9 +68,14 @@ impl TimelineFiles {
     }
 
     pub fn tidy(&self, now_ms: u64, max_bytes: u64) -> io::Result<()> {
+        self.projects()?.iter().try_for_each(|project| self.age(project, now_ms))?;
+        self.fit(now_ms, max_bytes)
+    }
+
+    /// The part of `tidy` that a wrong clock cannot make delete more.
+    pub fn fit(&self, now_ms: u64, max_bytes: u64) -> io::Result<()> {
         let mut sizes = BTreeSet::new();
         for project in self.projects()? {
-            self.age(&project, now_ms)?;
             sizes.insert((self.size_of(&project)?, project));
         }
         while sizes.iter().map(|(bytes, _)| bytes).sum::<u64>() > max_bytes

@@ -91,7 +91,11 @@ impl Timeline {
             let saved = tokio::task::spawn_blocking(move || {
                 let saved = timeline.save(if is_last { u64::MAX } else { now_ms() });
                 if round.is_multiple_of(TIDY_EVERY_MINUTES) && !is_last {
-                    timeline.files.lock().tidy(now_ms(), DISK_MAX_BYTES)?;
+                    let (files, now_ms) = (timeline.files.lock(), now_ms());
+                    match crate::clock::is_wall_trusted() {
+                        true => files.tidy(now_ms, DISK_MAX_BYTES)?,
+                        false => files.fit(now_ms, DISK_MAX_BYTES)?,
+                    }
                 }
                 saved
             });

@@ -87,7 +87,7 @@ fn remove_channel(alerts: &mut Alerts, name: &str) -> Result<(), String> {
 fn silence(state: &mut State, subject: &str, for_ms: u64) -> Result<(), String> {
     let now = state.wall;
     let mut silences: imbl::OrdMap<_, _> =
-        state.alerts.silences.clone().into_iter().filter(|(_, until)| *until > now).collect();
+        state.alerts.silences.clone().into_iter().filter(|(_, until)| *until > state.earliest(now)).collect();
     if for_ms == 0 {
         silences.remove(subject);
     } else if silences.insert(subject.to_owned(), Wall(now.0.saturating_add(for_ms))).is_none()

@@ -124,7 +124,7 @@ fn sign_in(state: &mut State, session: &Token, proof: SignInProof) -> Result<boo
 
 fn add_token(state: &mut State, token: &Token) -> Result<bool, String> {
     state.gateway.console.as_ref().ok_or(crate::projection::console::NOT_PUBLISHED)?;
-    let now = state.wall;
+    let now = state.earliest(state.wall);
     remove_tokens(state, |token| token.expires <= now);
     if state.tokens().filter(|token| token.grant.console_user().is_some()).count() >= TOKENS_MAX {
         return Err(format!(

@@ -38,13 +38,14 @@ pub(super) fn store_token(state: &mut State, token: &Token) -> Outcome {
     // Re-date the token on the leader's clock, which is the one that checks its expiry.
     let dated = (state.version >= PRESENT_WALL).then(|| {
         let life_ms = token.expires.0.saturating_sub(token.made.0);
-        Token { made: now, expires: Wall(now.0.saturating_add(life_ms)), ..token.clone() }
+        let made = state.latest(now);
+        Token { made, expires: Wall(made.0.saturating_add(life_ms)), ..token.clone() }
     });
     let token = dated.as_ref().unwrap_or(token);
     let over: Vec<u64> = state
         .tokens
         .values()
-        .filter(|t| now.0 >= t.expires.0.saturating_add(EXPIRED_TOKEN_KEPT_MS))
+        .filter(|t| state.earliest(now).0 >= t.expires.0.saturating_add(EXPIRED_TOKEN_KEPT_MS))
         .map(|t| t.id)
         .collect();
     for id in over {
@@ -198,6 +199,7 @@ pub(super) fn revoke(state: &mut State, subject: &Subject) -> Outcome {
         // A node that joined over a unix socket has no identity, but revoking it still allows it to enrol.
         Subject::Agent(node) if known.is_some() || state.nodes.contains_key(node) => {
             state.revoked_nodes.insert(*node);
+            super::claims::release(state, *node);
         }
         _ if known.is_none() => return Outcome::Rejected(Rejection::NoIdentity(subject.clone())),
         _ => {}

@@ -76,6 +76,13 @@ pub(super) fn due_policy(
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
 }
 
+/// Whether a backup that a node makes now may remove older snapshots. With a wrong date, it would count as a day, a
+/// week and a year of its own, and push the oldest of each out.
+pub fn may_remove_snapshots(state: &State, node: NodeId, now: Time, wall: Wall) -> bool {
+    let clocks = state.clocks();
+    clocks.doubt.is_none() && state.unseen_jump_ms(now, wall).is_none() && !clocks.differences.contains_key(&node)
+}
+
 /// The paths that a backup leaves out, each as `VOLUME/PATH`.
 pub fn excluded(state: &State, group: &Group) -> Vec<String> {
     let of_volume = |volume: &Volume| {

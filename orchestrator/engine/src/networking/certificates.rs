@@ -1,6 +1,6 @@
 //! Which certificates the routes need, and what is due for each. The leader's `certificates` module carries it out.
 
-use proto_model::revision::Wall;
+use proto_model::revision::{Time, Wall};
 use proto_model::route::{AcmeSettings, ChallengeKind, LETS_ENCRYPT_STAGING, is_local_name, wildcard_of};
 use std::collections::BTreeSet;
 
@@ -14,6 +14,10 @@ const RETRY_AFTER_S: [u64; 6] = [10, 120, 600, 1_800, 3_600, 4 * 3_600];
 const RATE_LIMITED_FOR_S: u64 = 3_600;
 /// The longest of Let's Encrypt's limits.
 const ASKED_MAX_S: u64 = 7 * 86_400;
+/// Of a certificate from the local authority.
+pub const LOCAL_LIFE_MS: u64 = 90 * 86_400_000;
+/// Such a certificate is valid from so long before it is issued, for clients whose clocks are behind.
+pub const LOCAL_BACKDATED_MS: u64 = 3_600_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum CertificateStep {
@@ -75,8 +79,37 @@ pub fn directory<'a>(acme: &'a AcmeSettings, name: &str) -> Option<&'a String> {
     acme.directory.as_ref().filter(|_| !is_local_name(name))
 }
 
+/// How long it is until a certificate is valid that was issued while the clock was ahead. An ACME authority dates its
+/// certificates by its own clock.
+pub fn valid_in_ms(certificate: &ManagedCertificate, now: Wall) -> Option<u64> {
+    let from = certificate.expires_at.0.saturating_sub(LOCAL_LIFE_MS + LOCAL_BACKDATED_MS);
+    (certificate.directory.is_none() && from > now.0).then(|| from - now.0)
+}
+
+/// `next_step`, but a certificate from ACME is not given up while only a doubted clock says that it has expired.
+pub fn next_safe_step(state: &State, name: &str, is_wanted: bool, now: Time, wall: Wall) -> Option<CertificateStep> {
+    let (gateway, earliest) = (state.gateway(), state.earliest_at(now, wall));
+    let Some(current) = gateway
+        .certificates
+        .get(name)
+        .filter(|current| current.directory.is_some() && (earliest.0..=wall.0).contains(&current.expires_at.0))
+    else {
+        return next_step(gateway, name, is_wanted, wall);
+    };
+    // If the clock is right, the order replaces it sooner than the doubt ends.
+    let is_orderable = directory(&gateway.settings.acme, name).is_some_and(|from| !is_kept_from_staging(from, current));
+    (is_wanted && is_orderable && !awaits_retry(current, wall)).then_some(CertificateStep::Order)
+}
+
+/// No pause is longer than `ASKED_MAX_S`, unless it began while the clock was ahead.
+fn awaits_retry(certificate: &ManagedCertificate, now: Wall) -> bool {
+    let left_ms = certificate.failure.as_ref().map_or(0, |failure| failure.retry_at.0.saturating_sub(now.0));
+    (1..=ASKED_MAX_S * 1_000).contains(&left_ms)
+}
+
 pub fn next_step(gateway: &GatewayState, name: &str, is_wanted: bool, now: Wall) -> Option<CertificateStep> {
-    let Some(current) = gateway.certificates.get(name).filter(|current| now < current.expires_at) else {
+    let is_valid = |current: &&ManagedCertificate| now < current.expires_at && valid_in_ms(current, now).is_none();
+    let Some(current) = gateway.certificates.get(name).filter(is_valid) else {
         return Some(if is_wanted { CertificateStep::IssueLocally } else { CertificateStep::Forget });
     };
     let (is_local, is_due) = (current.directory.is_none(), now >= current.renew_at);
@@ -86,7 +119,7 @@ pub fn next_step(gateway: &GatewayState, name: &str, is_wanted: bool, now: Wall)
         _ if is_local && is_due => Some(CertificateStep::IssueLocally),
         None => None,
         Some(wanted) if is_kept_from_staging(wanted, current) => None,
-        Some(_) if current.failure.as_ref().is_some_and(|failure| now < failure.retry_at) => None,
+        Some(_) if awaits_retry(current, now) => None,
         wanted if is_due || wanted != current.directory.as_ref() => Some(CertificateStep::Order),
         Some(_) => Some(CertificateStep::FollowHints),
     }

@@ -65,7 +65,7 @@ fn retries(state: &State) -> impl Iterator<Item = (&str, Time)> {
     let recent = state
         .events()
         .rev()
-        .map_while(|event| Some((event, RETRY_AFTER_MS.checked_sub(state.wall().0.saturating_sub(event.at.0))?)));
+        .map_while(|event| Some((event, RETRY_AFTER_MS.checked_sub(state.wall().0.abs_diff(event.at.0))?)));
     let failed = recent.filter(|(event, _)| event.kind == EventKind::MoveCancelled);
     failed.map(|(event, left_ms)| (event.subject.as_str(), state.clock().after_ms(left_ms)))
 }

@@ -64,6 +64,7 @@ impl State {
                 + &of_all(self.stored_sources())
                 + &of_all(self.preview_policies())
                 + &of_all(self.previews())
+                + &of_all(Some(&self.clocks).filter(|clocks| **clocks != Default::default()).into_iter())
                 + &of_all(self.deleted_by.iter()),
             of_all(self.address_cooldowns.iter()),
             of_all(self.blobs()),

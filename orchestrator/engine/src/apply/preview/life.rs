@@ -35,7 +35,7 @@ fn first_phase(policy: &PreviewPolicy) -> PreviewPhase {
 }
 
 pub(super) fn extend_expiry(state: &mut State, project: &ProjectName, ms: u64) {
-    let until = Wall(state.wall.0.saturating_add(ms));
+    let until = Wall(state.latest(state.wall).0.saturating_add(ms));
     edit(state, project, |preview| preview.expires_at = preview.expires_at.max(until));
 }
 
@@ -69,7 +69,7 @@ pub(super) fn open(
 /// For a release that was accepted. The apply has started the services, which must wait if their data is not there.
 pub(in crate::apply) fn after_release(state: &mut State, project: &ProjectName) {
     let Some((preview, policy)) = state.preview(project).cloned().zip(state.policy_of_preview(project)) else { return };
-    let until = Wall(state.wall.0.saturating_add(policy.settings.expire_after_ms));
+    let until = Wall(state.latest(state.wall).0.saturating_add(policy.settings.expire_after_ms));
     edit(state, project, |preview| preview.expires_at = until);
     if preview.phase != PreviewPhase::Ready {
         lifecycle::change(state, project, &BTreeSet::new(), LifecycleAction::Stop);

@@ -1,17 +1,20 @@
 //! Decides from the responses that all gateways report whether a service's requests fail, and whether an update has
-//! made them fail. `route` and `window` judge one route, and `paths` and `path` its single pages.
+//! made them fail. `route` and `window` judge one route, and `paths` and `path` its single pages. `hangs`
+//! judges the requests that get no answer.
 //!
 //! # Guarantees
 //! Only the start of an incident, its end, and at most one revision a minute enter the log. A new leader keeps an open
 //! incident until it has seen the service recover, or has heard of no failure for `SILENCE_MS`, or for
 //! `PATH_SILENCE_MS` if only some paths fail.
 
+mod hangs;
 mod path;
 mod paths;
 mod route;
 mod tally;
 mod window;
 
+use proto_model::compat::versions::BROKEN_PATHS;
 use proto_model::id::{ProjectName, ServiceKey};
 use proto_model::load::RouteResponses;
 use proto_model::revision::Time;
@@ -87,8 +90,8 @@ impl ErrorWatch {
             let update = release.map(|release| Update { release, is_own: own.is_some() });
             let route = self.route(state, &service.key, &report.route, update, now);
             route.add(report, threshold, release, state.version(), now);
-            let is_troubled = is_recent(route.last_failing_interval(), 2 * REPORT_MS, now);
-            self.is_busy |= is_troubled;
+            let is_failing = is_recent(route.last_failing_interval(), 2 * REPORT_MS, now);
+            self.is_busy |= is_failing;
         }
         self.is_busy && !was_busy
     }
@@ -112,6 +115,9 @@ impl ErrorWatch {
             let mut new = RouteWatch::new(ignores_paths);
             // A new leader has not seen the route work, and must not take an open incident for one broken URL.
             match state.alerts().open_incident(key).map(|open| &open.latest) {
+                Some(open) if open.is_unanswered() && open.routes.iter().any(|name| name == route) => {
+                    new.hangs.resume(open, now)
+                }
                 Some(open) if !open.is_of_paths => new.pages.main_page = open.paths.first().cloned(),
                 Some(open) if open.routes.iter().any(|name| name == route) => new.paths.resume(&open.paths, now),
                 _ => {}
@@ -135,8 +141,8 @@ impl ErrorWatch {
             if open.is_some() || is_recent(watch.last_failing_interval(), 2 * REPORT_MS, now) {
                 is_busy = true;
                 let of_incident = match open {
-                    Some(open) => watch.end(service, open, now).or_else(|| watch.revise(open, now)),
-                    None => watch.begin(now),
+                    Some(open) => watch.end(service, open, now).or_else(|| watch.revise(state, service, open, now)),
+                    None => watch.begin(state, service, now),
                 };
                 steps.extend(of_incident.map(|step| (key.clone(), step)));
                 steps.extend(watch.evaluate_update(state, service, now).unwrap_or_default());
@@ -172,10 +178,11 @@ impl ServiceWatch {
         self.routes.retain(|name, route| {
             route.windows_mut().for_each(|window| window.expire(now));
             route.paths.expire(now);
+            route.hangs.expire(now);
             if has_ended {
                 route.windows_mut().for_each(RouteWindow::forget_failures);
             }
-            let is_in_use = route.all.last_response().is_some() || !route.paths.is_empty();
+            let is_in_use = route.all.last_response().is_some() || !route.paths.is_empty() || !route.hangs.is_empty();
             threshold(service, name).is_some() && (has_ended || is_in_use)
         });
     }
@@ -191,7 +198,11 @@ impl ServiceWatch {
                 route.windows().filter(|window| is_recent(window.last_failing_interval(), SILENCE_MS, now));
             in_use.find_map(RouteWindow::failure)
         });
-        of_routes.or_else(|| self.sum_of(|route| route.paths.failure()).map(|(since, sum)| (since, of_paths(sum))))
+        of_routes.or_else(|| self.sum_of(|route| route.hangs.failure())).or_else(|| {
+            let broken = self.sum_of(|route| route.paths.failure());
+            let (since, sum) = broken.or_else(|| self.sum_of(|route| route.hangs.failure_of_paths()))?;
+            Some((since, of_paths(sum)))
+        })
     }
 
     fn sum_of(&self, failure: impl Fn(&RouteWatch) -> Option<(Time, Tally)>) -> Option<(Time, FailedRequests)> {
@@ -200,18 +211,25 @@ impl ServiceWatch {
         Some((since, figures(failing.into_iter().map(|(name, (_, tally))| (name, tally)))?))
     }
 
-    fn begin(&self, now: Time) -> Option<ErrorStep> {
-        self.failure(now).map(|(since, figures)| ErrorStep::Begin { ago_ms: now.since_ms(since), figures })
+    fn begin(&self, state: &State, service: &Service, now: Time) -> Option<ErrorStep> {
+        let (since, figures) = self.failure(now)?;
+        Some(ErrorStep::Begin { ago_ms: now.since_ms(since), figures: dated(figures, state, service) })
     }
 
-    fn revise(&mut self, open: &Incident, now: Time) -> Option<ErrorStep> {
+    fn revise(&mut self, state: &State, service: &Service, open: &Incident, now: Time) -> Option<ErrorStep> {
         // When whole routes begin to fail, that is another incident than that of a few paths.
         if open.latest.is_of_paths && self.failure(now).is_some_and(|(_, new)| !new.is_of_paths) {
-            return self.begin(now);
+            return self.begin(state, service, now);
         }
         let (seen, _) = self.open.filter(|(_, revised)| now.since_ms(*revised) >= REVISED_EVERY_MS)?;
         let ((_, new), old) = (self.failure(now)?, &open.latest);
-        let is_material = new.percent().abs_diff(old.percent()) >= MATERIAL_PERCENT
+        // The figures are those of the earlier version until failures are reported from the new one.
+        let update = state.update_since(service, old);
+        if update.is_some_and(|(_, ready)| self.last_failing_interval() <= Some(ready.after_ms(2 * REPORT_MS))) {
+            return None;
+        }
+        let is_material = update.is_some()
+            || new.percent().abs_diff(old.percent()) >= MATERIAL_PERCENT
             || new.routes != old.routes
             || (new.is_of_paths, new.has_retry_after) != (old.is_of_paths, old.has_retry_after)
             || new.is_of_paths && new.paths.iter().any(|path| !old.paths.contains(path))
@@ -219,16 +237,22 @@ impl ServiceWatch {
             || new.paths != old.paths && !new.paths.iter().any(|path| old.paths.contains(path));
         is_material.then(|| {
             self.open = Some((seen, now));
-            ErrorStep::Revise(new)
+            ErrorStep::Revise(dated(new, state, service))
         })
     }
 
     fn end(&self, service: &Service, open: &Incident, now: Time) -> Option<ErrorStep> {
         let (seen, _) = self.open?;
         let (has_recovered, last_failure) = match open.latest.is_of_paths {
+            // A route takes over the hang with its first report, so `failure` alone tells.
+            _ if open.latest.is_unanswered() => {
+                let is_known = |name: &String| self.routes.contains_key(name) || threshold(service, name).is_none();
+                let is_silent = now.since_ms(seen) >= PATH_SILENCE_MS;
+                (is_silent || open.latest.routes.iter().all(is_known), self.last_failing_interval())
+            }
             true => (
                 self.have_paths_recovered(service, &open.latest, seen, now),
-                self.routes.values().filter_map(|route| route.paths.last_failure).max(),
+                self.routes.values().filter_map(RouteWatch::last_failure_of_paths).max(),
             ),
             false => (self.have_routes_recovered(service, &open.latest, seen, now), self.last_failing_interval()),
         };
@@ -268,11 +292,17 @@ impl ServiceWatch {
         let earlier = earlier.filter(|open| !open.latest.is_of_paths);
         let routes =
             self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
+        let hanging = routes.clone().filter_map(|(name, route)| Some((name, route.hangs.regression(update.release)?)));
         let regressed =
             routes.filter_map(|(name, route)| Some((name, route.windows().find_map(RouteWindow::regression)?)));
         let broken =
             self.routes.iter().filter_map(|(name, route)| Some((name, route.paths.regression(update.release)?)));
-        let figures = figures(regressed).or_else(|| figures(broken).map(of_paths))?;
+        let hanging_paths = self
+            .routes
+            .iter()
+            .filter_map(|(name, route)| Some((name, route.hangs.regression_of_paths(update.release)?)));
+        let of_routes = figures(regressed).or_else(|| figures(hanging));
+        let figures = of_routes.or_else(|| figures(broken).or_else(|| figures(hanging_paths)).map(of_paths))?;
         self.regression = Some((update.release, figures.clone()));
         let roll_back = |one: &Service| {
             let serves =
@@ -291,7 +321,10 @@ impl ServiceWatch {
         });
         let windows = self.routes.values().flat_map(RouteWatch::windows);
         let mut in_use = windows.filter(|one| is_recent(one.last_response(), UPDATE_WATCHED_MS, now));
-        let of_path = self.routes.values().any(|route| route.paths.may_show_regression(release));
+        let of_path = self
+            .routes
+            .values()
+            .any(|route| route.paths.may_show_regression(release) || route.hangs.may_show_regression(release));
         of_path
             || in_use.any(|window| match update {
                 Some(update) => {
@@ -305,6 +338,11 @@ impl ServiceWatch {
 
 fn of_paths(figures: FailedRequests) -> FailedRequests {
     FailedRequests { is_of_paths: true, ..figures }
+}
+
+fn dated(figures: FailedRequests, state: &State, service: &Service) -> FailedRequests {
+    let release = state.latest_update(service).map_or(0, |(release, _)| release);
+    FailedRequests { counted_under: (state.version() >= BROKEN_PATHS).then_some(release), ..figures }
 }
 
 fn is_recent(at: Option<Time>, within_ms: u64, now: Time) -> bool {
@@ -333,7 +371,7 @@ fn is_from_downtime(state: &State, service: &Service, report: &RouteResponses, n
 fn serving_release(state: &State, service: &Service, now: Time) -> Option<u64> {
     let rollout = service.rollout.as_ref().filter(|rollout| rollout.back.is_none())?;
     let wall = state.wall().0.saturating_add(now.since_ms(state.clock()));
-    let has_just_ended = rollout.ended_at.is_some_and(|at| wall.saturating_sub(at.0) < UPDATE_WATCHED_MS);
+    let has_just_ended = rollout.ended_at.is_some_and(|at| wall.abs_diff(at.0) < UPDATE_WATCHED_MS);
     let serves = || state.tasks_of(&service.key).any(|task| task.spec_hash == service.spec_hash && task.is_satisfied());
     ((rollout.is_running() || has_just_ended) && serves()).then_some(rollout.release)
 }
