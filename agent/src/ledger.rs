@@ -11,6 +11,7 @@ use proto::assignment::AssignmentSet;
 use proto::digest::sha256_hex;
 use proto::endpoint::EndpointTable;
 use proto::id::NodeId;
+use proto::machine_file::{MACHINE_FILE, MachineFile, this_machine};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
@@ -201,6 +202,16 @@ impl Ledger {
 
     pub fn keep_offered_token(&self, token: &str) -> Result<(), LedgerError> {
         self.replace(OFFERED_TOKEN, token.as_bytes())
+    }
+
+    /// Records that this machine uses the directory, or why it was refused. A full disk only costs a wait at a start.
+    pub fn keep_machine(&self, refusal: Option<&str>) {
+        let file = MachineFile { machine: this_machine(), refusal: refusal.map(str::to_owned) };
+        if MachineFile::read(&self.dir).as_ref() != Some(&file)
+            && let Err(error) = self.replace(MACHINE_FILE, &file.to_bytes())
+        {
+            tracing::warn!(%error, "cannot record which machine uses this directory");
+        }
     }
 
     /// The server addresses last learned from the cluster.

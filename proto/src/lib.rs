@@ -14,6 +14,7 @@ pub mod host_plan;
 pub mod host_routes;
 pub mod journal;
 pub mod log_lines;
+pub mod machine_file;
 #[cfg(target_os = "linux")]
 pub mod open_files;
 pub mod panics;
@@ -42,6 +43,12 @@ pub const ADOPTION: &str = "wherry-adoption";
 
 /// The value of [`ADOPTION`] that asks for `Agents.ReportInventory`.
 pub const ADOPTION_REPORT: &str = "report";
+
+/// Error metadata telling an agent that another machine holds its node, which may yet turn out to be gone.
+pub const NODE_HELD: &str = "wherry-node-held";
+
+/// The value of [`NODE_HELD`] for a clone: the other machine has been seen alive at the same time.
+pub const NODE_HELD_CLONE: &str = "clone";
 
 /// Error metadata telling a server that the cluster was restored without it.
 pub const SERVER_REPLACED: &str = "wherry-server-replaced";

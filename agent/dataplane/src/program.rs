@@ -140,7 +140,7 @@ async fn run(dir: DataplaneDir) -> anyhow::Result<()> {
     let (plan, inherited) = match &predecessor {
         Some(predecessor) => handover::take(predecessor)
             .context("cannot take over from the running data plane; restart the agent to try again")?,
-        None => (saved_plan(&dir), NamedSockets::new()),
+        None => (saved_plan(&dir).filter(|_| !dir.is_in_doubt()), NamedSockets::new()),
     };
     let (sockets, stop) = (Sockets::inheriting(inherited), CancellationToken::new());
     let (mut control, registration) = sockets.open("control".to_owned(), || bind_control(&dir))?;

@@ -98,6 +98,11 @@ impl DataplaneDir {
         Ok(DataplaneDir { agent_dir, handle: File::open(path)? })
     }
 
+    /// Whether the saved plan may be another machine's, with whose WireGuard key no tunnel must be opened.
+    pub(crate) fn is_in_doubt(&self) -> bool {
+        proto::machine_file::is_in_doubt(&self.agent_dir)
+    }
+
     pub fn path(&self) -> PathBuf {
         self.agent_dir.join("dataplane")
     }

@@ -11,8 +11,9 @@
 //!            session <- inventory ------------------------ data watch <=> Docker
 //! ```
 //! Assignments and endpoints start from the ledger, so everything that can work without a server does. On `stop` the
-//! containers keep running. A task that ends by itself stops the agent with an error.
+//! containers keep running. Nothing starts before `claim` lets it. A task that ends by itself stops the agent with an error.
 
+mod claim;
 mod network;
 mod tasks;
 
@@ -105,13 +106,53 @@ async fn run_with(
 ) -> Result<(), AgentError> {
     let ledger = Arc::new(Ledger::open(&config.data_dir)?);
     copies::thaw_leftovers(&config.data_dir);
-    let id = ledger.node_id()?;
     let _fence = Fence::of(&config.data_dir).watch();
+    let mut was_refused = false;
+    while !was_refused || !(stop.is_cancelled() || config.halt.is_cancelled()) {
+        let (runtime, ledger) = (Arc::clone(&runtime), Arc::clone(&ledger));
+        serve(config.clone(), runtime, ledger, clock, mode, was_refused, stop.child_token()).await?;
+        was_refused = true;
+    }
+    Ok(())
+}
+
+/// Acts as the node until `stop`, which the session also cancels when this machine is refused as a clone.
+async fn serve(
+    config: Config,
+    runtime: Arc<dyn ContainerRuntime>,
+    ledger: Arc<Ledger>,
+    clock: Clock,
+    mode: Mode,
+    was_refused: bool,
+    stop: CancellationToken,
+) -> Result<(), AgentError> {
+    let id = ledger.node_id()?;
     let set = ledger.assignments()?.whole().map(Arc::new);
     let table = ledger.endpoints()?.whole().unwrap_or_default();
-    let memory = ledger.restore_memory(set.as_deref(), table.highest_incarnation(id), clock)?;
+    let mut memory = ledger.restore_memory(set.as_deref(), table.highest_incarnation(id), clock)?;
+    memory.distrust_list(clock.now());
     let mut tasks = Tasks::new(stop.clone());
     let link = open_link(&config.server, &ledger, id, &stop, &mut tasks).await?;
+    let (status_tx, status) = watch::channel("the agent is connecting".to_owned());
+    tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
+    let claimant = claim::Claimant {
+        node: id,
+        config: &config,
+        ledger: &ledger,
+        link: &link,
+        runtime: &runtime,
+        status: &status_tx,
+    };
+    let is_admitted = tokio::select! {
+        biased;
+        () = claimant.until_admitted(was_refused) => true,
+        () = stop.cancelled() => false,
+        () = config.halt.cancelled() => false,
+    };
+    if !is_admitted {
+        tasks.stop().await;
+        return Ok(());
+    }
     let blobs = Arc::new(ServerBlobs { link: link.clone(), node: id });
     let files = Arc::new(Files::open(&config.data_dir, blobs.clone())?);
     tracing::info!(node = %id, tasks = set.as_ref().map_or(0, |s| s.tasks.len()), "starting the agent");
@@ -137,8 +178,6 @@ async fn run_with(
         "data watch",
         crate::data_watch::run(Arc::clone(&node.runtime), node.sets.clone(), rescan, inventory_tx),
     );
-    let (status_tx, status) = watch::channel("the agent is connecting".to_owned());
-    tasks.spawn("session file", status_file::keep(config.data_dir.clone(), status));
     let advertised = node.advertise_copies(network.advertised, &mut tasks).await;
     let session = Session {
         status: status_tx,
@@ -172,6 +211,7 @@ async fn run_with(
         reporter,
         clock,
         accepted: node.sets.clone(),
+        endpoints: node.endpoints.clone(),
         view: views_tx,
         connections: network.connections,
         deregistrations,

@@ -34,6 +34,13 @@ impl Agents for Server {
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 
+    async fn claim_node(
+        &self,
+        _: tonic::Request<v1::ClaimNodeRequest>,
+    ) -> Result<tonic::Response<v1::ClaimNodeResponse>, tonic::Status> {
+        Err(tonic::Status::unimplemented("this server does not check machines"))
+    }
+
     async fn report_inventory(
         &self,
         _: Request<v1::Inventory>,

@@ -23,6 +23,7 @@ pub mod alert_log;
 pub mod alerts;
 pub mod canary;
 pub mod causes;
+pub mod clones;
 pub mod copies;
 mod crashes;
 mod data;
@@ -234,14 +235,17 @@ pub struct Counts {
     pub ready: u32,
     /// Tasks with the current spec, in any state.
     pub current: u32,
-    /// Tasks with the current spec that are ready or complete.
+    /// Slots in which a task with the current spec is ready or complete.
     pub current_satisfied: u32,
     pub complete: u32,
+    /// Slots with a ready or complete task. During an update, one slot may have two.
+    pub served_slots: u32,
 }
 
 /// Counts a service's tasks, excluding those that are stopping or lost.
 pub fn counts(state: &State, service: &Service) -> Counts {
     let mut counts = Counts::default();
+    let [mut served, mut satisfied] = <[std::collections::BTreeSet<Slot>; 2]>::default();
     let set = SlotSet::of(state, service);
     for task in state.tasks_of(&service.key) {
         if state.is_task_lost(task) && !lost::stays_complete(state, task) || !task.is_wanted() {
@@ -250,8 +254,11 @@ pub fn counts(state: &State, service: &Service) -> Counts {
         let is_current = task.spec_hash == service.spec_hash && (!set.is_global() || set.includes_task(task));
         counts.ready += u32::from(task.status.is_ready());
         counts.complete += u32::from(task.is_complete());
+        if task.status.is_ready() || task.is_complete() {
+            counts.served_slots += u32::from(served.insert(task.slot));
+        }
         counts.current += u32::from(is_current);
-        counts.current_satisfied += u32::from(is_current && task.is_satisfied());
+        counts.current_satisfied += u32::from(is_current && task.is_satisfied() && satisfied.insert(task.slot));
     }
     counts
 }
@@ -260,7 +267,10 @@ pub fn counts(state: &State, service: &Service) -> Counts {
 pub fn service(state: &State, service: &Service) -> Summary<ServiceState> {
     let summary = by_tasks(state, service);
     match causes::present_incident(state, service).filter(|_| summary.state == ServiceState::Running) {
-        Some(incident) => Summary::new(ServiceState::Degraded, incident.latest.to_string()),
+        Some(incident) => {
+            let outdated = failed_requests::outdated(state, service, &incident.latest);
+            Summary::new(ServiceState::Degraded, outdated.unwrap_or_else(|| incident.latest.to_string()))
+        }
         None => summary,
     }
 }
@@ -399,6 +409,8 @@ fn no_task_reason(state: &State, service: &Service, slot: Slot) -> String {
     let others: Vec<_> = state.tasks_of(&service.key).filter(|t| t.slot == slot).collect();
     if let Some(last) = others.last().filter(|_| others.iter().all(|t| lost::is_lost(state, t))) {
         lost::reason(state, last)
+    } else if let Some(old) = others.iter().find(|t| t.is_wanted() && t.setback.is_some() && !t.is_satisfied()) {
+        format!("the old task is not serving: {}", task(state, old).reason)
     } else if others.iter().any(|t| t.is_wanted()) {
         "the old task keeps serving until this replica is updated".to_owned()
     } else if others.is_empty() {

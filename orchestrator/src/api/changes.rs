@@ -146,7 +146,8 @@ impl Api {
             }
             (_, node) => {
                 let id = parsed("node", node).map_err(invalid)?;
-                (format!("node `{node}`"), explain::node::why(&state, id, wall))
+                let has_session = self.switchboard.has_session(id);
+                (format!("node `{node}`"), explain::node::why_with_session(&state, id, wall, has_session))
             }
         };
         let answer = answer.ok_or_else(|| Status::not_found(format!("{what} does not exist")))?;

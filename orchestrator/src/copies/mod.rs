@@ -14,6 +14,7 @@ mod claims;
 mod listing;
 mod progress;
 mod restore_test;
+mod reverted;
 mod schedule;
 mod seed;
 mod snapshot_tags;

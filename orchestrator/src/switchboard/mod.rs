@@ -93,6 +93,10 @@ impl Switchboard {
         self.tables().sessions.insert(node, (session, sender));
     }
 
+    pub fn has_session(&self, node: NodeId) -> bool {
+        self.tables().sessions.contains_key(&node)
+    }
+
     /// Unregisters a session and drops its pending requests. Does nothing if a newer session has replaced it.
     pub fn unplug(&self, node: NodeId, session: SessionId) {
         let mut tables = self.tables();

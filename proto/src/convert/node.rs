@@ -4,6 +4,7 @@ use super::discovery::{registrations_from, registrations_to};
 use super::{ConvertError, required};
 use crate::finding::Finding;
 use crate::id::TaskId;
+use crate::machine::{Machine, MachineClaim};
 use crate::node::{ClosedPort, ForwardStatus, NodeConditions, NodeInfo, OrphanedContainer};
 use crate::overlay::WireguardInfo;
 use crate::v1;
@@ -35,6 +36,7 @@ mirror!(NodeConditions {
     certificate_problem: same,
     network_problem: same,
     network_repair: same,
+    is_reverted: same,
     gateway_problem: same,
     disk_warning: same,
     dataplane_failed: same,
@@ -43,6 +45,8 @@ mirror!(NodeConditions {
     registrations: via(registrations_to, registrations_from),
     unlisted_tasks: texts,
 });
+mirror!(Machine { boot: same, board: same, interfaces: same });
+mirror!(MachineClaim { machine: message, was_refused: same });
 mirror!(ClosedPort { task: via(task_to, task_from), port: port, listening: same });
 mirror!(Finding { check: same, level: text, message: same, remedy: same, command: same });
 mirror!(WireguardInfo { public_key: text, port: port });

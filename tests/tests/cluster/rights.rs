@@ -66,6 +66,7 @@ fn message(call: &str, project: &str, node: &str) -> Vec<u8> {
             v1::ResolveImagesRequest { project: Some(spec) }.encode_to_vec()
         }
         "FindUnusedImages" => v1::FindUnusedImagesRequest { node: node.into(), ..Default::default() }.encode_to_vec(),
+        "ClaimNode" => v1::ClaimNodeRequest { node: node.into(), ..Default::default() }.encode_to_vec(),
         "DeleteProject" => v1::DeleteProjectRequest { project: project.into(), ..Default::default() }.encode_to_vec(),
         "DeleteService" => v1::DeleteServiceRequest { service, ..Default::default() }.encode_to_vec(),
         "ScaleService" => v1::ScaleServiceRequest { service, ..Default::default() }.encode_to_vec(),

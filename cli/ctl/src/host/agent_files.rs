@@ -34,6 +34,16 @@ pub fn session(layout: &Layout) -> Option<Result<(), String>> {
     Some(if text == CONNECTED { Ok(()) } else { Err(text) })
 }
 
+/// Why the cluster has refused this host as a clone, the last time that it answered.
+pub fn refusal(layout: &Layout) -> Option<String> {
+    proto::machine_file::MachineFile::read(&layout.agent)?.refusal
+}
+
+/// The refusal, if it is the answer that the running agent has got.
+pub fn present_refusal(layout: &Layout) -> Option<String> {
+    refusal(layout).filter(|why| session(layout).is_some_and(|session| session.err().as_ref() == Some(why)))
+}
+
 /// Before an agent starts, so that the session of its predecessor is not taken for its own.
 pub fn forget_session(layout: &Layout) -> Result<(), Failure> {
     super::files::remove(&layout.agent.join(SESSION_FILE))

@@ -1,10 +1,12 @@
 //! A host with an agent, as State knows it.
 
 use proto_model::assignment::{NodeNetwork, Verdict};
+use proto_model::machine::Machine;
 use proto_model::node::{NodeConditions, NodeInfo};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use super::is_default;
@@ -52,9 +54,45 @@ pub struct Node {
     /// Since when its Docker Engine cannot be used. Since State version 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub engine_down_since: Option<Time>,
+    /// Since when its data plane has failed. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub dataplane_failed_since: Option<Time>,
+    /// When it was last marked down, also after it has returned. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_lost: Option<Time>,
     /// When a drain withdrew its address from the cluster's DNS zone. Since State version 12.
     #[serde(default, skip_serializing_if = "is_default")]
     pub withdrawn_at: Option<Wall>,
+    /// The machine that acts as the node. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub machine: Option<Machine>,
+    /// Other machines that have asked to, the most recent last. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub claimants: Vec<Claimant>,
+}
+
+/// A machine that has a node's data directory, and is not the node's machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Claimant {
+    /// `None` for an agent of version 0.4.0, which is known only by its address.
+    pub machine: Option<Machine>,
+    pub address: Option<IpAddr>,
+    /// It and the node's machine were alive at the same time. Otherwise it may be that machine with new hardware.
+    pub is_clone: bool,
+    pub since: Time,
+    /// When it last asked, to within `CLAIM_NOTED_EVERY_MS`.
+    pub seen: Wall,
+}
+
+/// What the leader has decided about a machine that asks to act as a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ClaimVerdict {
+    Admit,
+    /// The node's machine may still come back.
+    Wait,
+    Refuse,
 }
 
 /// Whether the replacement of a lost node's tasks is held back, because most nodes fell silent with it.

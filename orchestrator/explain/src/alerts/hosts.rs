@@ -1,10 +1,12 @@
 //! The conditions of hosts. A host's node, engine and server share one key, so that its loss is one alert.
 
 use proto_model::command;
-use proto_model::states::AlertKind::{Certificate, DiskFilling, DiskFull, EngineDown, NodeDown, ServerDown};
+use proto_model::states::AlertKind::{
+    Certificate, DiskFilling, DiskFull, EngineDown, NodeCloned, NodeDown, ServerDown,
+};
 use proto_model::states::Severity::{Critical, Warning};
 
-use super::{Condition, Conditions, Moment, PATIENT_MS, SHORT_MS, Words};
+use super::{AT_ONCE, Condition, Conditions, Moment, PATIENT_MS, SHORT_MS, Words};
 use crate::causes::reported_fault;
 use crate::node::why;
 use orchestrator_engine::model::{HostFault, Node, Server};
@@ -24,6 +26,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         found.extend(outage(state, node, moment).map(|condition| (key(host), condition)));
         // What a lost node said last still holds, as far as anybody knows: its loss must not be an all-clear.
         found.extend(disk(node).map(|condition| (disk_key(host), condition)));
+        found.extend(clone(node, moment).map(|condition| (format!("clone/{host}"), condition)));
         found.extend(certificate(node).map(|condition| (format!("certificate/{host}"), condition)));
     }
     for server in moment.silent_servers.iter().filter_map(|id| state.server(*id)) {
@@ -67,6 +70,12 @@ fn disk(node: &Node) -> Option<Condition> {
     let summary = format!("a disk of {host} is {is}");
     let words = Words { summary, cause: cause.to_owned(), next: next.to_owned(), command: command(host) };
     Some(Condition::new(grade, host.clone(), None, words))
+}
+
+fn clone(node: &Node, moment: &Moment) -> Option<Condition> {
+    let (host, (cause, next)) = (&node.info.hostname, crate::clones::refused(node, moment.wall)?);
+    let words = Words { summary: format!("a clone of host {host} is running"), cause, next, command: command(host) };
+    Some(Condition::new((NodeCloned, Warning, AT_ONCE), host.clone(), None, words))
 }
 
 fn certificate(node: &Node) -> Option<Condition> {

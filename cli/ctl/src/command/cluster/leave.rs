@@ -16,6 +16,7 @@ use crate::command::delete::confirm;
 use crate::dev::{self, checks};
 use crate::exit::{Exit, Failure};
 use crate::host::layout::{Layout, Role};
+use crate::host::supervisor::Supervisor;
 use crate::host::{agent_files, processes, saved_flags, systemd, units};
 use crate::session::Session;
 
@@ -31,6 +32,12 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
     let agents_docker = saved_flags::earlier(&host)?.and_then(|flags| flags.docker);
     let docker = args.docker.as_deref().or(agents_docker.as_deref()).unwrap_or(checks::DOCKER_DEFAULT);
     checks::docker(docker).await?;
+    // The ids in a copied directory are the original's, so nothing may be done or advised with them.
+    let may_be_clone = proto::machine_file::is_in_doubt(&layout.agent);
+    if may_be_clone && !args.force {
+        return Err(Failure::refused("this host may be a clone, whose node and server belong to another host")
+            .hint("to clear this host without telling the cluster, use --force"));
+    }
     if let Some(node) = node.as_ref().filter(|_| !args.force && has_tasks(&layout)) {
         return Err(Failure::refused("this host still has tasks").hint(format!(
             "run `{}` and `{}` first; or use --force to stop the tasks now",
@@ -74,7 +81,7 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         }
     }
     session.terminal.line("this host has left the cluster; its volumes stay in Docker")?;
-    if args.force || server.is_none() {
+    if (args.force || server.is_none()) && !may_be_clone {
         for (kind, id) in [("node", node), ("server", server)] {
             session.terminal.notes(id.map(|id| {
                 format!("if the cluster still lists this host, run `{}`", command!("ctl {} remove {}", kind, id))
@@ -82,6 +89,22 @@ pub async fn run(session: &mut Session, args: &ClusterLeaveArgs) -> Result<Exit,
         }
     }
     Ok(Exit::Done)
+}
+
+/// Drops the node that a refused clone has copied, so that it joins as a new one. Its flags and volumes stay.
+pub(super) async fn drop_copied_node(session: &mut Session, host: &Supervisor) -> Result<(), Failure> {
+    let (layout, flags) = (&host.layout, saved_flags::earlier(host)?.unwrap_or_default());
+    let docker = flags.docker.as_deref().unwrap_or(checks::DOCKER_DEFAULT);
+    host.stop(Role::Agent).await?;
+    let removed = dev::embedded().remove_node(&layout.agent, docker).await;
+    let warning =
+        removed.map_err(|error| Failure::refused(format!("cannot remove the copied containers: {error:#}")))?;
+    session.terminal.notes(warning);
+    std::fs::remove_dir_all(&layout.agent)
+        .map_err(|error| Failure::refused(format!("cannot remove {}: {error}", layout.agent.display())))?;
+    session.terminal.say("this host was a clone, and joins as a new node; the copied volumes stay in Docker");
+    processes::make_dirs(layout)?;
+    saved_flags::write(layout, &flags)
 }
 
 /// Assignments that cannot be understood count as tasks.
