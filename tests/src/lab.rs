@@ -152,7 +152,8 @@ impl Lab {
         self.dir.path().join(format!("s{at}"))
     }
 
-    fn disk_dir(&self, at: usize) -> PathBuf {
+    /// The directory with the data and the key of a server.
+    pub fn disk_dir(&self, at: usize) -> PathBuf {
         self.home(at).join("disk")
     }
 
@@ -233,6 +234,33 @@ impl Lab {
         for file in [self.seal_key(at), self.home(at).join("token")] {
             std::fs::remove_file(file).expect("it has joined");
         }
+    }
+
+    /// Adds a host for a clone of a server, whose data the caller copies there. Returns its index.
+    pub fn add_clone_host(&mut self, of: usize) -> usize {
+        let at = self.servers.len();
+        self.add_host(at);
+        self.servers.push(None);
+        self.programs.push(self.programs[of].clone());
+        self.environments.push(self.environments[of].clone());
+        self.channels.push(Link::Unix(self.socket(at)).channel());
+        std::fs::create_dir_all(self.disk_dir(at)).expect("a directory");
+        // The first server has none, and `spawn` then asks for one.
+        let _ = std::fs::copy(self.home(of).join("token"), self.home(at).join("token"));
+        at
+    }
+
+    /// Removes the host that was added last, whose server has ended.
+    pub fn remove_clone_host(&mut self) {
+        assert!(self.servers.pop().is_some_and(|server| server.is_none()), "the clone still runs");
+        let at = self.servers.len();
+        self.programs.truncate(at);
+        self.environments.truncate(at);
+        self.channels.truncate(at);
+        // Deleting the namespace frees the port's name only later.
+        ip(&["-n", &self.bridge(), "link", "del", &format!("p{at}")]);
+        ip(&["netns", "del", &self.host(at)]);
+        std::fs::remove_dir_all(self.home(at)).expect("nothing writes there");
     }
 
     /// Calls `ctl` on the host of a server.

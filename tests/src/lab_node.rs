@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use crate::docker::engine::{Container, containers_at};
 use crate::docker::private_engine::PrivateEngine;
+use crate::docker::snapshot::{Scope, Snapshot};
 use crate::docker::traces::hexadecimal;
 use crate::lab::Lab;
 
@@ -55,6 +57,31 @@ impl Node {
         command.env("WHERRY_LOG", "info").env("WHERRY_ALLOW", allow);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(at("agent.log")).expect("a log"));
         Node { agent: command.spawn().expect("nsenter is installed"), command, engine }
+    }
+
+    /// Starts a copy of this node's directory on another engine, plugged in as `number`.
+    #[track_caller]
+    pub fn start_clone(&self, lab: &Lab, number: usize, mut engine: PrivateEngine) -> Node {
+        let (old, new) = (self.engine.beside().display().to_string(), engine.beside().to_owned());
+        Snapshot::take(&self.engine, &self.dir(), Scope::Wherry).write_to(&mut engine, &new.join("agent"));
+        std::fs::copy(self.engine.beside().join("token"), new.join("token")).expect("a writable directory");
+        lab.plug(engine.namespace(), number);
+        let words = self.command.get_args().skip(1).map(|word| word.to_string_lossy());
+        let mut command = Command::new("nsenter");
+        command.arg(engine.nsenter()).args(words.map(|word| word.replace(&old, &new.display().to_string())));
+        command.envs(self.command.get_envs().filter_map(|(name, value)| Some((name, value?))));
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(File::create(new.join("agent.log")).expect("a log"));
+        Node { agent: command.spawn().expect("nsenter is installed"), command, engine }
+    }
+
+    /// Its agent's data directory.
+    pub fn dir(&self) -> PathBuf {
+        self.engine.beside().join("agent")
+    }
+
+    /// Sets a variable for the next starts of its agent.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.command.env(name, value);
     }
 
     pub fn agent(&self) -> rustix::process::Pid {

@@ -5,14 +5,17 @@ use std::path::{Path, PathBuf};
 use proto::v1;
 use rustix::process::{Signal, kill_process};
 use tests::disk::{Fault as DiskFault, Survivors};
+use tests::docker::clock::WallClock;
 use tests::docker::dev::gone;
 use tests::lab::Lab;
-use tests::site::{now_ms, until};
+use tests::lab_node::Node;
+use tests::site::until;
 
 use crate::chaos::links::{SlowLink, Undo, drop_packets, isolate};
 use crate::chaos::resources::MemoryLimit;
+use crate::chaos::snapshots;
 use crate::chaos::witness::FENCED;
-use crate::chaos::world::{ALL, World};
+use crate::chaos::world::{ALL, World, start_server};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -34,6 +37,7 @@ pub enum Fault {
     LyingDisk,
     /// Of all servers that are not spared.
     PowerCut,
+    /// Of a server and of the leader, by a year each way.
     ClockJump,
     OutOfMemory,
     /// A server loses its disk, is removed, and joins as a new one.
@@ -61,11 +65,21 @@ pub enum Fault {
     NameServerKill,
     /// An agent is killed, and the files of its log archive lose their second half.
     ArchiveDamage,
+    /// A node's directory goes back to a copy whose list of tasks lacks a container.
+    NodeRollback,
+    /// A follower's disk goes back to an earlier copy.
+    ServerRollback,
+    /// A copy of a node's directory starts on another host.
+    NodeClone,
+    /// A copy of a server's disk starts at another address.
+    ServerClone,
+    /// Of an agent, by a year each way.
+    NodeClockJump,
 }
 
 use Fault::*;
 
-pub const FAULTS: [Fault; 29] = [
+pub const FAULTS: [Fault; 34] = [
     Kill,
     Pause,
     Partition,
@@ -95,7 +109,15 @@ pub const FAULTS: [Fault; 29] = [
     PreviewCut,
     NameServerKill,
     ArchiveDamage,
+    NodeRollback,
+    ServerRollback,
+    NodeClone,
+    ServerClone,
+    NodeClockJump,
 ];
+
+/// Those of `snapshots`.
+pub const OF_SNAPSHOTS: [Fault; 6] = [NodeRollback, ServerRollback, NodeClone, ServerClone, ClockJump, NodeClockJump];
 
 /// Those that need the project of `deploys`.
 pub const OF_DEPLOYS: [Fault; 6] = [BuilderKill, RolloutCut, ForgeOutage, PreviewCut, NameServerKill, ArchiveDamage];
@@ -110,14 +132,17 @@ impl Fault {
     }
 
     pub fn ends_a_process(self) -> bool {
-        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | ClockJump | OutOfMemory | Replacement)
-            || matches!(self, AgentKill | Shutdown | NameServerKill | ArchiveDamage)
+        matches!(self, Kill | FullDisk | FailingSync | LyingDisk | OutOfMemory | Replacement | ServerRollback)
+            || matches!(self, AgentKill | Shutdown | NameServerKill | ArchiveDamage | NodeRollback | NodeClockJump)
     }
 
-    /// Raft promises nothing if a disk lies while another server fails. `PowerCut` and `Replacement` leave no server to
+    /// Raft promises nothing if a disk lies or goes back while another server fails. `PowerCut` and `Replacement` leave no server to
     /// strike, and the faults of deployments that are listed here choose their victim themselves.
+    /// An agent with a clock that is a year off cannot open a new session, so it must not lose its server. The remedy
+    /// of `NodeRollback` needs a leader.
     pub fn allows_overlap(self) -> bool {
-        !matches!(self, LyingDisk | PowerCut | Replacement | BuilderKill | RolloutCut | PreviewCut)
+        !matches!(self, LyingDisk | ServerRollback | PowerCut | Replacement | NodeClockJump)
+            && !matches!(self, BuilderKill | RolloutCut | PreviewCut | NodeRollback)
     }
 }
 
@@ -128,7 +153,10 @@ pub enum Remedy {
     Unblock(Undo),
     SpeedUp(SlowLink),
     MendDisk(usize),
-    SetClock(usize),
+    SetClock(WallClock),
+    /// With the node that went back, and its container of that project.
+    DeleteLaterProject(usize, String),
+    RemoveClone(Box<Node>),
     StartAgent(usize),
     ResumeAgent(usize),
     StartEngine(usize),
@@ -162,7 +190,18 @@ pub async fn inject(world: &mut World, fault: Fault, at: usize, mortal: &[usize]
             lab.cut_power(mortal, if seed.is_multiple_of(2) { Survivors::None } else { Survivors::Half(seed) });
             return Remedy::Start(mortal.to_vec());
         }
-        ClockJump => return jump_clock(lab, at).await,
+        ClockJump => return Remedy::SetClock(snapshots::jump_server_clock(lab, at, seed).await),
+        NodeClockJump => return Remedy::SetClock(snapshots::jump_node_clock(world, at, seed).await),
+        NodeRollback => return Remedy::DeleteLaterProject(at, snapshots::roll_node_back(world, at).await),
+        NodeClone => return Remedy::RemoveClone(Box::new(snapshots::clone_node(world, at).await)),
+        ServerRollback => {
+            snapshots::roll_server_back(lab, at).await;
+            return Remedy::None;
+        }
+        ServerClone => {
+            snapshots::clone_server(lab, at).await;
+            return Remedy::None;
+        }
         AgentKill | MostNodesCut | AgentPause | EngineRestart | EngineStop | Shutdown | HostLoss => {
             return strike_node(world, fault, at).await;
         }
@@ -308,52 +347,20 @@ async fn replace(lab: &mut Lab, at: usize) {
     .await;
 }
 
-/// Unlinks the shared memory of libfaketime, which a process that is killed would leave behind.
-async fn start(lab: &mut Lab, at: usize) {
-    lab.start(at).await;
-    for name in ["faketime_shm", "sem.faketime_sem"] {
-        let _ = std::fs::remove_file(format!("/dev/shm/{name}_{}", lab.process(at).as_raw_nonzero()));
-    }
-}
-
-fn clock_file(lab: &Lab, at: usize) -> PathBuf {
-    lab.dir().join(format!("clock{at}"))
-}
-
-/// Half an hour forward, for this process alone. The first time, that takes a restart with libfaketime.
-async fn jump_clock(lab: &mut Lab, at: usize) -> Remedy {
-    let file = clock_file(lab, at);
-    if !file.exists() {
-        let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
-        assert!(Path::new(&library).exists(), "{library} is missing: install libfaketime");
-        std::fs::write(&file, "+0").expect("writes");
-        lab.set_variable(at, "LD_PRELOAD", &library);
-        lab.set_variable(at, "FAKETIME_TIMESTAMP_FILE", &file.display().to_string());
-        ["FAKETIME_CACHE_DURATION", "FAKETIME_DONT_FAKE_MONOTONIC"]
-            .iter()
-            .for_each(|name| lab.set_variable(at, name, "1"));
-        lab.kill(at);
-        start(lab, at).await;
-    }
-    std::fs::write(&file, "+1800").expect("writes");
-    let lab = &*lab;
-    until("its clock has jumped", async || (lab.stale(at).await?.at_unix_ms > now_ms() + 1_700_000).then_some(()))
-        .await;
-    Remedy::SetClock(at)
-}
-
 pub async fn heal(world: &mut World, remedy: Remedy) {
     match remedy {
         Remedy::Start(servers) => {
             for at in servers {
-                start(&mut world.lab, at).await;
+                start_server(&mut world.lab, at).await;
             }
         }
         Remedy::Resume(at) => world.lab.resume(at),
         Remedy::Unblock(rules) => drop(rules),
         Remedy::SpeedUp(link) => drop(link),
         Remedy::MendDisk(at) => world.lab.disk(at).set_fault(DiskFault::None),
-        Remedy::SetClock(at) => std::fs::write(clock_file(&world.lab, at), "+0").expect("writes"),
+        Remedy::SetClock(clock) => clock.set_offset(0),
+        Remedy::DeleteLaterProject(at, container) => snapshots::delete_later(world, at, &container),
+        Remedy::RemoveClone(clone) => snapshots::remove_clone(&world.lab, *clone),
         Remedy::StartAgent(at) => world.nodes[at].start_agent(),
         Remedy::ResumeAgent(at) => kill_process(world.nodes[at].agent(), Signal::CONT).expect("it is there"),
         Remedy::StartEngine(at) => world.nodes[at].engine.begin(),

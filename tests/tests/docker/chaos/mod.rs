@@ -14,5 +14,6 @@ mod links;
 mod losses;
 mod resources;
 mod rounds;
+mod snapshots;
 mod witness;
 mod world;

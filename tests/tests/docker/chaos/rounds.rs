@@ -11,9 +11,9 @@ use tests::docker::amount;
 use tests::sim::rng::Rng;
 
 use crate::chaos::clients::{Clients, Registers};
-use crate::chaos::faults::{FAULTS, Fault, OF_DEPLOYS, OVERLAPPING, Remedy, heal, inject};
-use crate::chaos::resources;
+use crate::chaos::faults::{FAULTS, Fault, OF_DEPLOYS, OF_SNAPSHOTS, OVERLAPPING, Remedy, heal, inject};
 use crate::chaos::world::{ALL, CONTAINERS, World};
+use crate::chaos::{resources, snapshots};
 
 /// In a turn of so many rounds each fault strikes once.
 const TURN: usize = FAULTS.len();
@@ -49,7 +49,7 @@ fn plan(first: Fault, leader: usize, mortal: &[usize], rng: &mut Rng) -> Vec<(Fa
     for fault in [first].into_iter().chain(second) {
         let fits = |at: &usize| match fault {
             _ if plan.iter().any(|(_, struck)| struck == at) || fault.ends_a_process() && !mortal.contains(at) => false,
-            Fault::LyingDisk => *at != leader,
+            Fault::LyingDisk | Fault::ServerRollback => *at != leader,
             // The lab's servers join through the first.
             Fault::Replacement => *at != 0,
             _ => true,
@@ -131,6 +131,11 @@ async fn deploys_from_git_previews_the_zone_and_logs_survive_their_faults() {
     run(&OF_DEPLOYS, "/dev/null").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshots_clones_and_wrong_clocks_are_named_and_cost_no_container() {
+    run(&OF_SNAPSHOTS, "/dev/null").await;
+}
+
 async fn run(chosen: &[Fault], path: &str) {
     let seed = amount("WHERRY_SEED", 1);
     let mut journal = std::fs::File::options().read(true).append(true).create(true).open(path).expect("a journal");
@@ -139,6 +144,10 @@ async fn run(chosen: &[Fault], path: &str) {
     let sum = |rounds: &[Value], field: &str| rounds.iter().filter_map(|round| round[field].as_u64()).sum::<u64>();
     let has_deploys = chosen.iter().any(|fault| OF_DEPLOYS.contains(fault));
     let mut world = if has_deploys { World::with_deploys().await } else { World::new().await };
+    if chosen.contains(&Fault::ClockJump) {
+        snapshots::give_servers_clocks(&mut world.lab).await;
+        world.until_whole().await;
+    }
     let (registers, mut samples) = (Arc::default(), Vec::new());
     while rounds.len() < amount("WHERRY_ROUNDS", chosen.len() as u64) as usize
         || sum(&rounds, "writes") + sum(&rounds, "reads") < amount("WHERRY_OPERATIONS", 0)

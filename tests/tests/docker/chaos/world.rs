@@ -2,6 +2,7 @@
 
 use proto::v1;
 use tests::crowd;
+use tests::docker::clock::remove_shared_memory;
 use tests::docker::dev::project;
 use tests::docker::engine_kind::Engines;
 use tests::docker::private_engine::PrivateEngine;
@@ -113,6 +114,12 @@ impl World {
         let text = std::fs::read_to_string(self.nodes[at].engine.beside().join("agent/node-id"));
         text.expect("it has joined").trim().to_owned()
     }
+}
+
+/// Starts a server, which may have a clock of its own.
+pub async fn start_server(lab: &mut Lab, at: usize) {
+    lab.start(at).await;
+    remove_shared_memory(lab.process(at));
 }
 
 impl Drop for World {
