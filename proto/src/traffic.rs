@@ -32,7 +32,8 @@ impl v1::RequestCounts {
 
 fn sums(counts: &RequestCounts) -> v1::RequestCounts {
     let statuses = counts.statuses.iter().map(|(status, count)| (u32::from(*status), *count)).collect();
-    v1::RequestCounts { requests: counts.requests, duration_us: counts.duration_us, statuses, ..Default::default() }
+    let RequestCounts { requests, duration_us, stalled, .. } = *counts;
+    v1::RequestCounts { requests, duration_us, stalled, statuses, ..Default::default() }
 }
 
 pub fn counts_from(wire: Option<v1::RequestCounts>) -> RequestCounts {
@@ -42,6 +43,8 @@ pub fn counts_from(wire: Option<v1::RequestCounts>) -> RequestCounts {
         statuses: wire.statuses.into_iter().map(|(status, count)| (status as u16, count)).collect(),
         duration_us: wire.duration_us,
         latency: std::iter::repeat_n(0, wire.first_bucket as usize).chain(wire.buckets).take(LATENCY_BUCKETS).collect(),
+        stalled: wire.stalled,
+        ..RequestCounts::default()
     }
 }
 

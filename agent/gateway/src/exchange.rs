@@ -90,7 +90,7 @@ async fn respond(
     if !origin.is_https && matches!(route.config.route.scheme, RouteScheme::Https | RouteScheme::Passthrough) {
         return Ok(request.redirect_to_https(true));
     }
-    record.set_route(route, request.head.uri.path());
+    record.set_route(route, request.head.uri.path(), origin.client);
     record.client.idle_timeout_s.fetch_max(route.idle_timeout.as_secs(), Relaxed);
     // A middleware may change it.
     let accept = request.head.headers.get(ACCEPT).cloned();
@@ -192,7 +192,12 @@ async fn to_service(
         is_use,
     };
     of_monitor.iter_mut().for_each(MonitorRequest::begin);
-    let mut response = forward::send(&forwarding, head, body).await?;
+    let mut response = {
+        let mut wait = record.wait();
+        let answer = forward::send(&forwarding, head, body, &mut wait).await;
+        wait.end();
+        answer?
+    };
     of_monitor.into_iter().for_each(|asked| asked.answered(response.status()));
     if let Content::Task(_, lease) = response.body() {
         record.set_task(lease.backend.address);

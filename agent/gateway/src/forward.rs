@@ -21,6 +21,7 @@ use crate::request::target;
 use crate::request_body::{RequestBody, Upload};
 use crate::stall::Stall;
 use crate::upstream::{Backend, HttpSender, Lease, Protocol, Sender, Upstream};
+use crate::wait::Wait;
 
 /// A request that crashes its task must not be given to all of them.
 const SENDS_MAX: usize = 3;
@@ -47,13 +48,19 @@ enum Failure {
     Final(ErrorPage),
 }
 
-pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> Result<Response<Content>, ErrorPage> {
+pub async fn send(
+    how: &Forwarding<'_>,
+    head: &Parts,
+    mut body: RequestBody,
+    wait: &mut Wait<'_>,
+) -> Result<Response<Content>, ErrorPage> {
     let (upload, sticky) = (body.upload(), how.sticky.and_then(|(name, _)| cookie(head, name)));
     let can_repeat = upload.is_none() && head.method.is_idempotent();
     let _in_flight = if how.is_use { how.upstream.begin_request() } else { None };
     let (mut search, mut sends) = (Search::default(), 0);
     loop {
         let backend = search.next(how.upstream, sticky).await?;
+        wait.begin();
         let mut attempt = how.upstream.begin_attempt(&backend);
         // Where one idle connection was dead, others may be.
         let mut sender =
@@ -64,12 +71,14 @@ pub async fn send(how: &Forwarding<'_>, head: &Parts, mut body: RequestBody) -> 
         }
         let Some(mut sender) = sender else {
             attempt.into_iter().for_each(Attempt::failed);
+            // A task that hangs soon has a full queue of connections.
+            wait.tick();
             continue;
         };
         sends += 1;
         let answer = {
             let sending = pin!(send_once(&mut sender, head, body));
-            watch(how, &backend, upload.as_deref(), can_repeat, &mut attempt, sending).await
+            watch(how, &backend, upload.as_deref(), can_repeat, (&mut attempt, &mut *wait), sending).await
         };
         if let (Err(_), Some(page)) = (&answer, upload.as_ref().and_then(|upload| upload.failure.get())) {
             return Err(*page);
@@ -209,7 +218,7 @@ async fn watch<T>(
     backend: &Backend,
     upload: Option<&Upload>,
     can_repeat: bool,
-    attempt: &mut Option<Attempt<'_>>,
+    (attempt, wait): (&mut Option<Attempt<'_>>, &mut Wait<'_>),
     mut sending: impl Future<Output = Result<T, Failure>> + Unpin,
 ) -> Result<T, Failure> {
     let mut stall = Stall::default();
@@ -218,6 +227,7 @@ async fn watch<T>(
             return answer;
         }
         attempt.iter_mut().for_each(Attempt::still_waits);
+        wait.tick();
         let quiet = stall.tick(upload.map_or(0, |upload| upload.bytes.load(Relaxed)));
         if (can_repeat || quiet >= LOST_WITHIN) && how.upstream.is_lost(backend) {
             return Err(Failure::Unanswered);

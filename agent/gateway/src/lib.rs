@@ -10,7 +10,7 @@
 //! 1. Serving: `server`, `exposition`, `connection`, `client_stream`, `tls`, `exchange`, `response_body`, `record`.
 //! 2. Routes: `table`, `certificate`, `middleware`, `basic_auth`, `rate_limit`, `cors`, `compress`, `rewrite`,
 //!    `monitor`, `own_response`, `visitor_page`.
-//! 3. Tasks: `forward`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
+//! 3. Tasks: `forward`, `wait`, `content`, `upstream`, `direct`, `backend_tls`, `request_body`, `client_body`.
 //! 4. Counting: `clients`, `access_log`, `trace`, `metrics`, `paths`, `load`.
 //! 5. Protocols: `http1_codec`, `request`, `error_page`, `headers`, `proxy_protocol`, `tcp`.
 //! 6. Basics: `limits`, `memory`, `stall`, `workers`, `config`, `lock`.
@@ -64,6 +64,7 @@ mod tls;
 mod trace;
 mod upstream;
 mod visitor_page;
+mod wait;
 mod workers;
 
 pub use config::{CertificatePem, Endpoints, Entrypoint, GatewayConfig, RouteConfig, Split, TraceExport, WakeSignal};

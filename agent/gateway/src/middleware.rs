@@ -25,6 +25,7 @@ use crate::request::{Origin, lenient_path, origin_form, target};
 use crate::request_body::RequestBody;
 use crate::rewrite::Pattern;
 use crate::upstream::{Protocol, Upstream};
+use crate::wait::Wait;
 
 const AUTH_WITHIN: Duration = Duration::from_secs(30);
 
@@ -256,7 +257,7 @@ impl AuthService {
             sticky: None,
             is_use: true,
         };
-        let answer = forward::send(&how, &question, RequestBody::default()).await;
+        let answer = forward::send(&how, &question, RequestBody::default(), &mut Wait::default()).await;
         let answer =
             answer.map_err(|page| ErrorPage(page.0, "The authentication service (forward auth) is not responding."))?;
         if !answer.status().is_success() {

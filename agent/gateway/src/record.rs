@@ -1,13 +1,13 @@
 //! The record of one request in the metrics, the access log and its trace.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
 use http::Version;
 use http::request::Parts;
-use proto_route::traffic::CLIENT_CLOSED;
+use proto_route::traffic::{CLIENT_CLOSED, ClientSet};
 
 use crate::access_log::AccessEntry;
 use crate::clients::ClientConnection;
@@ -19,6 +19,7 @@ use crate::request::Origin;
 use crate::request_body::Upload;
 use crate::table::{RouteTable, ServedRoute};
 use crate::trace::OpenSpan;
+use crate::wait::Wait;
 
 /// Is counted and logged when it is dropped, however the request ends.
 #[derive(Debug)]
@@ -31,6 +32,8 @@ pub struct Record {
     pub span: Option<Box<OpenSpan>>,
     /// Until it is counted.
     path: Option<FoldedPath>,
+    /// The client behind any trusted proxies.
+    visitor: ClientSet,
     started: Instant,
 }
 
@@ -50,21 +53,27 @@ impl Record {
         };
         let entry =
             table.config.settings.access_log.map(|format| Box::new(AccessEntry::new(format, head, client.peer.ip())));
-        Record { client, route: None, upload: None, sample, started: Instant::now(), entry, span: None, path: None }
+        let (started, visitor) = (Instant::now(), ClientSet::default());
+        Record { client, route: None, upload: None, sample, started, entry, span: None, path: None, visitor }
     }
 
     /// `path` is the client's, before any middleware has changed it.
-    pub fn set_route(&mut self, route: &Arc<ServedRoute>, path: &str) {
+    pub fn set_route(&mut self, route: &Arc<ServedRoute>, path: &str, client: IpAddr) {
         self.route = Some(Arc::clone(route));
         if !self.client.traffic.skips_paths.load(Relaxed) {
-            self.path = Some(FoldedPath::of(path));
+            (self.path, self.visitor) = (Some(FoldedPath::of(path)), ClientSet::of(client));
         }
+    }
+
+    pub fn wait(&self) -> Wait<'_> {
+        let paths = self.route.as_ref().map(|route| &*route.paths);
+        Wait::new(paths.zip(self.path.as_ref()), self.visitor, self.upload.clone())
     }
 
     /// A path is counted when its response begins, so that a download or an event stream does not look slow.
     pub fn count_path(&mut self) {
         if let (Some(route), Some(path)) = (&self.route, &self.path) {
-            route.paths.count(path, self.sample.code, self.started.elapsed());
+            route.paths.count(path, self.visitor, self.sample.code, self.started.elapsed());
             self.path = None;
         }
     }

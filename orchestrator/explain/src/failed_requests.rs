@@ -1,9 +1,10 @@
-//! The words for the kinds of failing requests: a whole route's, single paths', and the app's own 503 with `Retry-After`.
+//! The words for the kinds of failing requests: a whole route's, single paths', hangs, and the app's own 503 with
+//! `Retry-After`.
 
 use proto_model::command;
 use proto_model::id::{ProjectName, ServiceKey};
 
-use orchestrator_engine::model::FailedRequests;
+use orchestrator_engine::model::{FailedRequests, Service};
 use orchestrator_engine::state::State;
 
 /// The title of the alert.
@@ -12,8 +13,17 @@ pub fn summary(key: &ServiceKey, figures: &FailedRequests) -> String {
     let share = format!("{}% of its requests{paths}", figures.percent());
     match figures.has_retry_after {
         true => format!("{key} answers 503 with Retry-After to {share}"),
+        false if figures.is_unanswered() => format!("{key} does not answer {share}"),
         false => format!("{key} fails {share}"),
     }
+}
+
+/// What to say instead of an open incident's figures, if they are from before the present version.
+pub fn outdated(state: &State, service: &Service, figures: &FailedRequests) -> Option<String> {
+    let (release, _) = state.update_since(service, figures)?;
+    Some(format!(
+        "requests failed before release {release}; it is too early to tell whether that release has fixed them"
+    ))
 }
 
 /// Adds how to silence the alert to the next step, if the app itself asks its visitors to come back later.

@@ -12,12 +12,13 @@ use super::{Explanation, Next, failed_requests};
 use orchestrator_engine::model::{FailedRequests, Incident, Rollout, Service};
 use orchestrator_engine::outages::time_of;
 use orchestrator_engine::state::State;
-use orchestrator_engine::words::{ago, span};
+use orchestrator_engine::words::{ago, first_few, span};
 
 /// How long `ctl why` mentions an incident that has ended.
 const MENTIONED_MS: u64 = 86_400_000;
 /// How long after an update it mentions a rise of errors that has not become an incident.
 const RISE_MENTIONED_MS: u64 = 120_000;
+const SUSPECTS_NAMED: usize = 3;
 
 /// The share, the statuses, the paths, the start, and what else happened then.
 pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
@@ -26,7 +27,10 @@ pub fn cause(state: &State, key: &ServiceKey, incident: &Incident) -> String {
         let causes = causes::of_incident(state, service, incident, state.clock());
         (on_routes(service, figures), words::circumstances(state, service, &causes))
     });
-    format!("{figures}{routes}; this began at {}{circumstances}", utc(incident.began.0))
+    let of_open = state.service(key).filter(|_| incident.ended.is_none());
+    let outdated = of_open.and_then(|service| failed_requests::outdated(state, service, figures));
+    let earlier = outdated.map(|words| format!("{words}. Before it, ")).unwrap_or_default();
+    format!("{earlier}{figures}{routes}; this began at {}{circumstances}", utc(incident.began.0))
 }
 
 /// Says where the requests fail, unless that is on all routes of the service.
@@ -48,6 +52,15 @@ pub fn command(key: &ServiceKey, incident: &Incident) -> CommandLine {
     command!("ctl why {} --since {}", key, rfc3339(incident.began.0))
 }
 
+/// The services behind this one whose logs may have the cause. Those that the incident's release has updated come first.
+pub fn backends(state: &State, key: &ServiceKey, incident: &Incident) -> Vec<String> {
+    let all = state.service(key).into_iter().flat_map(|service| state.with_backends(service).skip(1));
+    let mut all = Vec::from_iter(all.filter(|one| one.spec.job.is_none() && !one.spec.is_database() && !one.removing));
+    let is_updated = |one: &Service| one.rollout.as_ref().is_some_and(|own| Some(own.release) == incident.release);
+    all.sort_by_key(|one| !is_updated(one));
+    all.into_iter().map(|one| one.key.service.to_string()).collect()
+}
+
 pub(super) fn next(state: &State, service: &Service, incident: &Incident) -> String {
     let look = format!("`{}` shows the failing paths and the log lines", command(&service.key, incident));
     let causes = causes::of_incident(state, service, incident, state.clock());
@@ -60,19 +73,31 @@ fn steps(state: &State, service: &Service, causes: &[Cause], figures: &FailedReq
     failed_requests::with_silence(words::steps(state, service, causes, own, state.clock()), &service.key, figures)
 }
 
-/// Adds the command that undoes the release to blame, if that is the latest update of the service or of a backend. A
-/// backend that writes to a database is left alone, since its earlier version may not read the data.
+/// Adds the command that undoes the release to blame, if that is the latest update of the service or of a backend. If it
+/// updated several of them, nothing tells which one fails, so only the whole release is offered. A database is left
+/// alone, since its earlier version may not read the data.
 fn with_undo(state: &State, look: String, service: &Service, causes: &[Cause]) -> String {
-    let release = causes::blamed_release(causes);
-    let is_blamed = |one: &&Service| {
-        let rollout = one.rollout.as_ref().filter(|rollout| Some(rollout.release) == release);
+    let (Some(release), project) = (causes::blamed_release(causes), &service.key.project) else { return look };
+    let is_updated = |one: &Service| {
+        let rollout = one.rollout.as_ref().filter(|rollout| rollout.release == release);
         rollout.is_some_and(|rollout| rollout.back.is_none() && rollout.from.is_some())
     };
-    match state.with_backends(service).filter(is_blamed).find(|one| one.key == service.key || !one.spec.is_database()) {
-        Some(one) => {
-            format!("{look}. To return to the previous version, run `{}`", command!("ctl rollout undo {}", one.key))
-        }
-        None => look,
+    let is_suspect = |one: &&Service| is_updated(one) && (one.key == service.key || !one.spec.is_database());
+    let suspects = Vec::from_iter(state.with_backends(service).filter(is_suspect));
+    if let [one] = suspects[..] {
+        return format!(
+            "{look}. To return to the previous version, run `{}`",
+            command!("ctl rollout undo {}", one.key)
+        );
+    } else if suspects.is_empty() {
+        return look;
+    }
+    let names = first_few(suspects.iter().map(|one| format!("`{}`", one.key.service)), SUSPECTS_NAMED);
+    let updated = format!("{look}. Release {release} updated several services that may be at fault: {names}");
+    let is_latest = state.project(project).is_some_and(|project| project.release == release);
+    match is_latest && !state.services_of(project).any(|one| is_updated(one) && one.spec.is_database()) {
+        true => format!("{updated}. To undo the whole release, run `{}`", command!("ctl rollout undo -p {}", project)),
+        false => updated,
     }
 }
 
@@ -80,7 +105,9 @@ fn with_undo(state: &State, look: String, service: &Service, causes: &[Cause]) -
 pub(super) fn of_route(state: &State, key: &ServiceKey, route: &Route) -> Option<(String, String)> {
     let service = state.service(key)?;
     let incident = present_incident(state, service).filter(|incident| incident.latest.routes.contains(&route.name))?;
-    Some((cause(state, key, incident), next(state, service, incident)))
+    // `ctl apply` prints this.
+    let outdated = failed_requests::outdated(state, service, &incident.latest);
+    Some((outdated.unwrap_or_else(|| cause(state, key, incident)), next(state, service, incident)))
 }
 
 /// Failing requests are the cause if nothing else is wrong, and otherwise a detail.
@@ -143,7 +170,8 @@ pub fn add_regression_warning(
     let Some(service) = state.service(key).filter(|_| told.next == Next::Nothing) else { return };
     let latest = state.project(&key.project).map(|project| project.release);
     let is_behind = |front: &Service| {
-        front.spec.fronts(&key.service, &service.spec) && service.rollout.as_ref().map(|own| own.release) == latest
+        front.spec.is_proxy_for(&key.service, &service.spec)
+            && service.rollout.as_ref().map(|own| own.release) == latest
     };
     let all = rises(state, &key.project, wall, regressed);
     if let Some(rise) = all.iter().find(|rise| rise.service.key == *key) {
@@ -177,7 +205,8 @@ fn of_front(state: &State, service: &Service) -> Option<(String, String)> {
     let release = service.rollout.as_ref().filter(|rollout| rollout.back.is_none())?.release;
     let mut others = state.services_of(&service.key.project);
     others.find_map(|front| {
-        let open = present_incident(state, front).filter(|_| front.spec.fronts(&service.key.service, &service.spec))?;
+        let open =
+            present_incident(state, front).filter(|_| front.spec.is_proxy_for(&service.key.service, &service.spec))?;
         let is_blamed =
             causes::blamed_release(&causes::of_incident(state, front, open, state.clock())) == Some(release);
         is_blamed.then(|| (in_front(front, &cause(state, &front.key, open)), next(state, front, open)))

@@ -49,7 +49,9 @@ impl PathSum {
                 rows.push(v1::PathTraffic { service: service.clone(), route: route.clone(), path, counts });
             }
         }
-        rows.sort_by_key(|row| Reverse(row.counts.as_ref().map(|counts| (counts.errors, counts.requests))));
+        rows.sort_by_key(|row| {
+            Reverse(row.counts.as_ref().map(|counts| (counts.errors, counts.stalled, counts.requests)))
+        });
         v1::PathReport { since_unix_ms: self.period.start, until_unix_ms: self.period.end.min(now_ms), rows }
     }
 

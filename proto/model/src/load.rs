@@ -66,6 +66,19 @@ pub struct RouteResponses {
     pub pages_failed: u32,
     /// The failures that a task sent with status 503 and `Retry-After`.
     pub retry_after: u32,
+    /// The pages on which tasks have kept clients waiting.
+    pub stalls: Vec<PathStalls>,
+    /// A `ClientSet` of those who have got a page.
+    pub served_clients: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PathStalls {
+    pub path: String,
+    /// The requests that have stalled since the previous report; 0 if there are only requests that still wait.
+    pub count: u32,
+    /// A `ClientSet`.
+    pub clients: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,6 +135,12 @@ impl RouteResponses {
         let failures = total.statuses.iter().filter(|(status, _)| is_failure(**status));
         let mut pages = RequestCounts::default();
         traffic.paths.iter().filter(|(path, _)| is_page(path)).for_each(|(_, counts)| pages.add(counts));
+        let waiting = traffic.paths.iter().filter(|(path, counts)| counts.waiting_clients.count() > 0 && is_page(path));
+        let stalls = waiting.filter(|(path, _)| *path != OTHER_PATHS).map(|(path, counts)| PathStalls {
+            path: path.clone(),
+            count: narrow(counts.stalled),
+            clients: counts.waiting_clients.0,
+        });
         RouteResponses {
             service,
             route,
@@ -132,6 +151,8 @@ impl RouteResponses {
             pages_succeeded: succeeded(&pages),
             pages_failed: narrow(responses_with(&pages, is_failure)),
             retry_after: narrow(traffic.retry_after),
+            stalls: stalls.collect(),
+            served_clients: pages.served_clients.0,
         }
     }
 }

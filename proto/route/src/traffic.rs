@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -25,6 +26,44 @@ pub struct RequestCounts {
     pub duration_us: u64,
     /// The requests by `latency_bucket`. It may end early.
     pub latency: Vec<u64>,
+    /// The requests that a task has kept waiting for long. One that still waits is not yet among `requests`.
+    #[serde(default)]
+    pub stalled: u64,
+    /// Those who got a status below 400, and those who were kept waiting. The history keeps neither.
+    #[serde(default)]
+    pub served_clients: ClientSet,
+    #[serde(default)]
+    pub waiting_clients: ClientSet,
+}
+
+/// Tells one client from several without keeping addresses: each client sets one of 64 bits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientSet(pub u64);
+
+impl ClientSet {
+    /// An IPv6 client is its /64 network, in which it can choose any address.
+    #[inline]
+    pub fn of(client: IpAddr) -> ClientSet {
+        let number = match client.to_canonical() {
+            IpAddr::V4(address) => u64::from(address.to_bits()),
+            IpAddr::V6(address) => (address.to_bits() >> 64) as u64,
+        };
+        ClientSet(1 << (number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 58))
+    }
+
+    #[inline]
+    pub fn add(&mut self, other: ClientSet) {
+        self.0 |= other.0;
+    }
+
+    /// There were at least so many clients.
+    pub fn count(self) -> u32 {
+        self.0.count_ones()
+    }
+
+    pub fn includes(self, other: ClientSet) -> bool {
+        other.0 & !self.0 == 0
+    }
 }
 
 /// The requests of one route in some period.
@@ -89,6 +128,9 @@ impl RequestCounts {
     pub fn add(&mut self, other: &RequestCounts) {
         self.requests = self.requests.saturating_add(other.requests);
         self.duration_us = self.duration_us.saturating_add(other.duration_us);
+        self.stalled = self.stalled.saturating_add(other.stalled);
+        self.served_clients.add(other.served_clients);
+        self.waiting_clients.add(other.waiting_clients);
         other.statuses.iter().for_each(|(status, count)| self.add_status(*status, *count));
         self.make_buckets(other.latency.len().min(LATENCY_BUCKETS));
         self.latency.iter_mut().zip(&other.latency).for_each(|(sum, count)| *sum = sum.saturating_add(*count));
@@ -96,7 +138,8 @@ impl RequestCounts {
 
     /// Keeps its memory.
     pub fn reset(&mut self) {
-        (self.requests, self.duration_us) = (0, 0);
+        (self.requests, self.duration_us, self.stalled) = (0, 0, 0);
+        (self.served_clients, self.waiting_clients) = Default::default();
         while self.statuses.pop_last().is_some() {}
         self.latency.clear();
     }
@@ -171,7 +214,8 @@ impl RouteTraffic {
             places
         };
         let time = ranked(|counts| if counts.served() > 0 { counts.duration_us } else { 0 });
-        let rankings = [ranked(RequestCounts::errors), ranked(RequestCounts::served), time];
+        let failing = ranked(|counts| counts.errors().saturating_add(counts.stalled));
+        let rankings = [failing, ranked(RequestCounts::served), time];
         let in_turn = (0..limit).flat_map(|rank| rankings.iter().filter_map(move |ranking| ranking.get(rank).copied()));
         let mut kept = BTreeSet::new();
         for (place, _) in in_turn.chain(ranked(|counts| counts.requests)) {
@@ -211,6 +255,17 @@ mod tests {
         assert_eq!([50, 95, 99].map(|percent| mixed.percentile_us(percent).unwrap() / 1000), [23, 23, 1245]);
         assert_eq!(counts(1, 200, u64::MAX).latency.len(), LATENCY_BUCKETS);
         assert_eq!(RequestCounts::default().percentile_us(50), None);
+    }
+
+    #[test]
+    fn a_client_is_an_ipv4_address_or_an_ipv6_network() {
+        let count = |addresses: &[&str]| {
+            let mut all = ClientSet::default();
+            addresses.iter().for_each(|address| all.add(ClientSet::of(address.parse().unwrap())));
+            all.count()
+        };
+        assert_eq!(count(&["192.0.2.1", "192.0.2.2", "192.0.2.3", "::ffff:192.0.2.3"]), 3);
+        assert_eq!(count(&["2001:db8::1", "2001:db8::ffff:2", "2001:db8:0:1::1"]), 2);
     }
 
     #[test]

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use super::{ConvertError, required};
 use crate::id::TaskId;
 use crate::load::{
-    Answers, LoadPolicy, LoadReport, PathResponses, RouteResponses, ServiceLoad, StatusCount, TaskLoad, TrafficSplit,
+    Answers, LoadPolicy, LoadReport, PathResponses, PathStalls, RouteResponses, ServiceLoad, StatusCount, TaskLoad,
+    TrafficSplit,
 };
 use crate::spec::{CanarySpec, ScaleMetric, ScaleSpec};
 use crate::v1;
@@ -34,8 +35,11 @@ mirror!(RouteResponses {
     paths: list,
     pages_succeeded: same,
     pages_failed: same,
-    retry_after: same
+    retry_after: same,
+    stalls: list,
+    served_clients: same
 });
+mirror!(PathStalls { path: same, count: same, clients: same });
 mirror!(StatusCount { status: same, count: same });
 mirror!(PathResponses { path: same, succeeded: same, failed: same });
 mirror!(ServiceLoad {

@@ -89,6 +89,8 @@ fn a_week_of_ordinary_traffic_with_deploys_raises_no_alert_until_a_path_breaks()
         assert!(site.deploys > 50 && site.failures > 1_000);
         let told_s = site.break_path(150 + 100_000 / visits).map_err(|why| format!("seed {seed}: {why}"))?;
         println!("seed {seed}: with {visits} visits in 100 s, a broken path was told after {told_s} s");
+        let told_s = site.hang_path(150 + 30_000 / visits).map_err(|why| format!("seed {seed}, a hang: {why}"))?;
+        println!("seed {seed}: with {visits} visits in 100 s, a hanging path was told after {told_s} s");
         Ok::<_, String>(())
     };
     let false_alerts = Vec::from_iter((0..amount("WHERRY_WEEKS", 4)).filter_map(|seed| week(seed).err()));
@@ -176,17 +178,100 @@ fn a_path_is_broken_by_missing_successes_and_not_by_added_failures() {
 #[test]
 fn a_crawler_does_not_make_the_leader_forget_a_path() {
     let crawl = format!("requests 60s shop/web{}\n", String::from_iter(('a'..='z').map(|c| format!(" /{c}*=200"))));
-    let told = after_a_good_minute(&format!("{}{crawl}{}", orders("60s", &[200]), orders("600s", &[500])));
-    assert!(told.contains(ORDERS_BROKEN), "{told}");
+    for broken in [orders("600s", &[500]), "requests 90s shop/web /=200 /orders/:id=stall".to_owned()] {
+        let told = after_a_good_minute(&format!("{}{crawl}{broken}", orders("60s", &[200])));
+        assert!(told.contains(ORDERS_BROKEN), "{told}");
+    }
 }
 
 #[test]
 fn servers_of_state_12_are_told_of_neither_paths_nor_retry_after() {
     let (start, good) = ("format 12\nnode n\napply shop\n  web route=a.test\n", orders("60s", &[200]));
-    let script = format!("{start}{good}{}requests 90s shop/web /=503+retry\n", orders("90s", &[500]));
+    let hang = "requests 90s shop/web /=stall\n";
+    let script = format!("{start}{good}{hang}{}requests 90s shop/web /=503+retry\n", orders("90s", &[500]));
     let told = tests::scenario::play(&script).expect("a valid script");
+    assert!(!told.contains("no answer"), "{told}");
     assert!(
         told.contains("errors-began") && !told.contains("worked before") && !told.contains("Retry-After"),
         "{told}"
     );
+}
+
+#[test]
+fn a_hang_is_one_alert_that_comes_within_two_minutes_and_outlasts_its_leader() {
+    for visits in [30, 100, 1_000] {
+        let slowest = (0..amount("WHERRY_SEEDS", 20)).map(|seed| {
+            let (mut site, case) = (Site::new(seed, visits), format!("seed {seed}, {visits} visits"));
+            assert_eq!(site.ordinary_hours(1), Ok(()), "{case}");
+            let told_s = site.until_hang_changes_alert(115).unwrap_or_else(|| panic!("{case}: no alert"));
+            site.elect();
+            assert_eq!(site.until_hang_changes_alert(900), None, "{case}: it ended early");
+            assert!(site.until_alert_changes(0, 180).is_some(), "{case}: it did not end");
+            assert_eq!(site.until_alert_changes(0, 600), None, "{case}: it came back");
+            assert!(site.writes <= 12, "{case}: {} writes", site.writes);
+            told_s
+        });
+        println!("{visits} visits: a hang was told within {:?} s", slowest.max());
+    }
+}
+
+#[test]
+fn a_visitor_who_hangs_up_provokes_nothing() {
+    for seed in 0..amount("WHERRY_WEEKS", 4) {
+        let visits = [100, 10, 1_000, 30][seed as usize % 4];
+        assert_eq!(Site::new(seed, visits).hours_with_hang_ups(24), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_visitor_who_first_makes_a_page_look_busy_provokes_nothing_either() {
+    let serve =
+        |span, status| format!("requests {span} shop/web /=200{}\n", format!(" /search={status}+one").repeat(9));
+    let told = after_a_good_minute(&format!("{}{UPDATE}\n{}", serve("60s", "200"), serve("300s", "stall")));
+    assert!(!told.contains("State is written"), "{told}");
+}
+
+#[test]
+fn long_polls_are_no_hang_even_when_nothing_else_is_requested() {
+    let day = "requests 120s shop/web /=200 /events=stall /chat=stall /chat=200";
+    let told = after_a_good_minute(&format!("{day}\n{UPDATE}\nrequests 300s shop/web /events=stall /chat=stall"));
+    assert!(!told.contains("State is written"), "{told}");
+}
+
+#[test]
+fn a_hang_is_found_with_one_caller_with_patient_clients_and_beside_a_few_successes() {
+    let busy = format!("requests 60s shop/web{}\n", " /=200+one".repeat(10));
+    let few_successes = format!("requests 90s shop/web /=302{}", " /=stall".repeat(9));
+    for hang in [
+        "requests 90s shop/web /=stall+one",
+        "requests 3s shop/web /=stall\nrequests 90s shop/web /=wait",
+        &few_successes,
+    ] {
+        let told = after_a_good_minute(&format!("{busy}{hang}"));
+        assert!(told.contains("errors-began") && told.contains("got no answer"), "{told}");
+        let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{hang}"));
+        assert!(told.contains("rolling-back") && told.contains("got no answer"), "{told}");
+    }
+}
+
+#[test]
+fn a_hang_that_began_before_a_release_or_is_brief_does_not_roll_it_back() {
+    let (hang, fix) = ("requests 8s shop/web /=stall\n", UPDATE.replace("/=200", "/=stall"));
+    for script in [format!("{hang}{fix}\n{}", hang.repeat(5)), format!("{UPDATE}\n{hang}requests 30s shop/web /=200")] {
+        let told = after_a_good_minute(&script);
+        assert!(!told.contains("errors rose"), "{told}");
+    }
+}
+
+#[test]
+fn errors_during_an_outage_leave_the_update_paused_until_it_is_resumed() {
+    let apply = |keys| format!("apply shop\n  db\n  web route=a.test needs=db:started {keys}\n");
+    let (before, good) = (apply(""), "requests 60s shop/web /=200\n");
+    let update = apply("image=app:2 on-errors=rollback") + "requests 5s shop/web /=200\n";
+    let outage = "stop shop db\nrequests 20s shop/web /=500\nstart shop db\n";
+    let told =
+        after_a_good_minute(&format!("{before}{good}{update}{outage}{good}services\nresume shop/web\n{good}services"));
+    let (paused, resumed) = told.split_once("> resume").expect("the command");
+    assert!(paused.contains("shop/web paused") && !told.contains("rolling-back"), "{told}");
+    assert!(resumed.contains("shop/web running"), "{told}");
 }

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use http::header::RETRY_AFTER;
 use http::{Response, StatusCode};
-use proto_route::traffic::{OTHER_PATHS, PathLimits, RequestCounts, RouteTraffic, is_refusal};
+use proto_route::traffic::{ClientSet, OTHER_PATHS, PathLimits, RequestCounts, RouteTraffic, is_refusal};
 use serde::{Deserialize, Serialize};
 
 use crate::workers::PerWorker;
@@ -75,16 +75,33 @@ impl PathCounters {
         self.limit.store(limit, Relaxed);
     }
 
-    pub fn count(&self, path: &FoldedPath, status: u16, duration: Duration) {
+    pub fn count(&self, path: &FoldedPath, client: ClientSet, status: u16, duration: Duration) {
         let outcome = match status {
             500.. => Outcome::Failed,
             _ if is_refusal(status) => Outcome::Refused,
             _ => Outcome::Served,
         };
+        self.edit(path, outcome, |counts| {
+            counts.count(status, duration.as_micros() as u64);
+            if status < 400 {
+                counts.served_clients.add(client);
+            }
+        });
+    }
+
+    /// For a request that a task keeps waiting. `stalls` holds at most once for each request.
+    pub fn count_waiting(&self, path: &FoldedPath, client: ClientSet, stalls: bool) {
+        self.edit(path, Outcome::Served, |counts| {
+            counts.waiting_clients.add(client);
+            counts.stalled += u64::from(stalls);
+        });
+    }
+
+    fn edit(&self, path: &FoldedPath, outcome: Outcome, change: impl FnOnce(&mut RequestCounts)) {
         let mut table = self.tables.own();
         let table = table.get_or_insert_default();
         table.first_at.get_or_insert_with(Instant::now);
-        table.counts_of(path, outcome, self.limit.load(Relaxed)).count(status, duration.as_micros() as u64);
+        change(table.counts_of(path, outcome, self.limit.load(Relaxed)));
     }
 
     /// Notes whether a task asks its client to come back later. Only for a task's response, not the gateway's own.
@@ -154,7 +171,7 @@ impl PathTable {
 
     fn drain_into(&mut self, traffic: &mut RouteTraffic) {
         let mut drain = |path: &str, counts: &mut RequestCounts| {
-            if counts.requests > 0 {
+            if counts.requests > 0 || counts.waiting_clients.count() > 0 {
                 traffic.add_path(path, counts);
                 counts.reset();
             }

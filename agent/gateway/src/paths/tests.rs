@@ -19,7 +19,7 @@ fn counters() -> PathCounters {
 }
 
 fn count(counters: &PathCounters, path: &str, status: u16) {
-    counters.count(&FoldedPath::of(path), status, Duration::from_millis(1));
+    counters.count(&FoldedPath::of(path), ClientSet::default(), status, Duration::from_millis(1));
 }
 
 #[test]

@@ -136,7 +136,7 @@ fn rolls_back(cx: &mut Context<'_>, field: &Field<'_>) -> Option<bool> {
 /// Only the gateway counts errors, and the key guards only the updates of the service that has it.
 pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, services: &[Service]) {
     for Service { name, at, spec, .. } in services.iter().filter(|service| service.spec.update.rollback_on_errors) {
-        if !spec.is_watched() && !services.iter().any(|other| other.spec.fronts(name, spec)) {
+        if !spec.is_watched() && !services.iter().any(|other| other.spec.is_proxy_for(name, spec)) {
             let text = "`on_errors: rollback` has no effect, because the service has no route whose errors are watched";
             cx.notice(NoticeKind::ErrorsNotWatched, *at, text);
         }
@@ -146,7 +146,7 @@ pub fn warn_of_unmonitored_errors(cx: &mut Context<'_>, services: &[Service]) {
                 spec.depends_on.get(&other.name).is_some_and(|it| it.condition != DependencyCondition::Completed);
             runs && other.build.is_some() && !other.spec.is_database()
         };
-        let backends = services.iter().filter(|other| spec.fronts(&other.name, &other.spec) && is_app(other));
+        let backends = services.iter().filter(|other| spec.is_proxy_for(&other.name, &other.spec) && is_app(other));
         for other in backends.filter(|other| !other.spec.update.rollback_on_errors) {
             let text = format!(
                 "`on_errors: rollback` of `{name}` does not roll back an update of `{0}` alone; set it for `{0}` too",

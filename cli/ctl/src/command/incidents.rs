@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use proto::event::EventKind;
-use proto::{command, v1};
+use proto::{command, hint, v1};
 use proto_pattern::Pattern;
 use serde::Serialize;
 
@@ -25,6 +25,8 @@ const PATHS_SHOWN: usize = 10;
 const LINES_SHOWN: usize = 15;
 /// Of lines that differ only in their digits, so that a steady error does not hide the one that matters.
 const ALIKE_SHOWN: usize = 3;
+/// Of the services behind a proxy. Each costs a search on the nodes.
+const BACKENDS_READ: usize = 2;
 const LINES_READ_MAX: usize = 2_000;
 const LINE_COLUMNS: usize = 400;
 /// The first minute begins this long before the first failures were reported, since their cause precedes them.
@@ -41,6 +43,9 @@ pub struct IncidentReport {
     paths: Vec<PathRow>,
     /// What could not be read, and why.
     missing: Vec<String>,
+    /// The commands that would show nothing more than this report.
+    #[serde(skip)]
+    covered: Vec<String>,
 }
 
 /// An alert or a log line.
@@ -86,20 +91,26 @@ impl IncidentReport {
             || Failure::refused("this cluster is too old for --since").hint("upgrade it with `ctl cluster upgrade`");
         let all = client.call(request).await?.incidents.ok_or_else(too_old)?.items;
         let mut past = IncidentReport { alerts: sent_alerts(client, of, since).await?, ..IncidentReport::default() };
-        for found in all.into_iter().filter(|one| of.service.is_empty() || one.service.as_ref() == Some(of)) {
+        let is_own = |one: &v1::Incident| {
+            of.service.is_empty() || one.service.as_ref() == Some(of) || one.backends.contains(&of.service)
+        };
+        for found in all.into_iter().filter(is_own) {
             let (key, began, ctl) = (found.service.clone().unwrap_or_default(), found.began_unix_ms, session.ctl());
+            let logged = logged_services(&found, &of.service);
             let mut incident = Incident::new(found);
             if past.incidents.len() < INCIDENTS_IN_FULL {
                 let minute = [began.saturating_sub(LEAD_MS), began + MINUTE_MS - LEAD_MS];
                 incident.paths = past.failing_paths(client, &key, minute).await;
-                (incident.log_title, incident.log) = past.excerpt(client, &key, minute).await;
-                let [from, to] = minute.map(time);
-                incident.command = command!("{} logs {} --since {} --until {}", ctl, incident.name, from, to).into();
+                (incident.log_title, incident.log) = past.excerpt(client, &logged, minute, began).await;
+                let ([from, to], names) = (minute.map(time), hint::list(logged.iter().map(full)));
+                let logs = command!("{} logs {} --since {} --until {}", ctl, names, from, to);
+                past.covered.push(std::mem::replace(&mut incident.command, logs.into()));
             }
             past.incidents.push(incident);
         }
         if past.incidents.is_empty() {
             past.paths = past.failing_paths(client, of, [since, 0]).await;
+            past.covered.push(command!("ctl why {} --since 5m", full(of)).into());
         }
         past.missing.sort();
         past.missing.dedup();
@@ -113,7 +124,8 @@ impl IncidentReport {
         let usage =
             client.call(request).await.inspect_err(|why| self.missing.push(why.to_string())).unwrap_or_default();
         self.missing.extend(usage.problems);
-        let has_errors = |row: &v1::PathTraffic| row.counts.as_ref().is_some_and(|counts| counts.errors > 0);
+        let has_errors =
+            |row: &v1::PathTraffic| row.counts.as_ref().is_some_and(|counts| counts.errors > 0 || counts.stalled > 0);
         usage
             .paths
             .unwrap_or_default()
@@ -125,23 +137,48 @@ impl IncidentReport {
             .collect()
     }
 
-    /// The first lines that look like errors, or else the first of all, with a title that says which.
-    async fn excerpt(&mut self, client: &Client, of: &v1::ServiceKey, period: [u64; 2]) -> (&'static str, Vec<Entry>) {
+    /// The first lines that look like errors, or else the first since the failures `began`, with a title that says
+    /// which. Each service has a share, so that a proxy's access log does not crowd out the app's.
+    async fn excerpt(
+        &mut self,
+        client: &Client,
+        services: &[v1::ServiceKey],
+        minute: [u64; 2],
+        began: u64,
+    ) -> (&'static str, Vec<Entry>) {
         let searches = [
-            ("the first log lines of that minute that look like errors:", ERROR_WORDS),
-            ("the first log lines of that minute:", ""),
+            ("the first log lines of that minute that look like errors:", minute, ERROR_WORDS),
+            ("the first log lines since the requests began to fail:", [began, minute[1]], ""),
+            ("the first log lines of that minute:", minute, ""),
         ];
-        for (title, pattern) in searches {
-            match Box::pin(self.first_lines(client, of, period, pattern)).await {
-                Ok(lines) if lines.is_empty() => {}
-                Ok(lines) => return (title, lines),
-                Err(why) => {
-                    self.missing.push(why.to_string());
-                    return ("the log could not be read", Vec::new());
+        for (title, period, pattern) in searches {
+            let (mut all, mut has_failed) = (Vec::new(), false);
+            for (at, service) in services.iter().enumerate() {
+                let share = (LINES_SHOWN - all.len()).div_ceil(services.len() - at);
+                match Box::pin(self.first_lines(client, service, period, pattern)).await {
+                    Ok(lines) => all.extend(lines.into_iter().take(share)),
+                    Err(why) => {
+                        self.missing.push(why.to_string());
+                        has_failed = true;
+                    }
                 }
+            }
+            if !all.is_empty() {
+                return (title, all);
+            } else if has_failed {
+                return ("the log could not be read", Vec::new());
             }
         }
         ("no log lines of that minute were found", Vec::new())
+    }
+
+    /// Keeps the explanation above this report from advising the command that has just been run.
+    pub fn refer_to_itself(&self, why: &mut v1::WhyResponse) {
+        for command in self.covered.iter().map(|command| format!("`{command}`")) {
+            for text in why.detail.iter_mut().chain([&mut why.next]) {
+                *text = text.replace(&command, "the report below");
+            }
+        }
     }
 
     async fn first_lines(
@@ -222,6 +259,15 @@ impl Incident {
     }
 }
 
+/// The services whose logs are shown. Behind a proxy, the app's log has the cause, so backends come first.
+fn logged_services(incident: &v1::Incident, asked: &str) -> Vec<v1::ServiceKey> {
+    let front = incident.service.clone().unwrap_or_default();
+    let mut backends = incident.backends.clone();
+    backends.sort_by_key(|name| name != asked);
+    let key = |service| v1::ServiceKey { project: front.project.clone(), service };
+    backends.into_iter().take(BACKENDS_READ).map(key).chain([front.clone()]).collect()
+}
+
 fn without_repeats(lines: Vec<Entry>) -> Vec<Entry> {
     let mut seen = BTreeMap::<String, usize>::new();
     let is_shown = |line: &Entry| {
@@ -251,6 +297,15 @@ async fn sent_alerts(client: &Client, of: &v1::ServiceKey, since: u64) -> Result
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_backend_that_was_asked_for_is_read_first_and_the_proxy_last() {
+        let service = Some(v1::ServiceKey { project: "shop".into(), service: "proxy".into() });
+        let incident = v1::Incident { service, backends: ["a", "b", "c"].map(Into::into).into(), ..Default::default() };
+        let read = |asked| Vec::from_iter(logged_services(&incident, asked).iter().map(full));
+        assert_eq!(read(""), ["shop/a", "shop/b", "shop/proxy"]);
+        assert_eq!(read("c"), ["shop/c", "shop/a", "shop/proxy"]);
+    }
 
     #[test]
     fn a_steady_error_hides_no_other_line() {

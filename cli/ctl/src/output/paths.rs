@@ -20,6 +20,7 @@ pub struct PathRow {
     pub path: String,
     requests: u64,
     errors: u64,
+    stalled: u64,
     /// Those from 400.
     statuses: BTreeMap<String, u64>,
     mean_ms: f64,
@@ -37,6 +38,7 @@ impl PathRow {
             path: row.path,
             requests: counts.requests,
             errors: counts.errors,
+            stalled: counts.stalled,
             statuses: counts.statuses.iter().map(|(status, count)| (status.to_string(), *count)).collect(),
             mean_ms: ms(counts.duration_us / counts.requests.max(1)),
             p50_ms: ms(counts.p50_us),
@@ -54,11 +56,13 @@ impl PathRow {
     }
 }
 
-/// The route is named only where a service has several.
+/// The route is named only where a service has several, and stalled requests only if there are any.
 pub fn table(rows: &[PathRow]) -> Table {
-    let mut table = Table::new(&["SERVICE", "ROUTE", "PATH", "REQUESTS", "ERRORS", "P50", "P95", "P99", "STATUSES"]);
+    let mut table =
+        Table::new(&["SERVICE", "ROUTE", "PATH", "REQUESTS", "ERRORS", "STALLED", "P50", "P95", "P99", "STATUSES"]);
     let routes = BTreeMap::from_iter(rows.iter().map(|row| (&row.service, &row.route)));
     let has_several = rows.iter().any(|row| *routes[&row.service] != row.route);
+    let has_stalled = rows.iter().any(|row| row.stalled > 0);
     for row in rows {
         table.row(vec![
             row.service.as_str().into(),
@@ -66,6 +70,7 @@ pub fn table(rows: &[PathRow]) -> Table {
             row.path.as_str().into(),
             row.requests.to_string().into(),
             Cell::styled(row.errors.to_string(), if row.errors > 0 { style::BAD } else { style::PLAIN }),
+            if has_stalled { row.stalled.to_string() } else { String::new() }.into(),
             latency(row.p50_ms).into(),
             latency(row.p95_ms).into(),
             latency(row.p99_ms).into(),

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use super::rollout;
 use crate::model::incident::{INCIDENTS_KEPT, PROJECT_INCIDENTS_KEPT, UPDATE_WATCHED_MS};
-use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin, Outage, Service};
+use crate::model::{ErrorStep, EventKind, FailedRequests, Incident, Origin, Outage, RolloutState, Service};
 use crate::outages::{self, START_UNCERTAIN_MS};
 use crate::reason::Reason;
 use crate::state::State;
@@ -41,12 +41,53 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
         (ErrorStep::RollBack { since, figures }, _)
             if state.guarded_rollout(&service).is_some_and(|r| r.since == *since) =>
         {
-            // Neither can be refused: a guarded rollout has a release to go back to.
-            let _ = rollout::fail_slot(state, key, Slot(1), None, &format!("errors rose during the update: {figures}"));
-            let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
+            stop_update(state, &service, figures)
         }
         _ => {}
     }
+}
+
+/// A rollback can bring a bug back. So if an outage may explain the errors, the update pauses and an operator decides.
+fn stop_update(state: &mut State, service: &Service, figures: &FailedRequests) {
+    let (key, found) = (&service.key, outages_in_update(state, service));
+    let cause = format!("errors rose during the update: {figures}");
+    // None of these can be refused: a guarded rollout has a release to go back to.
+    let _ = rollout::fail_slot(state, key, Slot(1), None, &cause);
+    let Some(outage) = found.first() else {
+        let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
+        return;
+    };
+    let cause = format!("{cause}. It was not rolled back, because {outage}");
+    state.record(key, EventKind::RolloutPaused, cause.clone());
+    let _ = rollout::edit(state, key, |rollout| {
+        rollout.outages = outages::merged(&rollout.outages, found);
+        rollout.state = RolloutState::Paused { cause };
+    });
+}
+
+/// The outages, since the new tasks began to serve, of what the service or a proxy in front of it needs. A database
+/// counts even without `depends_on`.
+fn outages_in_update(state: &State, service: &Service) -> Vec<Outage> {
+    if state.version < OUTAGES {
+        return Vec::new();
+    }
+    let (key, now) = (&service.key, state.clock);
+    let new = state.tasks_of(key).filter(|task| task.spec_hash == service.spec_hash);
+    let serving_since = new.filter_map(|task| task.ready_since).min().unwrap_or(now);
+    let is_needed = |outage: &Outage| {
+        let other = outages::sibling(state, service, &outage.service).filter(|other| other.key != *key);
+        other.is_some_and(|other| outage.is_dependency || other.spec.is_database())
+    };
+    let proxies = state.services_of(&key.project).filter(|other| other.spec.is_proxy_for(&key.service, &service.spec));
+    let mut all = Vec::new();
+    for one in [service].into_iter().chain(proxies.map(|proxy| &**proxy)) {
+        let found = [now, serving_since].into_iter().flat_map(|at| outages::around(state, one, at, now));
+        for outage in found.filter(is_needed) {
+            let is_dependency = outage.is_dependency && one.key == *key;
+            all = outages::merged(&all, vec![Outage { is_dependency, ..outage }]);
+        }
+    }
+    all
 }
 
 fn begin(state: &mut State, service: &Service, began: Wall, figures: &FailedRequests) {

@@ -2,6 +2,7 @@
 //! `docs/decisions/0059-errors-as-a-state.md`.
 
 use proto_model::revision::{Revision, Wall};
+use proto_model::route::traffic::CLIENT_CLOSED;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -40,7 +41,7 @@ pub struct FailedRequests {
     pub failed: u64,
     /// Without those that got a 4xx status.
     pub requests: u64,
-    /// The most frequent ones, in that order.
+    /// The most frequent ones, in that order. `CLIENT_CLOSED` stands for no answer, since State version 13.
     pub statuses: Vec<u32>,
     /// The folded paths with the most failures, in that order.
     pub paths: Vec<String>,
@@ -50,6 +51,9 @@ pub struct FailedRequests {
     /// Most failures are the app's own responses with status 503 and `Retry-After`, as during maintenance.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_retry_after: bool,
+    /// `State::latest_update` when an incident's figures were counted, or 0. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub counted_under: Option<u64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +79,7 @@ impl ErrorStep {
     pub fn has_kind_of_failure(&self) -> bool {
         match self {
             ErrorStep::Begin { figures, .. } | ErrorStep::Revise(figures) | ErrorStep::RollBack { figures, .. } => {
-                figures.is_of_paths || figures.has_retry_after
+                figures.is_of_paths || figures.has_retry_after || figures.counted_under.is_some()
             }
             ErrorStep::End { .. } => false,
         }
@@ -85,6 +89,11 @@ impl ErrorStep {
 impl FailedRequests {
     pub fn percent(&self) -> u64 {
         self.failed.saturating_mul(100) / self.requests.max(1)
+    }
+
+    /// Whether the requests hang, instead of getting an error.
+    pub fn is_unanswered(&self) -> bool {
+        self.statuses == [u32::from(CLIENT_CLOSED)]
     }
 }
 
@@ -99,7 +108,11 @@ impl fmt::Display for FailedRequests {
         } else {
             write!(f, "{percent}% of requests")?;
         }
-        write!(f, " ({failed} of {requests}) failed with status {statuses}")?;
+        if self.is_unanswered() {
+            write!(f, " ({failed} of {requests}) got no answer")?;
+        } else {
+            write!(f, " ({failed} of {requests}) failed with status {statuses}")?;
+        }
         if !self.is_of_paths && !paths.is_empty() {
             write!(f, ", mainly for {paths}")?;
         }

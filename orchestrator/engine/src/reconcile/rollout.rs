@@ -481,7 +481,8 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
             }
         }
     }
-    if undone == 0 && watched_until(draft.state, service, slots).is_some_and(|at| at > now) {
+    let is_watched = || watched_until(draft.state, service, slots).is_some_and(|at| at > now);
+    if undone == 0 && (is_watched() || is_paused_by_errors(service, rollout)) {
         return;
     }
     let key = service.key.clone();
@@ -493,6 +494,14 @@ fn conclude(draft: &mut Draft<'_>, service: &Service, set: &SlotSet, slots: &Slo
     } else if rollout.is_running() && undone > 0 && undone == failed {
         draft.change(Change::FailRollout { service: key }, requires(service, &[]), Reason::OthersDone);
     }
+}
+
+/// Whether errors rose during an outage. The new tasks are ready, but only an operator can say that they work.
+fn is_paused_by_errors(service: &Service, rollout: &Rollout) -> bool {
+    matches!(rollout.state, RolloutState::Paused { .. })
+        && service.spec.update.rollback_on_errors
+        && !rollout.outages.is_empty()
+        && rollout.failed.values().any(|failure| failure.task.is_none())
 }
 
 // --- Shared functions ---

@@ -71,7 +71,7 @@ pub(super) fn ignored_keys(spec: &ProjectSpec, state: &State) -> Vec<String> {
         Some(format!("node {} ignores `{key}`; upgrade the agent there", node.info.hostname))
     });
     let has_front = |name, service: &ServiceSpec| {
-        state.version() >= GUARDED_BACKENDS && spec.services.values().any(|other| other.fronts(name, service))
+        state.version() >= GUARDED_BACKENDS && spec.services.values().any(|other| other.is_proxy_for(name, service))
     };
     let unwatched = spec.services.iter().filter(|(name, service)| {
         service.update.rollback_on_errors && !service.is_watched() && !has_front(name, service)

@@ -237,7 +237,7 @@ impl ServiceSpec {
     }
 
     /// Whether its routes show the errors of a dependency that has none, as those of a proxy do.
-    pub fn fronts(&self, name: &ServiceName, other: &ServiceSpec) -> bool {
+    pub fn is_proxy_for(&self, name: &ServiceName, other: &ServiceSpec) -> bool {
         self.is_watched() && self.depends_on.contains_key(name) && !other.is_watched()
     }
 

@@ -8,10 +8,10 @@ use orchestrator::engine::{Command, Leases, Outcome, STATE_VERSION, Stamped, Sta
 use orchestrator::explain::alerts::{Moment, conditions};
 use proto::assignment::Desired;
 use proto::id::{ClusterId, NodeId, ServiceKey};
-use proto::load::{LoadReport, RouteResponses};
+use proto::load::{LoadReport, RouteResponses, is_page};
 use proto::revision::{Time, Wall};
 use proto::route::Route;
-use proto::route::traffic::RouteTraffic;
+use proto::route::traffic::{CLIENT_CLOSED, ClientSet, RouteTraffic};
 use proto::spec::{ContainerSpec, ProjectSpec, ServiceSpec, UpdateOrder, UpdateSpec};
 use proto::states::AlertKind;
 use proto::task_state::{Phase, TaskStatus};
@@ -31,6 +31,10 @@ const PATHS: [&str; 6] = ["/", "/items/:id", "/app.js", "/cart", "/search", "/lo
 const ALWAYS_BROKEN: &str = "/report";
 /// The one of `PATHS` that breaks, or that a visitor makes fail.
 const CART: usize = 3;
+/// Long polls. All clients of the first give up, and the second answers now and then.
+const POLLS: [&str; 2] = ["/events", "/chat"];
+/// Ordinary visitors are any of the other clients.
+const OUTSIDER: ClientSet = ClientSet(1 << 63);
 
 /// What happens besides ordinary visits. Shares are in thousandths.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +49,12 @@ enum Episode {
     /// One visitor keeps asking for `CART` with a query that makes it fail.
     Provocation,
     Failing(u64),
+    /// No page gets an answer. Static files still do.
+    Hanging,
+    /// `CART` answers nobody.
+    HangingPath,
+    /// One visitor keeps asking for something slow on all pages, and hangs up.
+    HangingUp,
 }
 
 #[derive(Debug)]
@@ -110,15 +120,24 @@ impl Site {
 
     /// A visitor makes a working path fail for itself, again and again, and often from the start of an update.
     pub fn provoked_hours(&mut self, hours: u64) -> Result<(), String> {
+        self.hours_with(Episode::Provocation, hours)
+    }
+
+    /// The same for a visitor who hangs up.
+    pub fn hours_with_hang_ups(&mut self, hours: u64) -> Result<(), String> {
+        self.hours_with(Episode::HangingUp, hours)
+    }
+
+    fn hours_with(&mut self, episode: Episode, hours: u64) -> Result<(), String> {
         let end = self.now.after_ms(hours * HOUR_S * 1_000);
         while self.now < end {
             if self.rng.chance(500) {
                 self.put_release();
             }
             let (provoked_s, calm_s) = (self.rng.range(200, 600), self.rng.range(60, 600));
-            self.pass(provoked_s, Episode::Provocation);
+            self.pass(provoked_s, episode);
             self.pass(calm_s, Episode::Calm);
-            self.is_quiet_after(Episode::Provocation)?;
+            self.is_quiet_after(episode)?;
         }
         Ok(())
     }
@@ -134,9 +153,19 @@ impl Site {
 
     /// Breaks a path that gets a seventh of the requests, and fixes it. Returns after how many seconds the alert came.
     pub fn break_path(&mut self, within_s: u64) -> Result<u64, String> {
+        self.path_incident(Episode::BrokenPath, within_s)
+    }
+
+    /// The same for a path that hangs.
+    pub fn hang_path(&mut self, within_s: u64) -> Result<u64, String> {
+        self.path_incident(Episode::HangingPath, within_s)
+    }
+
+    fn path_incident(&mut self, episode: Episode, within_s: u64) -> Result<u64, String> {
+        self.writes = 0;
         self.pass(2 * HOUR_S, Episode::Calm);
         self.is_quiet_after(Episode::Calm)?;
-        let told_s = self.until_change(Episode::BrokenPath, within_s).ok_or("the broken path raised no alert")?;
+        let told_s = self.until_change(episode, within_s).ok_or("the broken path raised no alert")?;
         let incident = self.state.alerts().open_incident(&self.key).expect("an alert has an incident");
         if incident.latest.paths.first().is_none_or(|path| path != PATHS[CART]) {
             return Err(format!("the broken path is not named: {incident:?}"));
@@ -146,7 +175,7 @@ impl Site {
     }
 
     fn next_episode(&mut self) -> (Episode, u64) {
-        match self.rng.range(0, 6) {
+        match self.rng.range(0, 9) {
             0 => return (Episode::Scanner, self.rng.range(30, 600)),
             1 => return (Episode::WrongLink(self.rng.range(1, 5) as usize), self.rng.range(60, HOUR_S)),
             // A database restarts.
@@ -157,6 +186,9 @@ impl Site {
                 self.pass(600, Episode::Calm);
                 self.set_lifecycle(LifecycleAction::Start);
             }
+            // The app waits for a database that restarts.
+            5 => return (Episode::Hanging, self.rng.range(1, 15)),
+            6 => return (Episode::HangingUp, self.rng.range(30, 600)),
             _ => self.deploy(),
         }
         (Episode::Calm, 0)
@@ -169,6 +201,11 @@ impl Site {
     /// Lets this share of requests fail. Returns after how many seconds the alert had come or gone, if it did.
     pub fn until_alert_changes(&mut self, share: u64, within_s: u64) -> Option<u64> {
         self.until_change(Episode::Failing(share), within_s)
+    }
+
+    /// The same for a site that hangs.
+    pub fn until_hang_changes_alert(&mut self, within_s: u64) -> Option<u64> {
+        self.until_change(Episode::Hanging, within_s)
     }
 
     fn until_change(&mut self, episode: Episode, within_s: u64) -> Option<u64> {
@@ -248,9 +285,12 @@ impl Site {
                 _ if self.now.since_ms(self.was_down_at) < 5_000 => (503, 1),
                 Episode::WrongLink(wrong) if wrong == path => (500, 4),
                 Episode::BrokenPath if path == CART => (500, 1),
+                Episode::Hanging if is_page(PATHS[path]) => (CLIENT_CLOSED, 1),
+                Episode::HangingPath if path == CART => (CLIENT_CLOSED, 1),
                 Episode::Failing(share) if self.rng.chance(share) => (500, 1),
                 _ if self.rng.chance(self.background) => (500, 1),
                 _ if self.rng.chance(30) => (404, 1),
+                _ if self.rng.chance(2) => (CLIENT_CLOSED, 1),
                 _ => (200, 1),
             };
             *counts.entry((path, status)).or_default() += times;
@@ -263,6 +303,9 @@ impl Site {
         if episode == Episode::Provocation && self.now.since_ms(self.was_down_at) >= 5_000 {
             self.count(&mut traffic, PATHS[CART].to_owned(), 500, 1);
         }
+        if self.now.since_ms(self.was_down_at) >= 5_000 {
+            self.add_slow_requests(&mut traffic, episode, thousandths);
+        }
         for _ in 0..if episode == Episode::Scanner { 20 } else { 0 } {
             let (path, fails) = (format!("/p{}.php", self.rng.range(0, 99_999)), self.rng.chance(100));
             self.count(&mut traffic, path, if fails { 500 } else { 404 }, 1);
@@ -270,9 +313,33 @@ impl Site {
         traffic
     }
 
+    fn add_slow_requests(&mut self, traffic: &mut RouteTraffic, episode: Episode, thousandths: u64) {
+        for (path, answered) in POLLS.into_iter().zip([0, 300]) {
+            if self.rng.chance(thousandths.min(4_000) / 4) {
+                let is_answered = episode != Episode::Hanging && self.rng.chance(answered);
+                self.count(traffic, path.to_owned(), if is_answered { 200 } else { CLIENT_CLOSED }, 1);
+            }
+        }
+        for path in PATHS.into_iter().filter(|_| episode == Episode::HangingUp) {
+            let counts = traffic.paths.entry(path.to_owned()).or_default();
+            counts.stalled += 3;
+            counts.waiting_clients.add(OUTSIDER);
+        }
+    }
+
+    /// A client that leaves has waited for long.
     fn count(&mut self, traffic: &mut RouteTraffic, path: String, status: u16, times: u64) {
         let counts = traffic.paths.entry(path).or_default();
-        (0..times).for_each(|_| counts.count(status, 0));
+        for _ in 0..times {
+            let client = ClientSet(1 << self.rng.range(0, 62));
+            counts.count(status, 0);
+            if status == CLIENT_CLOSED {
+                counts.stalled += 1;
+                counts.waiting_clients.add(client);
+            } else if status < 400 {
+                counts.served_clients.add(client);
+            }
+        }
         self.requests += times;
         self.failures += if status >= 500 { times } else { 0 };
     }

@@ -10,6 +10,7 @@ mod malformed;
 mod memory;
 mod protection;
 mod routing;
+mod stalls;
 mod streams;
 mod traces;
 mod visitors;

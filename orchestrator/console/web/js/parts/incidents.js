@@ -134,10 +134,12 @@ const logLines = (found) => [
 
 /** @param {Api.GetUsageResponse} usage */
 function failingPaths({ paths, problems }) {
-  const rows = paths?.rows.filter(({ counts }) => Number(counts?.errors) > 0) ?? [];
+  const rows = paths?.rows.filter(({ counts }) => Number(counts?.errors) + Number(counts?.stalled) > 0) ?? [];
   const shown = rows.map(({ path, counts }) => [
     h("span.mono", path),
-    ` ${figure(Number(counts?.errors))} of ${figure(Number(counts?.requests))} failed`,
+    Number(counts?.stalled) > Number(counts?.errors)
+      ? ` ${figure(Number(counts?.stalled))} got no answer in time`
+      : ` ${figure(Number(counts?.errors))} of ${figure(Number(counts?.requests))} failed`,
   ]);
   return [lines(shown, PATHS_MAX) || "No counts were found.", gaps(problems)];
 }

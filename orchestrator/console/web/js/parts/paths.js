@@ -39,6 +39,7 @@ const statuses = ({ counts }) =>
 export function pathTable({ rows, since_unix_ms, until_unix_ms }) {
   const period = `from ${dayAndMinute(Number(since_unix_ms))} to ${dayAndMinute(Number(until_unix_ms))}`;
   const hasRoutes = rows.some(({ route }) => route !== rows[0].route);
+  const hasStalled = rows.some(({ counts }) => Number(counts?.stalled) > 0);
   return [
     table({
       name: "Paths",
@@ -49,6 +50,7 @@ export function pathTable({ rows, since_unix_ms, until_unix_ms }) {
         ...(hasRoutes && { Route: ({ route }) => route }),
         Requests: ({ counts }) => figure(Number(counts?.requests)),
         Errors: errors,
+        ...(hasStalled && { Stalled: ({ counts }) => figure(Number(counts?.stalled)) }),
         Statuses: statuses,
         Median: ({ counts }) => latency(counts?.p50_us),
         "95%": ({ counts }) => latency(counts?.p95_us),

@@ -11,11 +11,11 @@ use super::tally::{Outcomes, Tally};
 use super::window::{INTERVAL_MS, INTERVALS, REPEATED};
 
 /// A path has worked when it has had this many successes, over this time.
-const WORKED: (u64, u64) = (10, 15_000);
+pub(super) const WORKED: (u64, u64) = (10, 15_000);
 /// The baseline is halved when it has this many successes, over this time.
 const BASELINE: (u64, u64) = (1_000, 600_000);
 /// How long a path that is not requested is remembered, if it has worked and if not.
-const REMEMBERED_MS: (u64, u64) = (7 * 86_400_000, 3_600_000);
+pub(super) const REMEMBERED_MS: (u64, u64) = (7 * 86_400_000, 3_600_000);
 /// Failures are forgotten this long after the last one.
 pub(super) const PATH_SILENCE_MS: u64 = 600_000;
 /// A broken path has had at least this many.
@@ -52,12 +52,12 @@ pub(super) struct PathHistory {
     baseline: Period,
     /// Of the last report with this path.
     last: Reading,
-    trouble: Option<Box<Trouble>>,
+    run: Option<Box<FailureRun>>,
 }
 
 /// The time since a failure, for as long as successes are missing.
 #[derive(Debug, Default)]
-struct Trouble {
+struct FailureRun {
     since: Time,
     release: Option<u64>,
     period: Period,
@@ -98,7 +98,7 @@ fn log_likelihood_ratio([a, b, c, d]: [f64; 4]) -> f64 {
     sum(&[a, b, c, d, a + b + c + d]) - sum(&[a + b, c + d, a + c, b + d])
 }
 
-impl Trouble {
+impl FailureRun {
     fn add(&mut self, period: Period, report: &Tally, now: Reading) {
         self.period.add(period);
         if period.own.failed == 0 || period.own.share() < now.threshold / 4 {
@@ -127,13 +127,14 @@ impl Trouble {
 impl PathHistory {
     pub(super) fn new(last: Reading) -> PathHistory {
         // Its first report covers some time too.
-        PathHistory { baseline: Period { ms: INTERVAL_MS, ..Period::default() }, last, trouble: None }
+        PathHistory { baseline: Period { ms: INTERVAL_MS, ..Period::default() }, last, run: None }
     }
 
     /// For a path that an earlier leader has found broken.
     pub(super) fn broken(now: Reading) -> PathHistory {
-        let trouble = Trouble { since: now.at, intervals: (INTERVALS, now.at), is_broken: true, ..Trouble::default() };
-        PathHistory { trouble: Some(Box::new(trouble)), ..PathHistory::new(now) }
+        let run =
+            FailureRun { since: now.at, intervals: (INTERVALS, now.at), is_broken: true, ..FailureRun::default() };
+        PathHistory { run: Some(Box::new(run)), ..PathHistory::new(now) }
     }
 
     /// `own` is this path's part of `report`.
@@ -143,21 +144,19 @@ impl PathHistory {
         let others = (now.successes - last.successes).saturating_sub(own.succeeded);
         let period = Period { ms: now.at.since_ms(last.at), own, others };
         // A stray failure, or one that has been fixed, must not hide what a new release does.
-        let is_past = |trouble: &Trouble| {
-            trouble.spared() >= REPEATED || !trouble.is_broken && trouble.period.own.failed < REPEATED
-        };
-        if now.release.is_some() && now.release != last.release && self.trouble.as_deref().is_some_and(is_past) {
-            self.end_trouble();
+        let is_past = |run: &FailureRun| run.spared() >= REPEATED || !run.is_broken && run.period.own.failed < REPEATED;
+        if now.release.is_some() && now.release != last.release && self.run.as_deref().is_some_and(is_past) {
+            self.end_run();
         }
         let has_worked = self.has_worked();
-        match &mut self.trouble {
-            Some(trouble) => trouble.add(period, report, now),
+        match &mut self.run {
+            Some(run) => run.add(period, report, now),
             None if own.share() >= now.threshold && has_worked => {
                 // The successes of this report may have come before its failures.
                 self.baseline.add(Period { own: Outcomes { failed: 0, ..own }, ..period });
-                let mut trouble = Trouble { since: now.at, release: now.release, ..Trouble::default() };
-                trouble.add(Period { own: Outcomes { succeeded: 0, ..own }, ..Period::default() }, report, now);
-                self.trouble = Some(Box::new(trouble));
+                let mut run = FailureRun { since: now.at, release: now.release, ..FailureRun::default() };
+                run.add(Period { own: Outcomes { succeeded: 0, ..own }, ..Period::default() }, report, now);
+                self.run = Some(Box::new(run));
             }
             None => self.baseline.add(period),
         }
@@ -169,32 +168,32 @@ impl PathHistory {
 
     fn judge(&mut self, threshold: u64) {
         let has_baseline = self.has_worked();
-        let Some(trouble) = &mut self.trouble else { return };
-        let (own, evidence) = (trouble.period.own, trouble.period.evidence_of_drop(&self.baseline));
+        let Some(run) = &mut self.run else { return };
+        let (own, evidence) = (run.period.own, run.period.evidence_of_drop(&self.baseline));
         let successes_go_on = has_baseline && own.succeeded > 0 && evidence.is_none();
-        let is_over = match trouble.is_broken {
-            true => trouble.spared() >= SPARED.0 && trouble.clean.ms >= SPARED.1,
+        let is_over = match run.is_broken {
+            true => run.spared() >= SPARED.0 && run.clean.ms >= SPARED.1,
             false => own.share() < (threshold + self.baseline.own.share() * 3 / 2).min(1000),
         };
         if successes_go_on || is_over {
-            return self.end_trouble();
+            return self.end_run();
         }
-        let needed = if trouble.release.is_some() { EVIDENCE_IN_UPDATE } else { EVIDENCE };
-        let has_failed = trouble.clean.own.total() == 0 && own.failed >= FAILURES && trouble.intervals.0 >= 2;
-        trouble.is_broken |= has_failed && evidence.is_some_and(|evidence| evidence >= needed);
+        let needed = if run.release.is_some() { EVIDENCE_IN_UPDATE } else { EVIDENCE };
+        let has_failed = run.clean.own.total() == 0 && own.failed >= FAILURES && run.intervals.0 >= 2;
+        run.is_broken |= has_failed && evidence.is_some_and(|evidence| evidence >= needed);
     }
 
     /// The time in which a path was broken says nothing about its usual traffic.
-    fn end_trouble(&mut self) {
-        if let Some(trouble) = self.trouble.take().filter(|trouble| !trouble.is_broken) {
-            self.baseline.add(trouble.period);
+    fn end_run(&mut self) {
+        if let Some(run) = self.run.take().filter(|run| !run.is_broken) {
+            self.baseline.add(run.period);
         }
     }
 
     /// Returns whether the path is still worth remembering.
     pub(super) fn expire(&mut self, now: Time) -> bool {
-        if self.trouble.as_ref().is_some_and(|trouble| now.since_ms(trouble.intervals.1) >= PATH_SILENCE_MS) {
-            self.end_trouble();
+        if self.run.as_ref().is_some_and(|run| now.since_ms(run.intervals.1) >= PATH_SILENCE_MS) {
+            self.end_run();
         }
         now.since_ms(self.last.at) < if self.has_worked() { REMEMBERED_MS.0 } else { REMEMBERED_MS.1 }
     }
@@ -212,30 +211,30 @@ impl PathHistory {
     }
 
     pub(super) fn is_broken(&self) -> bool {
-        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken)
+        self.run.as_ref().is_some_and(|run| run.is_broken)
     }
 
     /// Whether it is broken, and the last report has shown that again.
     pub(super) fn fails_now(&self) -> bool {
-        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken && trouble.clean.own.total() == 0)
+        self.run.as_ref().is_some_and(|run| run.is_broken && run.clean.own.total() == 0)
     }
 
     /// Whether its present failures began during that release.
     pub(super) fn has_failed_since(&self, release: u64) -> bool {
-        self.trouble.as_ref().is_some_and(|trouble| trouble.release == Some(release))
+        self.run.as_ref().is_some_and(|run| run.release == Some(release))
     }
 
     /// Whether it has been broken for long enough to be an incident.
     pub(super) fn is_incident(&self) -> bool {
-        self.trouble.as_ref().is_some_and(|trouble| trouble.is_broken && trouble.intervals.0 >= INTERVALS)
+        self.run.as_ref().is_some_and(|run| run.is_broken && run.intervals.0 >= INTERVALS)
     }
 
     /// Since when it has had failures, and its responses since then.
     pub(super) fn failure(&self, path: &str) -> Option<(Time, Tally)> {
-        let trouble = self.trouble.as_ref().filter(|trouble| trouble.outcomes().failed > 0)?;
-        let mut tally = trouble.failures.clone();
-        tally.all = trouble.outcomes();
+        let run = self.run.as_ref().filter(|run| run.outcomes().failed > 0)?;
+        let mut tally = run.failures.clone();
+        tally.all = run.outcomes();
         tally.paths.insert(path.to_owned(), tally.all);
-        Some((trouble.since, tally))
+        Some((run.since, tally))
     }
 }

@@ -11,7 +11,7 @@ use super::tally::{Outcomes, Tally, is_plain};
 /// Of one route. A path takes about 200 bytes.
 pub const PATHS_REMEMBERED_MAX: usize = 128;
 /// The places of paths that have not yet been seen to work. So a crawler's paths replace only one another.
-const NEWCOMERS: usize = 32;
+pub(super) const NEWCOMERS: usize = 32;
 
 #[derive(Debug, Default)]
 pub(super) struct PathWatch {

@@ -1,10 +1,12 @@
 //! Judges a route twice: by all its requests, and by its pages alone. Either can show that it fails, so static files
-//! and health checks that still work do not hide an outage. `paths` judges its pages one by one.
+//! and health checks that still work do not hide an outage. `paths` judges its pages one by one, and `hangs` the requests
+//! that get no answer.
 
 use proto_model::compat::versions::BROKEN_PATHS;
 use proto_model::load::RouteResponses;
 use proto_model::revision::Time;
 
+use super::hangs::HangWatch;
 use super::paths::PathWatch;
 use super::tally::Tally;
 use super::window::RouteWindow;
@@ -14,6 +16,7 @@ pub(super) struct RouteWatch {
     pub(super) all: RouteWindow,
     pub(super) pages: RouteWindow,
     pub(super) paths: PathWatch,
+    pub(super) hangs: HangWatch,
     ignores_paths: bool,
 }
 
@@ -23,6 +26,7 @@ impl RouteWatch {
             all: RouteWindow::default(),
             pages: RouteWindow::of_pages(),
             paths: PathWatch::default(),
+            hangs: HangWatch::default(),
             ignores_paths,
         }
     }
@@ -45,6 +49,7 @@ impl RouteWatch {
         let tally = Tally::of(&report);
         if version >= BROKEN_PATHS {
             self.paths.add(&report, &tally, threshold, release, now);
+            self.hangs.add(&report, release, now);
         }
         self.windows_mut().for_each(|window| window.threshold = threshold);
         self.all.add(&tally, now);
@@ -60,6 +65,10 @@ impl RouteWatch {
     }
 
     pub(super) fn last_failing_interval(&self) -> Option<Time> {
-        self.windows().filter_map(RouteWindow::last_failing_interval).chain(self.paths.last_failure).max()
+        self.windows().filter_map(RouteWindow::last_failing_interval).chain(self.last_failure_of_paths()).max()
+    }
+
+    pub(super) fn last_failure_of_paths(&self) -> Option<Time> {
+        self.paths.last_failure.max(self.hangs.last_failure)
     }
 }

@@ -1,6 +1,7 @@
 //! Adds up the responses of routes.
 
 use proto_model::load::{REPORTED_PATHS_MAX, RouteResponses, is_page};
+use proto_model::route::traffic::CLIENT_CLOSED;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -72,6 +73,11 @@ impl Tally {
         tally
     }
 
+    /// The failures are requests that got no answer.
+    pub(super) fn of_hang(all: Outcomes, paths: BTreeMap<String, Outcomes>) -> Tally {
+        Tally { all, statuses: BTreeMap::from([(CLIENT_CLOSED.into(), all.failed)]), paths, ..Tally::default() }
+    }
+
     pub(super) fn add(&mut self, other: &Tally) {
         self.all = self.all.plus(other.all);
         self.client_errors += other.client_errors;
@@ -137,6 +143,7 @@ pub(super) fn figures<'a>(routes: impl Iterator<Item = (&'a String, Tally)>) -> 
         failed: sum.all.failed,
         requests: sum.all.total(),
         is_of_paths: false,
+        counted_under: None,
         has_retry_after: sum.retry_after * 2 > sum.statuses.values().sum::<u64>(),
         statuses: most_frequent(sum.statuses.into_iter()),
         paths: most_frequent(sum.paths.into_iter().map(|(path, outcomes)| (path, outcomes.failed))),

@@ -4,6 +4,7 @@
 //! and are in the program `cluster`.
 
 mod beside_traefik;
+mod failing_requests;
 mod maintenance;
 mod named;
 mod own_proxy;

@@ -131,6 +131,8 @@ fn responses(draw: &Draw<'_>) -> Vec<RouteResponses> {
         pages_succeeded: draw.count(50),
         pages_failed: draw.count(10),
         retry_after: draw.count(10),
+        served_clients: Default::default(),
+        stalls: Default::default(),
         failures: vec![StatusCount { status: draw.one(&[500, 503, 0]), count: draw.count(10) }],
         paths: vec![PathResponses { path: draw.text(), succeeded: draw.count(50), failed: draw.count(10) }],
     });
@@ -231,6 +233,7 @@ fn odd_conditions(draw: &Draw<'_>) -> NodeConditions {
         certificate_problem: problem(),
         network_problem: problem(),
         network_repair: problem(),
+        is_reverted: draw.is_odd(),
         gateway_problem: problem(),
         shutting_down: draw.chance(100),
         dataplane_failed: draw.is_odd(),

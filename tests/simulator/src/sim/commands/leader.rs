@@ -65,6 +65,7 @@ pub(super) fn errors(draw: &Draw<'_>) -> Command {
         paths: vec![draw.text()],
         is_of_paths: has_kinds && draw.flip(),
         has_retry_after: has_kinds && draw.flip(),
+        counted_under: has_kinds.then(|| draw.number(5)),
     };
     let (key, ago_ms) = (draw.service_that(|service| !service.spec.routes.is_empty()), draw.number(60_000));
     let rollout = draw.state.service(&key).and_then(|service| service.rollout.as_ref());
