@@ -4,12 +4,15 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
-use crate::time::{now_ms, parse_duration};
+use crate::time::{age, now_ms, parse_duration};
+
+/// A time from the cluster's output may be this far ahead of the local clock.
+const CLOCKS_DIFFER_MS: u64 = 5_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moment {
     pub unix_ms: u64,
-    /// Says how a time without a zone was read.
+    /// Says how a time without a zone was read, and that a period begins in the future.
     pub note: Option<String>,
 }
 
@@ -20,7 +23,18 @@ enum Bound {
 }
 
 pub fn parse_since(text: &str) -> Result<Moment, String> {
-    parse(text, Bound::Since, now_ms(), &TimeZone::system())
+    let now_ms = now_ms();
+    parse(text, Bound::Since, now_ms, &TimeZone::system()).map(|since| noting_future(since, now_ms))
+}
+
+/// An empty answer would otherwise read as "nothing has happened".
+fn noting_future(since: Moment, now_ms: u64) -> Moment {
+    let ahead_ms = since.unix_ms.saturating_sub(now_ms);
+    if ahead_ms < CLOCKS_DIFFER_MS {
+        return since;
+    }
+    let future = format!("--since is {} in the future, so nothing before then is shown", age(ahead_ms));
+    Moment { note: Some(since.note.map_or(future.clone(), |read| format!("{read}; {future}"))), ..since }
 }
 
 pub fn parse_until(text: &str) -> Result<Moment, String> {
@@ -147,6 +161,14 @@ mod tests {
             let (at, note) = read(text, bound);
             assert!(at == utc && note.contains(words), "{text}: {at}, {note}");
         }
+    }
+
+    #[test]
+    fn a_period_that_begins_in_the_future_has_a_note() {
+        let note = |text| noting_future(parse(text, Bound::Since, NOW_MS, &berlin()).unwrap(), NOW_MS).note;
+        assert_eq!((note("5m"), note("2026-01-31T14:30:01Z")), (None, None));
+        assert!(note("2026-01-31T15:30:00Z").unwrap().contains("in the future"));
+        assert!(note("2026-02-01").unwrap().contains("(Europe/Berlin); --since is"));
     }
 
     #[test]

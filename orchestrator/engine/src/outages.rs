@@ -2,6 +2,9 @@
 //!
 //! This is evidence, and `explain/causes` weighs it. State forgets an outage once it is over, so `apply` keeps what it
 //! finds with an incident or a failed rollout.
+//!
+//! # Guarantees
+//! Nothing here reads the events. Servers of different releases may keep different ones, and must store the same outages.
 
 use proto_model::id::{ServiceKey, ServiceName};
 use proto_model::revision::{Time, Wall};
@@ -9,7 +12,7 @@ use proto_model::spec::DependencyCondition;
 use std::collections::BTreeSet;
 
 use crate::model::outage::OUTAGES_KEPT;
-use crate::model::{EventKind, Fault, HostFault, Node, Outage, Service, Task};
+use crate::model::{Fault, HostFault, Node, Outage, Service, Task};
 use crate::state::State;
 
 /// How long before a trouble an outage may have begun, and how long after it one may have ended unrecorded.
@@ -36,8 +39,18 @@ pub fn noticed_within(state: &State, service: &Service, at: Time, now: Time, ms:
         let is_ongoing = is_down(state, other, now);
         let (fault, since) = match host_loss(state, other, at) {
             None if other.key == service.key => return None,
-            None if other.is_stopped() => (Fault::Stopped, stopped_at(state, other, at)?),
-            None => (Fault::Failing, failing(state, other, at, is_ongoing, is_dependency)?),
+            None if other.is_stopped() => {
+                let open = other.last_stop.filter(|stop| stop.until.is_none());
+                (Fault::Stopped, open.map_or(Time(0), |stop| stop.since))
+            }
+            None => {
+                let failed = failing(state, other, at, is_ongoing, is_dependency);
+                // Failures after the start explain what has happened since then.
+                match ended_stop(state, service, other, at).filter(|(_, until)| at <= *until || failed.is_none()) {
+                    Some((since, _)) => (Fault::Stopped, since),
+                    None => (Fault::Failing, failed?),
+                }
+            }
             Some(loss) => loss,
         };
         // An earlier outage of a dependency counts too, unless the service has since started well without it.
@@ -79,11 +92,10 @@ pub fn failures(state: &State, task: &Task, now: Time) -> Option<(Time, Time)> {
     is_recent.then_some((failures.since.unwrap_or(*first), *last))
 }
 
-/// Like `failures`, for a task that has failed in any way. The time of a failed health check is only in its event.
+/// Like `failures`, for a task that has failed in any way, such as by its health check.
 pub fn failure_times(state: &State, task: &Task, now: Time) -> Option<(Time, Time)> {
     failures(state, task, now).or_else(|| {
-        let setback = task.setback.as_ref()?;
-        let at = time_of(state, state.events().rev().find(|event| event.revision <= setback.revision)?.at);
+        let at = task.setback.as_ref()?.at.unwrap_or(task.phase_since);
         Some((at, at))
     })
 }
@@ -110,7 +122,7 @@ fn is_reachable(state: &State, task: &Task) -> bool {
 }
 
 /// The services that must run for this one. One that only has to complete, such as a migration, passes its own on.
-fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
+pub fn dependencies(state: &State, service: &Service) -> BTreeSet<ServiceName> {
     let (mut needed, mut seen, mut open) = (BTreeSet::new(), BTreeSet::new(), vec![service]);
     while let Some(one) = open.pop() {
         for (name, dependency) in &one.spec.depends_on {
@@ -145,18 +157,14 @@ fn host_loss(state: &State, service: &Service, at: Time) -> Option<(Fault, Time)
     let is_served = |task: &Task| state.tasks_in(&service.key, task.slot).any(|one| has_served_since(state, one, at));
     let loss = |task: &Task| {
         let node = state.node(task.node)?;
-        let last = |kind: EventKind| {
-            let event = state.events().rev().find(|event| event.kind == kind && event.subject == node.info.hostname);
-            event.map_or(Time(0), |event| time_of(state, event.at))
-        };
         let (fault, since) = match host_fault(node) {
             Some(HostFault::Down) => (HostFault::Down, node.down_since()?),
-            Some(HostFault::Network) => (HostFault::Network, last(EventKind::EngineProblem)),
+            Some(HostFault::Network) => (HostFault::Network, node.dataplane_failed_since.unwrap_or_default()),
             Some(HostFault::Engine) => (HostFault::Engine, node.engine_down_since.filter(|_| state.is_stranded(task))?),
             None => {
                 // The tasks of a host that is back may still have to start.
                 let is_near = |back: &Time| back.0.abs_diff(at.0) <= NEAR_MS && task.created < *back;
-                (HostFault::Down, node.returned.filter(is_near).map(|_| last(EventKind::NodeDown))?)
+                (HostFault::Down, node.returned.filter(is_near).map(|back| node.last_lost.unwrap_or(back))?)
             }
         };
         Some((Fault::Host { fault, name: node.info.hostname.clone() }, since))
@@ -171,11 +179,16 @@ fn has_served_since(state: &State, task: &Task, at: Time) -> bool {
     task.ready_since.is_some_and(|since| since <= at) && has_stayed && is_reachable(state, task)
 }
 
-fn stopped_at(state: &State, service: &Service, at: Time) -> Option<Time> {
-    let subject = service.key.to_string();
-    let mut recent = state.events().rev().take_while(|event| at.since_ms(time_of(state, event.at)) <= NEAR_MS);
-    let stop = recent.find(|event| event.kind == EventKind::ServiceStopped && event.subject == subject)?;
-    Some(time_of(state, stop.at))
+/// The start and the end of the other service's latest stop, unless it was serving again by `at`. A service that was
+/// stopped for as long itself has not suffered from it.
+fn ended_stop(state: &State, service: &Service, other: &Service, at: Time) -> Option<(Time, Time)> {
+    let stop = other.last_stop?;
+    let until = stop.until.filter(|until| at.since_ms(*until) <= NEAR_MS && other.replicas() > 0)?;
+    let is_shared = service.last_stop.is_some_and(|own| own.since <= at && own.until >= Some(until));
+    let is_back = |task: &Task| {
+        task.is_wanted() && (has_served_since(state, task, at) || task.is_complete() && task.phase_since <= at)
+    };
+    (!is_shared && !state.tasks_of(&other.key).any(|task| is_back(task))).then_some((stop.since, until))
 }
 
 /// Since when the service's tasks have failed, if none has served throughout. After an update of that service, the

@@ -12,21 +12,24 @@ use orchestrator_engine::words::first_few;
 pub(super) fn summarize(state: &State, service: &Service) -> Summary<ServiceState> {
     let tasks = state.tasks_of(&service.key).map(|task| super::task(state, task));
     match tasks.max_by_key(|summary| summary.state == TaskState::Lost) {
-        None if waits_for_data(state, service) => {
-            Summary::new(ServiceState::Stopped, "its preview is waiting for its data")
-        }
-        None if !service.maintenance.is_empty() => {
-            let message = service.maintenance.replace('\n', " ");
-            let caveat = nodes_without_messages(state).map(|caveat| format!("; {caveat}")).unwrap_or_default();
-            let reason = format!("an operator stopped the service, with the message \"{message}\"{caveat}");
-            Summary::new(ServiceState::Stopped, reason)
-        }
-        None => Summary::new(ServiceState::Stopped, "an operator stopped the service"),
+        None => Summary::new(ServiceState::Stopped, reason(state, service)),
         Some(task) if matches!(task.state, TaskState::Lost | TaskState::Stopping) => {
             Summary::new(ServiceState::Stopping, task.reason)
         }
         Some(_) => Summary::new(ServiceState::Stopping, "services that depend on this service are stopped first"),
     }
+}
+
+/// Why it is meant to be stopped, whether or not its tasks are gone yet.
+pub(super) fn reason(state: &State, service: &Service) -> String {
+    if waits_for_data(state, service) {
+        return "its preview is waiting for its data".to_owned();
+    } else if service.maintenance.is_empty() {
+        return "an operator stopped the service".to_owned();
+    }
+    let message = service.maintenance.replace('\n', " ");
+    let caveat = nodes_without_messages(state).map(|caveat| format!("; {caveat}")).unwrap_or_default();
+    format!("an operator stopped the service, with the message \"{message}\"{caveat}")
 }
 
 /// Says which nodes cannot show a maintenance message. One that is down counts too, because it may still serve.

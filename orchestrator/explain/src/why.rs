@@ -12,7 +12,7 @@ use proto_model::states::{ServiceState, TaskState};
 use proto_model::task_state::{Health, Phase, TaskStatus};
 use std::sync::Arc;
 
-use super::causes::{self, Kind, words};
+use super::causes::{self, words};
 use super::unplaced::{self, NoNode};
 use super::{
     Explanation, Next, Summary, counts, crashes, describe_unmet_dependencies, global, port_problem,
@@ -31,11 +31,13 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
         return Some(told);
     }
     let service = state.service(key)?;
+    let causes = causes::rank(state, service, state.clock().max(time_of(state, wall)));
     let mut explained = match service.removing {
         true => of_removed(state, service),
-        false => of_present(state, service, slot, wall),
+        false => of_present(state, service, slot, &causes, wall),
     };
     super::incidents::add_to(&mut explained, state, service, wall);
+    add_dependencies(&mut explained, state, service, &causes);
     explained.detail.extend(orchestrator_engine::shipping::artifacts::at_risk(state, service));
     explained.detail.extend(orchestrator_engine::admission::registrations::unlisted(state, service));
     explained.detail.extend(super::warnings::of_service(state, key).iter().map(|text| format!("warning: {text}")));
@@ -54,22 +56,41 @@ pub fn why(state: &State, key: &ServiceKey, slot: Option<Slot>, wall: Wall) -> O
 }
 
 /// Explains a service by its rollout or its tasks, and names an outage behind their failures first.
-fn of_present(state: &State, service: &Service, slot: Option<Slot>, wall: Wall) -> Explanation {
+fn of_present(
+    state: &State,
+    service: &Service,
+    slot: Option<Slot>,
+    ranked: &[causes::Cause],
+    wall: Wall,
+) -> Explanation {
     let now = state.clock().max(time_of(state, wall));
     let of_update = of_rollout(state, service, slot, wall);
-    let (causes, retry) = match of_update.as_ref().map(|_| causes::of_rollout(state, service, now)) {
-        Some(causes) if !causes.is_empty() => (causes, words::retry(service)),
-        _ => (causes::of_tasks(state, service, now), None),
-    };
-    // Without a failing task, these causes can only be those of an earlier rollback.
-    let is_present = of_update.is_some() || causes.iter().any(|cause| cause.kind == Kind::Tasks);
+    // The failure of an update is a past event, which a present outage must not excuse.
+    let of_failure = of_update.as_ref().map(|_| causes::of_rollout(state, service, now)).unwrap_or_default();
+    let (causes, retry) = if of_failure.is_empty() { (ranked, None) } else { (&of_failure[..], words::retry(service)) };
+    // Otherwise these causes are those of failing requests, or of an earlier rollback.
+    let is_present = !of_failure.is_empty() || causes::has_failing_tasks(causes);
     let told = of_update.unwrap_or_else(|| from_last_statuses(state, service, slot, wall));
     let told = with_crash_loop(state, service, slot, wall, told);
     let Some(when) = causes.first().and_then(words::when).filter(|_| is_present && told.next != Next::Nothing) else {
         return told;
     };
-    let next = words::steps(state, service, &causes, retry.unwrap_or_else(|| told.next.to_string()), now);
+    let next = words::steps(state, service, causes, retry.unwrap_or_else(|| told.next.to_string()), now);
     Explanation { cause: format!("it failed {when}: {}", told.cause), next: next.into(), ..told }
+}
+
+/// A dependency that is down is the cause if nothing else is wrong. Otherwise it is a detail, unless it is named already.
+fn add_dependencies(told: &mut Explanation, state: &State, service: &Service, causes: &[causes::Cause]) {
+    let named = causes.first().and_then(causes::Cause::outage).filter(|_| told.next != Next::Nothing);
+    let named = named.map(|outage| causes::Kind::Dependency(outage.service.clone()));
+    let others = causes.iter().filter(|cause| Some(&cause.kind) != named.as_ref());
+    for (cause, next) in others.filter_map(|cause| words::of_dependency(state, service, cause)) {
+        if told.next == Next::Nothing {
+            (told.cause, told.next) = (cause, next.into());
+        } else {
+            told.detail.push(cause);
+        }
+    }
 }
 
 /// Between two failures a looping replica is ready, but there is still something to do.

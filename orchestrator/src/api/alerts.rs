@@ -151,7 +151,12 @@ impl Api {
         let moment = self.alerting().moment(state);
         let (mut present, tracked) = (conditions(state, &moment), &state.alerts().tracked);
         let regressed = |project: &ProjectName, release| self.load.errors_during(state, project, release).regressed;
-        present.extend(crate::explain::alerts::rises(state, moment.wall, regressed));
+        present.extend(crate::explain::alerts::rises(
+            state,
+            moment.wall,
+            |name| projects.has(name.as_str()),
+            regressed,
+        ));
         let mut all = Vec::from_iter(
             present
                 .iter()

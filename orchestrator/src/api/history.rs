@@ -25,6 +25,8 @@ use crate::switchboard::streams::StreamError;
 const NODES_AT_ONCE: usize = 64;
 const ANSWER_WITHIN: Duration = Duration::from_secs(6);
 
+type NodeAnswer = (Arc<Node>, Result<Output, String>);
+
 #[tonic::async_trait]
 impl History for Api {
     async fn get_usage(&self, request: Request<v1::GetUsageRequest>) -> Answer<v1::GetUsageResponse> {
@@ -47,7 +49,9 @@ impl History for Api {
         let projects = state.projects().filter(|of| shown.has(of.name.as_str()));
         request.projects_created_unix_ms = projects.map(|of| (of.name.to_string(), of.created_at.0)).collect();
         let nodes = state.nodes().filter(|node| request.node.is_empty() || node.info.id.to_string() == request.node);
-        let mut answers = self.ask_each(nodes.cloned().collect(), Action::Usage(request.clone()));
+        let nodes = Vec::from_iter(nodes.cloned());
+        let answers = self.ask_each(nodes.clone(), Action::Usage(request.clone()));
+        let mut answers = cut_short(answers, nodes, request.within_ms);
         let mut all = v1::GetUsageResponse { kept_ms: HISTORY_KEPT_MS, ..Default::default() };
         let period = request.period(now);
         let (mut paths, mut chart) = (PathSum::new(period.clone()), ChartSum::default());
@@ -159,6 +163,29 @@ impl History for Api {
     }
 }
 
+/// After `within_ms`, unless that is 0, each node that has not answered counts as silent.
+fn cut_short(
+    answers: impl Stream<Item = NodeAnswer> + Unpin + Send,
+    nodes: Vec<Arc<Node>>,
+    within_ms: u64,
+) -> impl Stream<Item = NodeAnswer> + Unpin + Send {
+    let waiting = BTreeMap::from_iter(nodes.into_iter().map(|node| (node.info.id, node)));
+    let limit = async move {
+        match within_ms {
+            0 => std::future::pending().await,
+            ms => tokio::time::sleep(Duration::from_millis(ms)).await,
+        }
+    };
+    Box::pin(stream::unfold((answers.take_until(Box::pin(limit)), waiting), |(mut answers, mut waiting)| async move {
+        let answer = match answers.next().await {
+            Some(answer) => answer,
+            None => (waiting.pop_first()?.1, Err(StreamError::Silent.to_string())),
+        };
+        waiting.remove(&answer.0.info.id);
+        Some((answer, (answers, waiting)))
+    }))
+}
+
 fn project_named<'a>(state: &'a State, name: &str) -> Option<&'a Arc<Project>> {
     state.project(&name.parse().ok()?)
 }
@@ -218,15 +245,11 @@ impl Api {
         host_loss::findings(&self.present(), &voters).iter().map(Into::into).collect()
     }
 
-    fn ask_nodes(&self, action: Action) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
+    fn ask_nodes(&self, action: Action) -> impl Stream<Item = NodeAnswer> + Unpin {
         self.ask_each(self.present().nodes().cloned().collect(), action)
     }
 
-    fn ask_each(
-        &self,
-        nodes: Vec<Arc<Node>>,
-        action: Action,
-    ) -> impl Stream<Item = (Arc<Node>, Result<Output, String>)> + Unpin {
+    fn ask_each(&self, nodes: Vec<Arc<Node>>, action: Action) -> impl Stream<Item = NodeAnswer> + Unpin {
         let ask = move |node: Arc<Node>| {
             let mut action = action.clone();
             if let Action::Usage(request) = &mut action

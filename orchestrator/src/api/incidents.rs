@@ -19,6 +19,7 @@ pub(super) fn since(state: &State, projects: &ProjectSet, since_unix_ms: u64) ->
         release: incident.release.unwrap_or(0),
         cause: incidents::cause(state, key, incident),
         command: incidents::command(key, incident).into(),
+        backends: incidents::backends(state, key, incident),
     }));
     items.sort_by_key(|incident| incident.began_unix_ms);
     v1::IncidentList { items }

@@ -107,6 +107,7 @@ fn service_view(state: &State, service: &Service) -> v1::Service {
         only_requests_fail: explain::only_requests_fail(state, service),
         reason_is_rollout_cause: explained.is_rollout_cause,
         degraded_by: String::new(),
+        failed_during: explain::causes::failed_during(state, service).unwrap_or_default(),
         job: super::schedule_views::job(state, service),
         ready: counts.ready,
         current: counts.current,

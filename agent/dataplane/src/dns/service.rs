@@ -40,6 +40,8 @@ pub struct Service {
     pub is_changing: bool,
     /// It may be asleep or waking, so clients should wait longer still.
     pub may_be_waking: bool,
+    /// It has no task and none is coming, as when it is stopped, so clients should not wait at all.
+    pub is_deserted: bool,
     /// Ready tasks that get requests only through the gateway, during a canary update.
     pub gateway_only: Vec<IpAddr>,
     /// Tasks that run but are not ready: on this node, and on others.
@@ -125,6 +127,7 @@ impl Service {
             vip: vip.map(|address| Addresses { v4: vec![address], v6: Vec::new() }),
             is_internal: from.network.internal,
             may_be_waking: from.network.expects_endpoint && from.network.load.as_ref().is_some_and(|p| p.can_sleep),
+            is_deserted: from.endpoints.is_empty() && !from.network.expects_endpoint,
             networks: from.network.names().map(str::to_owned).collect(),
             lost: from.network.on_lost_nodes.iter().copied().map(IpAddr::V4).collect(),
             ..Service::default()

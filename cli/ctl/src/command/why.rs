@@ -107,10 +107,11 @@ fn print(
     session: &mut Session,
     args: &WhyArgs,
     title: &str,
-    why: v1::WhyResponse,
+    mut why: v1::WhyResponse,
     past: Option<IncidentReport>,
 ) -> Result<(), Failure> {
     let Some(format) = args.output.format else {
+        past.iter().for_each(|past| past.refer_to_itself(&mut why));
         show(session, title, &why)?;
         return past.map_or(Ok(()), |past| past.show(session));
     };

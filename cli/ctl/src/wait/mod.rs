@@ -352,9 +352,14 @@ fn rolled_back(ctl: &CommandLine, taken: &Rollback) -> Failure {
     let message = format!("release {release} failed and was rolled back to release {to}: {}", trouble.reason);
     let search = command!("{} logs {} --since 10m", ctl, trouble.subject);
     let elsewhere = trouble.log.is_empty().then(|| format!("any output of its containers is in `{search}`"));
+    let why = command!("{} why {}", ctl, trouble.subject);
+    let advice = match trouble.is_of_outage {
+        true => format!("the release may not be at fault. Once that outage is over, apply again; see `{why}`"),
+        false => "fix the error above, and apply again".to_owned(),
+    };
     Failure::new(Exit::RolledBack, message)
         .lines(log_lines(trouble).into_iter().chain(elsewhere))
-        .hint("fix the error above, and apply again")
+        .hint(advice)
         .hint(format!("to list the releases, run `{}`", command!("{} rollout history {}", ctl, trouble.subject)))
 }
 

@@ -86,6 +86,18 @@ pub struct Trouble {
     pub old_ready: usize,
     /// The trouble is that the service's rollout is paused.
     pub is_paused: bool,
+    /// `reason` names the outage of another service or of a host, so the release may be innocent.
+    pub is_of_outage: bool,
+}
+
+impl Trouble {
+    /// Adds the outage that the server has found behind the service's failure.
+    fn during(self, service: &v1::Service) -> Trouble {
+        match service.failed_during.as_str() {
+            "" => self,
+            when => Trouble { reason: format!("{}; it failed {when}", self.reason), is_of_outage: true, ..self },
+        }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -243,7 +255,8 @@ impl ReadinessCheck {
         let name = service.key.as_ref().map(|k| k.service.clone()).unwrap_or_default();
         let old_ready =
             self.tasks(snapshot, &name).filter(|t| t.outdated && t.state() == Some(TaskState::Ready)).count();
-        Trouble { subject: format!("{}/{name}", self.goal.project), reason, log, old_ready, is_paused: false }
+        let subject = format!("{}/{name}", self.goal.project);
+        Trouble { subject, reason, log, old_ready, is_paused: false, is_of_outage: false }.during(service)
     }
 
     fn superseded(&self, snapshot: &v1::Snapshot) -> Option<String> {
@@ -373,9 +386,14 @@ impl ReadinessCheck {
                 log: Vec::new(),
                 old_ready,
                 is_paused: false,
+                is_of_outage: false,
             };
             for task in self.current(snapshot, name) {
-                found.extend(self.of_task(task, snapshot.at_unix_ms, now_ms, alone, old_ready));
+                let troubles = self.of_task(task, snapshot.at_unix_ms, now_ms, alone, old_ready).into_iter();
+                // Until the task has exited, the outage may be that of an earlier rollback.
+                let has_exited =
+                    failures(task) > 0 && task.status.as_ref().is_some_and(|s| s.phase() != v1::Phase::Failed);
+                found.extend(troubles.map(|(kind, one)| (kind, if has_exited { one.during(service) } else { one })));
             }
             if service.unplaced > 0 {
                 found.push((TroubleKind::Unplaceable, about(subject.clone(), &service.reason)));
@@ -414,6 +432,7 @@ impl ReadinessCheck {
             log: status.last_log.clone(),
             old_ready,
             is_paused: false,
+            is_of_outage: false,
         };
         if self.holds(task, at_unix_ms, now_ms) {
             return Vec::new();
@@ -516,5 +535,12 @@ fn no_node(snapshot: &v1::Snapshot) -> Option<Trouble> {
     let words = snapshot.nodes.iter().map(|n| if n.reason.is_empty() { problem(n) } else { n.reason.clone() });
     let first = words.into_iter().find(|w| !w.is_empty());
     let reason = first.map_or("no node is ready".to_owned(), |why| format!("no node is ready: {why}"));
-    Some(Trouble { subject: String::new(), reason, log: Vec::new(), old_ready: 0, is_paused: false })
+    Some(Trouble {
+        subject: String::new(),
+        reason,
+        log: Vec::new(),
+        old_ready: 0,
+        is_paused: false,
+        is_of_outage: false,
+    })
 }

@@ -359,6 +359,15 @@ fn a_release_that_is_rolled_back_is_told_once_the_earlier_one_runs() {
 }
 
 #[test]
+fn an_update_that_failed_during_an_outage_names_it() {
+    let paused = rolling(service("shop/web", "paused", 1, 1), "paused", |r| r.cause = "web.1: exit code 1".into());
+    let web = v1::Service { failed_during: "when its dependency `db` lost its host n1".into(), ..paused };
+    let told = failed(ReadinessCheck::new(goal(&[("web", 1)])).assess(&shop(vec![web], vec![]), 0));
+    assert!(told[0].reason.ends_with("exit code 1; it failed when its dependency `db` lost its host n1"), "{told:?}");
+    assert!(told[0].is_of_outage);
+}
+
+#[test]
 fn a_paused_rollout_is_not_waited_for() {
     let paused = rolling(service("shop/web", "paused", 1, 1), "paused", |r| r.cause = "web.1: exit code 1".into());
     let snapshot = shop(vec![paused], vec![task(1, "shop/web.1", "ready")]);

@@ -9,7 +9,7 @@ use super::done;
 use crate::model::{EventKind, EventSubject, SettingsChange};
 use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
-use proto_model::compat::versions::ENGINE_LOSS;
+use proto_model::compat::versions::{ENGINE_LOSS, OUTAGES};
 
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {
@@ -56,6 +56,11 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     for problem in conditions.gateway_problem.lines().filter(|line| !known.conditions.gateway_problem.contains(line)) {
         state.record(subject.clone(), EventKind::GatewayProblem, problem.to_owned());
     }
+    if conditions.is_reverted && !known.conditions.is_reverted {
+        let message = "the node's agent has started from an earlier copy of its directory, such as a snapshot of the \
+                       host. The node's volumes may hold older data too; check them";
+        state.record(subject.clone(), EventKind::NodeReverted, message.to_owned());
+    }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), EventKind::NetworkRepaired, conditions.network_repair.clone());
     }
@@ -77,6 +82,8 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
     node.conditions = conditions.clone();
     let is_engine_down = state.version >= ENGINE_LOSS && conditions.is_engine_down();
     node.engine_down_since = is_engine_down.then(|| known.engine_down_since.unwrap_or(state.clock));
+    let has_dataplane_failed = state.version >= OUTAGES && conditions.dataplane_failed;
+    node.dataplane_failed_since = has_dataplane_failed.then(|| known.dataplane_failed_since.unwrap_or(state.clock));
     if is_engine_down && known.engine_down_since.is_none() || node.is_shutting_down() && !known.is_shutting_down() {
         super::alerts::forget_failures_on(state, id);
     }

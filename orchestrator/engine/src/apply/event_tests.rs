@@ -134,3 +134,30 @@ fn an_unknown_kind_keeps_its_bytes() {
         assert_eq!(round_trip(word), EventKind::Unknown(word.to_owned()));
     }
 }
+
+#[test]
+fn servers_that_keep_different_events_store_the_same_outages() {
+    use crate::model::{ErrorStep, Fault, LifecycleAction, LoadStep};
+    use proto_model::spec::{ContainerSpec, ProjectSpec, ServiceSpec};
+
+    let mut world = World::of_version(proto_model::compat::versions::OUTAGES, None);
+    let (db, web): (ServiceKey, ServiceKey) = ("shop/db".parse().unwrap(), "shop/web".parse().unwrap());
+    let container = std::sync::Arc::new(ContainerSpec { image: "app".to_owned(), ..ContainerSpec::default() });
+    let own = ServiceSpec { container, ..ServiceSpec::default() };
+    let services = [(db.service.clone(), own.clone()), (web.service.clone(), own)].into();
+    let (volumes, networks, directories, copies) = Default::default();
+    let spec = Box::new(ProjectSpec { name: project("shop"), services, volumes, networks, directories, copies });
+    world.say(Command::PutProject { spec, expected_release: None, prune: false });
+    let (services, action) = ([db.service.clone()].into(), LifecycleAction::Stop);
+    world.say(Command::ChangeLifecycle { project: project("shop"), services, action, message: None });
+
+    let mut forgetful = world.0.clone();
+    (0..EVENTS_KEPT).for_each(|_| forgetful.record(&web, EventKind::TaskRunning, String::new()));
+    let begin = LoadStep::Errors(ErrorStep::Begin { ago_ms: 0, figures: Default::default() });
+    let begin = super::world::stamped(world.0.wall().0, Command::StepLoad { steps: vec![(web.clone(), begin)] });
+    for state in [&mut world.0, &mut forgetful] {
+        crate::apply(state, &begin);
+        assert_eq!(state.alerts().open_incident(&web).expect("it has begun").outages[0].fault, Fault::Stopped);
+    }
+    assert_eq!(world.0.hash(), forgetful.hash());
+}

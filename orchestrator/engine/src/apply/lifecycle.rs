@@ -1,7 +1,7 @@
 //! `ctl stop`, `start` and `restart`. Only a restart makes a release.
 
 use proto_model::compat::causes::lacks_host_path;
-use proto_model::compat::versions::HOST_PATH_RETRIES;
+use proto_model::compat::versions::{HOST_PATH_RETRIES, OUTAGES};
 use proto_model::id::{ProjectName, ServiceKey, ServiceName};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use super::release::admit_and_put;
 use super::{refusal, rollout};
 use crate::model::{EventKind, Task};
-use crate::model::{Lifecycle, LifecycleAction, Origin};
+use crate::model::{Lifecycle, LifecycleAction, Origin, Stop};
 use crate::outcome::{Outcome, Rejection, ServiceChange};
 use crate::state::State;
 
@@ -104,7 +104,11 @@ fn switch(state: &mut State, project: &ProjectName, names: &Names, to: Lifecycle
         let Some(service) = state.services.get_mut(&key).filter(|service| service.lifecycle != to) else { continue };
         let service = Arc::make_mut(service);
         (service.lifecycle, service.modified) = (to, state.revision);
-        if to == Lifecycle::Started {
+        if to == Lifecycle::Stopped {
+            service.last_stop = (state.version >= OUTAGES).then_some(Stop { since: state.clock, until: None });
+        } else {
+            let open = service.last_stop.filter(|stop| stop.until.is_none());
+            service.last_stop = open.map(|stop| Stop { until: Some(state.clock), ..stop });
             service.maintenance.clear();
             // Services that start together do so in the order of `depends_on`.
             service.gates.retain(|dependency, _| !names.contains(dependency));

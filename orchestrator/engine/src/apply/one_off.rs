@@ -75,6 +75,7 @@ pub(super) fn create(state: &mut State, key: ServiceKey, original: &Service, spe
         scaling: None,
         successors: Default::default(),
         maintenance: String::new(),
+        last_stop: None,
     };
     state.record(
         &key,

@@ -250,6 +250,8 @@ fn mark(state: &mut State, id: NodeId, up: bool, reason: &Reason) -> Result<(), 
     node.refill_at = node.returned.map(|at| at.after_ms(failover::REFILL_AFTER_MS));
     if up {
         node.brake = Brake::Off;
+    } else if state.version >= proto_model::compat::versions::OUTAGES {
+        node.last_lost = Some(state.clock);
     }
     let kind = if up { EventKind::NodeUp } else { EventKind::NodeDown };
     state.record(EventSubject::cluster(&node.info.hostname), kind, reason.in_words(state));

@@ -251,6 +251,7 @@ fn put_service(
         successors: BTreeSet::new(),
         lifecycle: present.as_ref().map(|p| p.lifecycle).unwrap_or_default(),
         maintenance: present.as_ref().map(|p| p.maintenance.clone()).unwrap_or_default(),
+        last_stop: present.as_ref().and_then(|p| p.last_stop),
         created_at: present.as_ref().map_or(state.wall, |p| p.created_at),
         modified: state.revision,
         key: key.clone(),

@@ -46,10 +46,15 @@ pub(super) fn fail_slot(
     let log = task.and_then(|id| state.tasks.get(&id)).map(|t| log_of(t)).unwrap_or_default();
     let failure = SlotFailure { task, at: state.wall, cause: cause.to_owned(), log };
     let service = state.service(key).filter(|_| state.version >= OUTAGES);
-    let found = service.map(|service| outages::around(state, service, state.clock, state.clock)).unwrap_or_default();
+    let found = service.map(|service| {
+        // Errors are judged over the whole update, so the outage behind them may be over by now.
+        let began = service.rollout.as_ref().filter(|_| task.is_none() && service.spec.update.rollback_on_errors);
+        let times = began.map(|rollout| rollout.began).into_iter().chain([state.clock]);
+        times.fold(Vec::new(), |all, at| outages::merged(&all, outages::around(state, service, at, state.clock)))
+    });
     edit(state, key, |rollout| {
         rollout.failed.insert(slot, failure);
-        rollout.outages = outages::merged(&rollout.outages, found);
+        rollout.outages = outages::merged(&rollout.outages, found.unwrap_or_default());
     })?;
     state.record(EventSubject::slot(key, slot), EventKind::SlotFailed, cause.to_owned());
     Ok(())

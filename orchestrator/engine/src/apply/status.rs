@@ -11,7 +11,7 @@ use crate::model::{EventKind, EventSubject, Setback, Task, VolumeKey};
 use crate::outcome::Outcome;
 use crate::state::State;
 use crate::words::{describe_exit, span};
-use proto_model::compat::versions::{KILLS, SLOW_STARTS};
+use proto_model::compat::versions::{KILLS, OUTAGES, SLOW_STARTS};
 
 /// Consecutive failures to prepare or start before a task counts as failed; a single one may be a registry glitch.
 const PREPARES_TRIED: u32 = 3;
@@ -79,7 +79,8 @@ fn update_timestamps(state: &State, task: &mut Task, before: &TaskStatus) {
     let may_be_slow = !task.was_ready && status.cause() != Cause::PostStart && state.version >= SLOW_STARTS;
     if let Some(cause) = setback(before, task, may_be_slow).filter(|_| is_on_live_node && task.is_wanted()) {
         let (incarnation, log) = (status.incarnation, status.last_log.clone());
-        task.setback = Some(Arc::new(Setback { revision: state.revision, incarnation, cause, log }));
+        let at = (state.version >= OUTAGES).then_some(state.clock);
+        task.setback = Some(Arc::new(Setback { revision: state.revision, at, incarnation, cause, log }));
     } else if let Some(known) = task.setback.as_ref().filter(|s| s.log.is_empty() && !status.last_log.is_empty()) {
         task.setback = Some(Arc::new(Setback { log: status.last_log.clone(), ..(**known).clone() }));
     }

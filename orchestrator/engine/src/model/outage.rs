@@ -1,6 +1,7 @@
 //! A service that was down when another one's trouble began. `outages` finds these, and `explain/causes` weighs them.
 
 use proto_model::id::ServiceName;
+use proto_model::revision::Time;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -17,6 +18,14 @@ pub struct Outage {
     pub is_dependency: bool,
     /// It was still down when this was noted.
     pub is_ongoing: bool,
+}
+
+/// When a service was stopped, and when it was started again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Stop {
+    pub since: Time,
+    pub until: Option<Time>,
 }
 
 /// What took a service down. An earlier variant can explain a later one.

@@ -14,7 +14,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use super::data::{copies_wanted, name_of};
-use super::{Canary, CanaryPhase, Lifecycle, Rollout, Scaling, Task, is_default};
+use super::{Canary, CanaryPhase, Lifecycle, Rollout, Scaling, Stop, Task, is_default};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -57,6 +57,9 @@ pub struct Service {
     /// While it is stopped: the message for its visitors, or an empty text. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub maintenance: String,
+    /// Its latest stop. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_stop: Option<Stop>,
 }
 
 impl Service {

@@ -92,6 +92,9 @@ pub struct RanOn {
 pub struct Setback {
     /// The revision at which the failure was reported.
     pub revision: Revision,
+    /// The time of that report. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub at: Option<Time>,
     /// The start attempt that failed.
     pub incarnation: u32,
     pub cause: String,

@@ -98,7 +98,9 @@ impl<'a> Search<'a> {
                 Kind::Host(node, _) => of_host(*node, hosts::key)?,
                 Kind::Disk(node) => of_host(*node, hosts::disk_key)?,
                 Kind::Outage(outage) if is_short || one.is_failing() => self.of_outage(one.service, outage)?,
-                Kind::Outage(_) | Kind::Placement | Kind::Release(_) | Kind::Tasks => return None,
+                Kind::Outage(_) | Kind::Placement | Kind::Release(_) | Kind::Tasks | Kind::Dependency(_) => {
+                    return None;
+                }
             };
             Some((cause, link))
         })

@@ -12,14 +12,16 @@ use crate::incidents;
 use orchestrator_engine::model::FailedRequests;
 use orchestrator_engine::state::State;
 
-/// `regressed` gives the services whose errors rose during a project's release.
+/// Only for the projects that are `is_wanted`. `regressed` gives the services whose errors rose during a project's release.
 pub fn rises(
     state: &State,
     wall: Wall,
+    is_wanted: impl Fn(&ProjectName) -> bool,
     regressed: impl Fn(&ProjectName, u64) -> Vec<(ServiceKey, FailedRequests)>,
 ) -> Conditions {
     let mut found = Conditions::new();
-    for name in state.projects().map(|project| &project.name).filter(|name| state.policy(name).raises_alerts) {
+    let names = state.projects().map(|project| &project.name);
+    for name in names.filter(|name| is_wanted(name) && state.policy(name).raises_alerts) {
         for rise in incidents::rises(state, name, wall, |release| regressed(name, release)) {
             let key = &rise.service.key;
             let summary = format!("the errors of {key} rose during an update");

@@ -103,7 +103,7 @@ fn crash_loop(state: &State, service: &Service, moment: &Moment) -> Option<Troub
 
 fn shortage(state: &State, service: &Service) -> Option<Trouble> {
     let (counts, set) = (crate::counts(state, service), SlotSet::of(state, service));
-    let (serving, wanted) = (counts.ready + counts.complete, if set.has_any() { set.count() } else { 1 });
+    let (serving, wanted) = (counts.served_slots, if set.has_any() { set.count() } else { 1 });
     if serving >= wanted {
         return None;
     }

@@ -1,12 +1,13 @@
 //! The one ranking of the causes of a service's trouble. `ctl why`, alerts and incidents all follow it, and the console
 //! shows their text.
 //!
-//! `tasks` and `requests` find causes, in any order. `Kind::rank` orders them, and `words` describes them. A new kind
+//! `tasks`, `requests` and `dependencies` find causes, in any order. `Kind::rank` orders them, and `words` describes them. A new kind
 //! of cause needs a variant, a rank, and a function that finds it.
 //!
 //! # Guarantees
 //! An undo is advised only if `blamed_release` names the release: it comes first, and is more than a coincidence.
 
+mod dependencies;
 mod requests;
 mod tasks;
 pub(crate) mod words;
@@ -15,7 +16,7 @@ use proto_model::id::{NodeId, ServiceName};
 use proto_model::revision::Time;
 
 use super::crashes;
-use orchestrator_engine::model::{HostFault, Outage, Service};
+use orchestrator_engine::model::{HostFault, Outage, Service, Task};
 use orchestrator_engine::state::State;
 
 pub use requests::{of_incident, of_rising_errors, present_incident};
@@ -43,6 +44,8 @@ pub enum Kind {
     Release(u64),
     /// Its own tasks fail.
     Tasks,
+    /// A service in its `depends_on` is down now. This alone does not show that it suffers.
+    Dependency(ServiceName),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -55,12 +58,34 @@ pub enum Evidence {
     Coincidence,
 }
 
-/// The causes of a service's present trouble, with the likeliest first. It is empty for a service that is well.
+/// The causes of a service's present trouble, with the likeliest first. It is empty if the service and its
+/// dependencies are well.
 pub fn rank(state: &State, service: &Service, now: Time) -> Vec<Cause> {
-    match present_incident(state, service).filter(|_| crashes::loops(state, service, now).next().is_none()) {
+    let of_tasks = of_tasks(state, service, now);
+    let is_explained = has_failing_tasks(&of_tasks) && of_tasks.first().and_then(Cause::outage).is_some();
+    let incident = present_incident(state, service).filter(|_| !is_explained);
+    let mut causes = match incident.filter(|_| crashes::loops(state, service, now).next().is_none()) {
         Some(incident) => of_incident(state, service, incident, now),
-        None => of_tasks(state, service, now),
+        None => of_tasks,
+    };
+    causes.extend(dependencies::down(state, service, now));
+    causes
+}
+
+pub(crate) fn has_failing_tasks(causes: &[Cause]) -> bool {
+    causes.iter().any(|cause| cause.kind == Kind::Tasks)
+}
+
+/// ``when its dependency `db` lost its host n1``, if an outage is the first cause of a failed update or of failing tasks.
+pub fn failed_during(state: &State, service: &Service) -> Option<String> {
+    let mut causes = of_rollout(state, service, state.clock());
+    let has_failed =
+        |task: &Task| task.setback.is_some() && (!task.is_satisfied() || task.status.failures_in_a_row > 0);
+    // A finished rollback says nothing about a later failure, and every snapshot asks this about every service.
+    if (causes.is_empty() || !service.is_updating()) && state.tasks_of(&service.key).any(|task| has_failed(task)) {
+        causes = of_tasks(state, service, state.clock());
     }
+    words::when(causes.first()?)
 }
 
 /// The release that an operator may be advised to undo.
@@ -82,6 +107,7 @@ impl Kind {
             Kind::Outage(_) => 3,
             Kind::Release(_) => 4,
             Kind::Tasks => 5,
+            Kind::Dependency(_) => 6,
         }
     }
 }

@@ -25,7 +25,7 @@ pub fn of_tasks(state: &State, service: &Service, now: Time) -> Vec<Cause> {
     }
     let mut found = Vec::from_iter(service.unmet_dependencies().map(|(name, _)| Kind::Awaited(name.clone())));
     let (counts, set) = (counts(state, service), SlotSet::of(state, service));
-    if counts.ready + counts.complete < set.count() || !set.has_any() {
+    if counts.served_slots < set.count() || !set.has_any() {
         found.extend(failed_host(state, service, &set));
         found.extend((unplaced(state, service) > 0).then_some(Kind::Placement));
     }
@@ -91,7 +91,11 @@ fn behind_failures(state: &State, service: &Service, task: &Task, now: Time) -> 
     if !lasting.is_empty() {
         return lasting;
     }
-    at(Time(last.0.saturating_sub(TIMEOUT_MS)), |outage| outage.is_dependency || !outage.is_ongoing)
+    // A task has made no call before it existed.
+    let born = if task.created <= last { task.created } else { Time(0) };
+    let timed_out = at(Time(last.0.saturating_sub(TIMEOUT_MS)).max(born), |one| one.is_dependency || !one.is_ongoing);
+    // A stopped service refuses calls at once.
+    if timed_out.is_empty() { at(last, |one| one.fault == Fault::Stopped && !one.is_ongoing) } else { timed_out }
 }
 
 /// The failed host that explains all that the service lacks.

@@ -2,6 +2,7 @@
 
 use proto_model::command;
 use proto_model::revision::Time;
+use proto_model::states::ServiceState;
 
 use super::{Cause, Evidence, Kind};
 use orchestrator_engine::model::{Outage, RolloutState, Service};
@@ -47,6 +48,22 @@ pub(crate) fn steps(state: &State, service: &Service, causes: &[Cause], own: Str
         Some(first) => format!("{first}; {own}"),
         None => own,
     }
+}
+
+/// The cause and the next step, if a dependency is down.
+pub(crate) fn of_dependency(state: &State, service: &Service, cause: &Cause) -> Option<(String, String)> {
+    let Kind::Dependency(name) = &cause.kind else { return None };
+    let other = sibling(state, service, name)?;
+    let summary = crate::service(state, other);
+    let how = match summary.reason.as_str() {
+        _ if other.replicas() == 0 && !other.is_stopped() => "is scaled to 0 replicas".to_owned(),
+        "" if summary.state == ServiceState::Running => "has just failed, or cannot be reached".to_owned(),
+        "" => format!("is {}", summary.state),
+        reason if other.is_stopped() => format!("is {}: {reason}", summary.state),
+        reason => format!("is down: {reason}"),
+    };
+    let next = format!("whatever needs `{name}` fails until it is back; see `{}`", command!("ctl why {}", other.key));
+    Some((format!("its dependency `{name}` {how}"), next))
 }
 
 /// What to do about an update that has stopped because of an outage; `None` while it goes on by itself.

@@ -14,6 +14,7 @@ fn service(spec: ServiceSpec) -> Service {
         scaling: None,
         successors: Default::default(),
         maintenance: String::new(),
+        last_stop: None,
         key: ServiceKey { project: "shop".parse().expect("a name"), service: "web".parse().expect("a name") },
         uid: Uid { epoch: Epoch(1), created: Revision(1) },
         spec_hash: replacement_hash(&spec, &BTreeMap::new()),

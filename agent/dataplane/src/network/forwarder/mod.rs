@@ -80,6 +80,10 @@ impl Shared {
         self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.may_be_waking)
     }
 
+    fn is_deserted(&self) -> bool {
+        self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.is_deserted)
+    }
+
     fn is_changing(&self) -> bool {
         self.zone.borrow().service(&self.route.borrow().service).is_some_and(|service| service.is_changing)
     }

@@ -129,6 +129,7 @@ async fn connect(shared: &Shared, client: SocketAddr) -> Option<TcpStream> {
         let deadline = match none_ready {
             _ if shared.may_be_waking() => started + WAKE_WITHIN,
             _ if shared.is_changing() => started + GIVE_UP_AFTER,
+            true if shared.is_deserted() => return None,
             true => started + READY_WITHIN,
             false => *refused_until.get_or_insert_with(|| Instant::now() + REFUSED_FOR),
         };

@@ -214,7 +214,8 @@ async fn a_client_waits_for_the_first_ready_endpoint() {
 
 #[tokio::test(start_paused = true)]
 async fn a_client_that_waits_in_vain_sees_an_error() {
-    for (endpoints, wait) in [(&[(A, Starting)][..], tcp::READY_WITHIN), (&[(A, Ready)], tcp::REFUSED_FOR)] {
+    let stopped = (&[][..], Duration::ZERO);
+    for (endpoints, wait) in [(&[(A, Starting)][..], tcp::READY_WITHIN), (&[(A, Ready)], tcp::REFUSED_FOR), stopped] {
         let refusing = TcpListener::bind((A, 0)).await.expect("binds").local_addr().expect("bound").port();
         let running = Running::start(tcp_to(refusing), endpoints).await;
         let started = Instant::now();

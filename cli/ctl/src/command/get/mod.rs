@@ -19,7 +19,8 @@ use crate::output::{jobs, views, volumes};
 use crate::session::Session;
 use crate::wait::Watch;
 
-const USAGE_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
+/// How long the server waits for the nodes' usage. An older server waits longer, and ctl gives up after twice this time.
+const USAGE_WITHIN_MS: u64 = 1_000;
 
 #[derive(Debug, Clone)]
 struct Selection {
@@ -116,7 +117,7 @@ async fn list(
     follow(session, Watch::new(&client, "", 0), &selection, output).await
 }
 
-/// `None` if only names are wanted, or the nodes do not tell their usage promptly.
+/// `None` if only names are wanted, or the server does not tell the usage promptly.
 async fn nodes_with_usage(
     client: &Client,
     snapshot: &v1::Snapshot,
@@ -129,8 +130,10 @@ async fn nodes_with_usage(
         Format::Yaml => Some(DataFormat::Yaml),
         Format::Table | Format::Wide => None,
     };
-    let request = v1::GetUsageRequest { nodes_only: true, span_ms: 30_000, ..v1::GetUsageRequest::default() };
-    let usage = tokio::time::timeout(USAGE_WITHIN, Box::pin(client.call(request))).await.ok()?.ok()?;
+    let request =
+        v1::GetUsageRequest { nodes_only: true, span_ms: 30_000, within_ms: USAGE_WITHIN_MS, ..Default::default() };
+    let patience = std::time::Duration::from_millis(2 * USAGE_WITHIN_MS);
+    let usage = tokio::time::timeout(patience, Box::pin(client.call(request))).await.ok()?.ok()?;
     if let Some(form) = form {
         let items = snapshot.nodes.iter().map(|node| NodeItem::new(node, &usage)).collect();
         return Some(write(form, "NodeList", snapshot.revision, items));

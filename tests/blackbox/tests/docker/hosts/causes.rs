@@ -1,11 +1,14 @@
-//! When the database's host dies just after a release, Wherry names the database and offers no undo.
+//! Wherry names the service in which a failure begins: a database that is lost around a release, or the app behind a
+//! proxy.
 
 use std::time::{Duration, Instant};
 
 use tests_blackbox::docker::cluster::Cluster;
 use tests_blackbox::docker::dev::{project, service};
-use tests_blackbox::docker::engine_kind::Engines;
+use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
 use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::gateway::site::assert_has;
 
 /// An incident begins after about 40 s of failures, and ends about as long after them.
 const PATIENCE: Duration = Duration::from_secs(150);
@@ -39,11 +42,16 @@ fn visit(host: &Host) -> String {
 /// Visits the site until a command prints the words. Returns its output, on one line.
 #[track_caller]
 fn visit_until(host: &Host, command: &str, words: &str) -> String {
+    visit_checking(host, command, words, |said| assert!(!said.contains("rollout undo"), "{said}"))
+}
+
+#[track_caller]
+fn visit_checking(host: &Host, command: &str, words: &str, check: impl Fn(&str)) -> String {
     let end = Instant::now() + PATIENCE;
     loop {
         let statuses = visit(host);
         let said = Vec::from_iter(host.ok(command).split_whitespace()).join(" ");
-        assert!(!said.contains("rollout undo"), "{said}");
+        check(&said);
         if said.contains(words) {
             return said;
         }
@@ -61,6 +69,9 @@ fn a_lost_database_is_named_instead_of_the_release_before_it() {
         (0..3).for_each(|_| assert_eq!(visit(host), "200 200 200"));
     }
     cluster.disconnect(1);
+    let nodes = host.get("nodes");
+    let with_disks = nodes.iter().filter(|node| node["disk_free_bytes"].is_u64());
+    assert_eq!(with_disks.count(), 1, "only the silent host lacks its disks: {nodes:#?}");
     let why = visit_until(host, "ctl why shop/web", "this began at");
     assert!(why.contains(CAUSE) && why.contains("first see `ctl why shop/db`"), "{why}");
     assert!(why.contains("only the timing points to release 2"), "{why}");
@@ -75,4 +86,42 @@ fn a_lost_database_is_named_instead_of_the_release_before_it() {
     cluster.reconnect(1);
     let past = visit_until(host, "ctl why shop/web --since 10m", "requests to shop/web failed for");
     assert!(past.contains(CAUSE), "{past}");
+}
+
+#[test]
+fn an_apply_names_the_dependency_whose_outage_has_failed_it() {
+    let host = Host::alone(EngineKind::Installed);
+    let db = service("db", "exec sleep 999", "");
+    let release = |script: &str| {
+        let keys = "    restart: always\n    depends_on: [db]\n    deploy: {update_config: {monitor: 60s}}\n";
+        project("shop", &[db.clone(), service("worker", script, keys)])
+    };
+    host.apply(&release("exec sleep 999"));
+    std::thread::scope(|scope| {
+        let apply = scope.spawn(|| host.submit("apply", &release("until [ -e /broken ]; do sleep 1; done; exit 1")));
+        let new_worker = "for id in $(docker ps -q); do \
+            docker inspect -f '{{.Args}}' $id | grep -q /broken && echo $id; done; true";
+        eventually("the new worker runs", || !host.ok(new_worker).trim().is_empty());
+        host.ok("ctl stop shop/db");
+        eventually("the database is named", || host.ok("ctl why shop/worker").contains("dependency `db`"));
+        host.ok(&format!("docker exec {} touch /broken", host.ok(new_worker).trim()));
+        let said = Vec::from_iter(apply.join().expect("it ends").expect(5).err.split_whitespace()).join(" ");
+        assert_has(&said, &["when its dependency `db` was stopped", "may not be at fault", "!fix the error above"]);
+    });
+}
+
+#[test]
+fn behind_a_proxy_the_past_shows_the_log_of_the_app() {
+    let cluster = Cluster::for_failover(1, Engines::Mixed).started();
+    let host = &cluster.hosts[0];
+    let release = |app: &str| {
+        let keys = "    depends_on: [app]\n    x-wherry: {http: {host: shop.test, scheme: http, port: 8080}}\n";
+        let proxy = format!("while echo access; do sleep 0.2; done &\n{}", SITE.replace("db:", "app:"));
+        project("shop", &[service("app", app, ""), service("proxy", &proxy, keys)])
+    };
+    host.apply(&release(DATABASE));
+    host.apply(&release("while echo no such column; do sleep 1; done"));
+    let past = visit_checking(host, "ctl why shop/proxy --since 10m", "requests to shop/proxy are failing", |_| ());
+    assert_has(&past, &["shop/app.1 | no such column", "the report below shows", "!`ctl why shop/proxy --since"]);
+    assert_has(&host.ok("ctl why shop/app --since 10m"), &["requests to shop/proxy are failing", "no such column"]);
 }

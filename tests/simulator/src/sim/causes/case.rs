@@ -34,7 +34,9 @@ pub enum Fault {
 
 impl Kind for Fault {
     fn all() -> impl Iterator<Item = Fault> {
-        Trouble::all().map(Fault::Of).chain([
+        // Going back takes two steps, a snapshot and its return, and a case injects its fault in one.
+        let is_single = |trouble: &Trouble| !matches!(trouble, Trouble::Reverted | Trouble::RevertNamed);
+        Trouble::all().filter(is_single).map(Fault::Of).chain([
             Fault::DatabaseStopped,
             Fault::ReleaseFailsRequests,
             Fault::ReleaseCrashes,
@@ -78,8 +80,8 @@ impl Case {
         let fault = faults[seed as usize % faults.len()];
         let release_at_s = match fault {
             Fault::ReleaseFailsRequests | Fault::ReleaseCrashes => Some(FAULT_AT_S),
-            // A later apply would start the database again.
-            Fault::DatabaseStopped => Some(rng.range(FAULT_AT_S - 60, FAULT_AT_S - 1)),
+            // A later apply starts the database again.
+            Fault::DatabaseStopped => Some(rng.range(FAULT_AT_S - 60, FAULT_AT_S + 60)),
             // These strike only while something is deployed.
             Fault::Of(Trouble::DiskFull | Trouble::AnswerLost | Trouble::HintLost | Trouble::UnknownOutcome)
             | Fault::Of(Trouble::SlowPull | Trouble::HungPull) => Some(rng.range(FAULT_AT_S - 5, FAULT_AT_S + 60)),
@@ -100,6 +102,11 @@ impl Case {
 
     pub(super) fn begins_at_s(&self) -> u64 {
         self.release_at_s.map_or(FAULT_AT_S, |at| at.min(FAULT_AT_S))
+    }
+
+    /// Whether the release ends the fault, maybe before anything has failed.
+    pub(super) fn is_cut_short(&self) -> bool {
+        self.fault == Fault::DatabaseStopped && self.release_at_s.is_some_and(|at| at >= FAULT_AT_S)
     }
 
     pub(super) fn ends_at_s(&self) -> u64 {

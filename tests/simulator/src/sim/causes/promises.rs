@@ -5,7 +5,7 @@ use orchestrator::engine::model::{Fault as Interruption, HostFault, Service};
 use orchestrator::engine::outages::sibling;
 use orchestrator::explain::alerts::{Conditions, Moment, conditions};
 use orchestrator::explain::causes::{self, Cause, Kind};
-use orchestrator::explain::{self, incidents};
+use orchestrator::explain::{self, Next, incidents};
 use proto::states::AlertKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -81,6 +81,8 @@ impl CauseWorld {
         let (state, fault) = (self.world.state.clone(), self.case.fault);
         let (found, is_guilty) = (conditions(&state, &moment), expected(fault) == Some(Blame::Release));
         let mut texts = Vec::from_iter(found.values().map(|one| format!("{}; {}", one.alert.cause, one.alert.next)));
+        let db = key("db");
+        let lacks_database = !state.tasks_of(&db).any(|task| task.is_satisfied() && !state.is_task_lost(task));
         for service in state.services() {
             let causes = causes::rank(&state, service, moment.now);
             let mut told = explain::why(&state, &service.key, None, moment.wall).unwrap_or_default();
@@ -100,6 +102,9 @@ impl CauseWorld {
             if has_outage && causes::present_incident(&state, service).is_some() && !text.contains("`db`") {
                 return Err(format!("same_words: {} has {causes:?}, and why says: {text}", service.key));
             }
+            if lacks_database && service.spec.depends_on.contains_key(&db.service) && told.next == Next::Nothing {
+                return Err(format!("lost_dependency: {} is said to be in the desired state: {text}", service.key));
+            }
             texts.push(text);
         }
         match texts.iter().find(|text| text.contains(UNDO)) {
@@ -114,7 +119,8 @@ impl CauseWorld {
         let (state, findings) = (&self.world.state, &self.findings);
         let web = state.service(&key("web")).ok_or("deployed: the project was refused")?;
         let Some(expected) = expected(self.case.fault) else { return Ok(()) };
-        if !findings.is_named {
+        let is_unnoticed = self.case.is_cut_short() && !state.alerts().incidents.contains_key(&web.key);
+        if !findings.is_named && !is_unnoticed {
             return Err(format!("first_cause: {expected:?} was never named for the site"));
         }
         let stored = state.alerts().incidents.get(&web.key).filter(|_| self.case.later_stop_at_s.is_none());
@@ -170,6 +176,7 @@ impl CauseWorld {
                 Kind::Placement => Blame::Placement,
                 Kind::Release(_) => Blame::Release,
                 Kind::Disk(_) => Blame::Other,
+                Kind::Dependency(_) => return None,
             })
         })
     }
