@@ -7,7 +7,7 @@
 //!
 //! # Guarantees
 //! Scans do not overlap, so an inventory is never older than the one before it. A name is in `asked` only if the scan
-//! began after the question.
+//! began after the question. Nothing is removed, not even a holder, before a server has sent assignments.
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -56,6 +56,8 @@ struct Watcher {
     began: Option<Wall>,
     /// Holders may exist.
     has_holders: bool,
+    /// The assignments are still the saved ones, which may be of any age.
+    is_list_old: bool,
 }
 
 /// Runs until the assignments end.
@@ -66,8 +68,10 @@ pub async fn run(
     inventories: watch::Sender<Option<Arc<Inventory>>>,
 ) {
     let began = Some(Wall(proto::peer::now_ms()));
-    let mut watcher = Watcher { runtime, sets, rescan, inventories, began, has_holders: true };
-    while watcher.sets.wait_for(Option::is_some).await.is_ok() && watcher.sets.has_changed().is_ok() {
+    let is_list_old = sets.borrow().is_some();
+    let mut watcher = Watcher { runtime, sets, rescan, inventories, began, has_holders: true, is_list_old };
+    // The clone leaves a change unseen.
+    while watcher.sets.clone().wait_for(Option::is_some).await.is_ok() && watcher.sets.has_changed().is_ok() {
         // The worker reports an engine that does not answer.
         if let Err(error) = watcher.follow().await {
             tracing::debug!(%error, "cannot list the volumes on this node");
@@ -81,7 +85,12 @@ impl Watcher {
     async fn follow(&mut self) -> Result<(), RuntimeError> {
         let mut hints = self.runtime.data_hints().await?;
         loop {
-            let Some(wanted) = self.sets.borrow_and_update().as_deref().map(WantedData::of) else { return Ok(()) };
+            let wanted = {
+                let set = self.sets.borrow_and_update();
+                self.is_list_old &= !set.has_changed();
+                set.as_deref().map(WantedData::of)
+            };
+            let Some(wanted) = wanted else { return Ok(()) };
             let begun = Instant::now();
             self.hold(&wanted).await;
             let inventory = match self.runtime.inventory(&wanted.identity, &wanted.asked, Scope::All).await {
@@ -93,7 +102,7 @@ impl Watcher {
             };
             publish(&self.inventories, Some(Arc::new(inventory)));
             let pause = PAUSE_MIN.max(begun.elapsed() * PAUSE_FACTOR);
-            if let Some(began) = self.began.take()
+            if let Some(began) = self.began.take_if(|_| !self.is_list_old)
                 && let Err(error) = self.runtime.clear_unfinished_copies(&wanted.identity, began).await
             {
                 tracing::warn!(%error, "cannot remove the unfinished copies of volumes, \
@@ -106,7 +115,7 @@ impl Watcher {
     }
 
     async fn hold(&mut self, wanted: &WantedData) {
-        if self.has_holders || !wanted.hold.is_empty() {
+        if !self.is_list_old && (self.has_holders || !wanted.hold.is_empty()) {
             let held = self.runtime.hold_volumes(&wanted.identity, &wanted.hold).await;
             self.has_holders = held.is_err() || !wanted.hold.is_empty();
             held.unwrap_or_else(|error| {
@@ -129,6 +138,7 @@ impl Watcher {
             tokio::select! {
                 changed = self.sets.changed() => match changed {
                     Err(_) => return false,
+                    Ok(()) if std::mem::take(&mut self.is_list_old) => return true,
                     Ok(()) if self.sets.borrow().as_deref().map(WantedData::of).as_ref() != Some(last) => return true,
                     // A new task may be refused for its path, which the servers must then know to be missing.
                     Ok(()) if has_paths => due = due.min(earliest),

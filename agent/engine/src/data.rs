@@ -19,6 +19,12 @@ pub fn checks<'a>(assignment: &'a Assignment, volumes: &VolumesByPath) -> Vec<&'
     assignment.data_checks.iter().filter(applies).collect()
 }
 
+/// Why the task may not run, if the servers have found that one of its volumes was reverted.
+pub fn reverted(assignment: &Assignment) -> Option<String> {
+    let check = assignment.data_checks.iter().find(|check| check.is_reverted)?;
+    Some(format!("{DATA_BLOCKED}{} has older data than it had before", describe(&check.name)))
+}
+
 /// `now` must have been taken for the names of the checks.
 ///
 /// # Errors

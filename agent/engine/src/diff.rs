@@ -30,12 +30,14 @@ pub fn diff(set: &AssignmentSet, observed: &Observed, memory: &Memory, now: Time
         let Some(task) = memory.tasks.get(id) else { continue };
         actions.extend(report(set, assignment, task));
         actions.extend(cancel(assignment, task));
-        if let NextStep::Do(step) = next(set, assignment, observed, task, now) {
+        if let NextStep::Do(step) = allowed_next(set, assignment, observed, memory, now) {
             actions.push(Action::Task { task: *id, step });
         }
     }
-    actions.extend(orphan_cleanups(set, observed, memory, now));
-    actions.extend(volume_removals(set, memory, now));
+    if memory.old_list.is_none() {
+        actions.extend(orphan_cleanups(set, observed, memory, now));
+        actions.extend(volume_removals(set, memory, now));
+    }
     actions.sort_by_key(Action::rank);
     actions
 }
@@ -47,7 +49,7 @@ pub fn next_deadline(set: &AssignmentSet, observed: &Observed, memory: &Memory, 
     }
     let tasks = set.tasks.iter().filter_map(|(id, assignment)| {
         let task = memory.tasks.get(id)?;
-        let wait = match next(set, assignment, observed, task, now) {
+        let wait = match allowed_next(set, assignment, observed, memory, now) {
             NextStep::Wait(at) => Some(at),
             NextStep::Do(_) | NextStep::Idle => None,
         };
@@ -73,6 +75,33 @@ pub fn orphans(set: &AssignmentSet, observed: &Observed) -> Vec<OrphanedContaine
             running: c.state.needs_stop(),
         })
         .collect()
+}
+
+/// The next step, unless the list is too old for it.
+fn allowed_next(
+    set: &AssignmentSet,
+    assignment: &Assignment,
+    observed: &Observed,
+    memory: &Memory,
+    now: Time,
+) -> NextStep {
+    let Some(task) = memory.task(assignment.task) else { return NextStep::Idle };
+    let next = next(set, assignment, observed, task, now);
+    let Some(old_list) = &memory.old_list else { return next };
+    match next {
+        NextStep::Do(Step::Prepare { .. } | Step::Start { .. }) => match old_list.starts_at(assignment.task) {
+            None => NextStep::Idle,
+            Some(at) if now < at => NextStep::Wait(at),
+            Some(_) => next,
+        },
+        // No later list takes a stop back, so a container that is in the way of its successor can go.
+        NextStep::Do(Step::Remove { .. })
+            if assignment.desired == Desired::Stop && !set.stops_for_successor(assignment) =>
+        {
+            NextStep::Idle
+        }
+        next => next,
+    }
 }
 
 fn next(set: &AssignmentSet, assignment: &Assignment, observed: &Observed, task: &TaskMemory, now: Time) -> NextStep {

@@ -7,6 +7,7 @@ use proto_model::revision::Time;
 use proto_model::task_state::Phase;
 
 use super::action::Step;
+use super::data;
 use super::health::{self, Effective};
 use super::memory::TaskMemory;
 use super::observed::{Container, ContainerState, Observed, VolumesByPath, current};
@@ -79,6 +80,11 @@ fn next_running(
         ));
     }
     match current {
+        // The container is kept, and starts again if an operator chooses this data.
+        _ if data::reverted(assignment).is_some() => match current.filter(|c| c.state.needs_stop()) {
+            Some(container) => NextStep::Do(stop_or_remove(container, assignment.container.stop_grace_ms)),
+            None => NextStep::Idle,
+        },
         None => next_without_container(memory, blocked, create_options, now),
         Some(container) => next_with_container(assignment, container, memory, blocked, now),
     }

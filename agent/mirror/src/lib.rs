@@ -64,7 +64,7 @@ mod tests;
 mod walk;
 
 pub use pass::{Mode, Report, Source, Stamp, Writers};
-pub use receiver::{data_dir, is_complete, receive, settle};
+pub use receiver::{data_dir, generation, is_complete, receive, settle};
 pub use removal::remove_tree;
 pub use sender::send;
 pub use size::Size;

@@ -19,6 +19,7 @@ pub mod swap;
 mod tests;
 mod transport;
 mod unfinished;
+mod volume_marks;
 mod writers;
 
 use proto::id::NodeId;
@@ -73,8 +74,17 @@ impl Copies {
             mirror.claim(&owner).await.map(|()| mirror)
         };
         match step.ok_or_else(|| problem(AGENT_TOO_OLD))? {
-            Step::Capture(step) => capture::capture(&context, &self.limits, &claim().await?, &step).await,
-            Step::Send(step) => capture::send(&context, &self.limits, &claim().await?, step, leader).await,
+            Step::Capture(step) => {
+                let marks = volume_marks::step_up(&context.runtime, names_in(&step), step.generation).await?;
+                Ok(MirrorResult { marks, ..capture::capture(&context, &self.limits, &claim().await?, &step).await? })
+            }
+            Step::Send(step) => {
+                // First, so that no copy is ever ahead of its volumes' marks.
+                let wanted = step.capture.clone().unwrap_or_default();
+                let marks = volume_marks::raise(&context.runtime, names_in(&wanted), wanted.generation).await?;
+                let sent = capture::send(&context, &self.limits, &claim().await?, step, leader).await?;
+                Ok(MirrorResult { marks, ..sent })
+            }
             Step::Receive(step) => {
                 capture::receive(&context, &self.limits, &claim().await?, &step.project, leader).await
             }
@@ -82,6 +92,9 @@ impl Copies {
                 let mirror = storage.open(&name, Purpose::Install, cancel).await?;
                 let installed = install::install(&context.runtime, &marks, node, &mirror, &step).await;
                 let previous = installed.inspect_err(|_| self.install_failed.notify_one())?;
+                // A snapshot from before this has other data. The data is in place, so a failure only hides that.
+                let names = step.volumes.iter().map(|volume| volume.docker_name.clone()).collect();
+                let _ = volume_marks::raise(&context.runtime, names, step.generation).await;
                 Ok(MirrorResult { previous, ..MirrorResult::default() })
             }
             Step::Sweep(mut step) => {
@@ -92,8 +105,10 @@ impl Copies {
                 Box::pin(restore_test::run(&context, &storage.open(&name, purpose, cancel).await?, &step)).await
             }
             Step::LookUp(step) => {
-                let complete = blocking(move || Ok(storage.look_up(step.mirrors))).await?;
-                Ok(MirrorResult { complete, ..MirrorResult::default() })
+                let marks = volume_marks::read(&context.runtime, step.volumes).await?;
+                let look = move || Ok((storage.generations(step.mirrors.keys()), storage.look_up(step.mirrors)));
+                let (generations, complete) = blocking(look).await?;
+                Ok(MirrorResult { complete, marks, generations, ..MirrorResult::default() })
             }
             Step::Restic(step) => {
                 Box::pin(restic::perform(&storage, &name, &owner, step, restic::Limits::ON_NODE, leader, cancel)).await
@@ -153,4 +168,8 @@ impl Copies {
             dir.ok_or_else(|| problem("cannot find Docker's data directory; check that Docker runs on the node"))?;
         Ok(Storage::new(&dir, node, self.turns.clone()))
     }
+}
+
+fn names_in(step: &CaptureStep) -> Vec<String> {
+    step.volumes.iter().map(|check| check.name.clone()).collect()
 }

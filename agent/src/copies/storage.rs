@@ -143,6 +143,17 @@ impl Storage {
         generations.into_iter().filter(|(name, _)| is_mirror_name(name)).filter_map(look).collect()
     }
 
+    /// The generation of each mirror's copy, or 0. It needs no turn, which a dead sender's pass may still have. Blocks.
+    pub fn generations<'a>(&self, names: impl Iterator<Item = &'a String>) -> BTreeMap<String, u64> {
+        names.filter(|name| is_mirror_name(name)).map(|name| (name.clone(), self.generation(name))).collect()
+    }
+
+    fn generation(&self, name: &str) -> u64 {
+        let mirror = Mirror { dir: self.dir.join(name), turn: None, temporary_in: None };
+        let held = agent_mirror::generation(&mirror.root()).ok().flatten();
+        held.filter(|_| !mirror.install_journal().exists()).unwrap_or(0)
+    }
+
     fn remove_if_empty(&self) {
         // While this is locked, no step begins to create its directory.
         let queues = self.lock_live_queues();

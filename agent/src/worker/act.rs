@@ -120,6 +120,8 @@ impl Worker {
     /// A container protects its volumes from a prune, so it is removed only after their holders have been created.
     fn protect_volumes_before(&self, set: &AssignmentSet, step: &Step) -> impl Future<Output = ()> + use<> {
         let is_needed = matches!(step, Step::Remove { .. }) && !set.hold_volumes.is_empty();
+        // By an old list, the holders of newer volumes would be removed.
+        let is_needed = is_needed && self.memory.old_list.is_none();
         let wanted = is_needed.then(|| (Arc::clone(&self.parts.runtime), Identity::of(set), set.hold_volumes.clone()));
         async move {
             if let Some((runtime, identity, names)) = wanted {

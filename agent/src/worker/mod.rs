@@ -28,7 +28,7 @@ use crate::engine::Removal;
 use agent_dataplane::dns::zone::{OwnEndpoint, OwnView};
 use agent_dataplane::network::connections::Connections;
 use proto::assignment::{AssignmentSet, Desired, NodeNetwork};
-use proto::endpoint::Deregistrations;
+use proto::endpoint::{Deregistrations, EndpointTable};
 use proto::id::TaskId;
 use proto::node::{NodeConditions, OrphanedContainer};
 use proto::revision::Time;
@@ -77,6 +77,8 @@ pub struct Parts {
     pub clock: Clock,
     /// The latest assignment set, already persisted.
     pub accepted: channel::Receiver<Option<Arc<AssignmentSet>>>,
+    /// Has the saved table until a server sends one.
+    pub endpoints: channel::Receiver<Arc<EndpointTable>>,
     pub view: channel::Sender<View>,
     pub connections: Connections,
     pub deregistrations: channel::Receiver<Option<Deregistrations>>,
@@ -143,15 +145,25 @@ pub async fn run(parts: Parts, memory: Memory, stop: CancellationToken) {
     let (wanted, wanted_seen) = channel::channel(None);
     let watching = tokio::spawn(watch::run(Arc::clone(&parts.runtime), wanted_seen, events.clone(), stop.clone()));
     let (mut accepted, halt) = (parts.accepted.clone(), parts.halt.clone());
+    let (mut endpoints, mut awaits_table) = (parts.endpoints.clone(), parts.accepted.borrow().is_some());
     let mut worker = Worker::new(parts, memory, wanted, events);
     worker.accept();
     loop {
         let wake = worker.wake_at();
         tokio::select! {
             changed = accepted.changed() => match changed {
-                Ok(()) => worker.accept(),
+                Ok(()) => {
+                    worker.memory.trust_list();
+                    worker.accept();
+                }
                 Err(_) => break,
             },
+            Ok(()) = endpoints.changed(), if awaits_table => {
+                awaits_table = false;
+                if let Some(set) = &worker.set {
+                    worker.memory.note_reported(set.node, &endpoints.borrow());
+                }
+            }
             Some(event) = inbox.recv() => worker.apply(event),
             () = tokio::time::sleep_until(wake) => {}
             () = stop.cancelled() => break,
@@ -427,6 +439,7 @@ impl Worker {
                 strangers: orphaned,
                 removed_volumes: self.memory.removed_volumes(),
                 kept_volumes: self.memory.kept_volumes(),
+                is_reverted: self.memory.is_reverted,
                 ..NodeConditions::default()
             },
             engine: self.engine.clone(),

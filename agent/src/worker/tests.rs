@@ -259,6 +259,7 @@ impl Node {
             reporter: reporter.clone(),
             clock,
             accepted: accepted_seen,
+            endpoints: channel::Sender::default().subscribe(),
             view,
             connections: connections.clone(),
             deregistrations: deregistrations.subscribe(),

@@ -7,7 +7,7 @@ use proto_model::revision::Wall;
 use proto_schedule::utc;
 
 use super::Explanation;
-use orchestrator_engine::copies::{Group, backup, empty, promotion, restore_test, standby};
+use orchestrator_engine::copies::{Group, backup, empty, promotion, restore_test, reverted_words, standby};
 use orchestrator_engine::model::copies::{BackupTarget, CopyKind, CopyLog, CopyPlace, GoodCopy};
 use orchestrator_engine::model::{Service, Volume};
 use orchestrator_engine::placement::holders::Reader;
@@ -76,7 +76,7 @@ pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Opt
         _ => policy.target.clone(),
     };
     let due = backup::due(state, volume, policy, wall).filter(|_| !state.is_rehearsal());
-    let is_due = due.is_some_and(|due| due <= wall) && !volume.is_new;
+    let is_due = due.is_some_and(|due| due <= wall) && !volume.is_new || volume.is_reverted;
     let problem = (backup::check(state, &volume.key.project, &policy.target, volume.key.node).err())
         .or_else(|| group.check_readable(state).and(backup::check_complete(state, &group)).err().filter(|_| is_due))
         .or_else(|| backup_problem(&volume.backups, due, wall));
@@ -152,6 +152,9 @@ fn backup_problem(log: &CopyLog, due: Option<Wall>, wall: Wall) -> Option<String
 /// How to go on from a copy of a volume that is lost.
 pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<String> {
     let title = Some(volume.key.title()).filter(|_| volume.is_live() && state.is_volume_lost(volume))?;
+    if volume.is_reverted && state.is_node_up(volume.key.node) && !state.is_missing(volume) {
+        return Some(reverted_words::choices(state, volume));
+    }
     let taken = |log: &CopyLog| log.last_good.as_ref().map(|copy| ago(copy.taken_at, wall));
     // A restored State does not know the backups that were made after it.
     let newer = if state.recovery().is_some() { ", or a newer backup" } else { "" };
@@ -198,6 +201,9 @@ pub(super) fn way_out(state: &State, volume: &Volume, wall: Wall) -> Option<Stri
 
 /// The cause and the next step, if a copy of one of the project's volumes has a problem.
 pub(super) fn trouble(state: &State, project: &ProjectName, wall: Wall) -> Option<(String, String)> {
+    if let Some(volume) = state.volumes_in(project).find(|volume| volume.is_live() && volume.is_reverted) {
+        return Some((reverted_words::cause(state, volume), reverted_words::choices(state, volume)));
+    }
     let of_volume = |volume: &Volume| {
         CopyKind::ALL.into_iter().find_map(|kind| {
             let status = status(state, volume, kind, wall).filter(|status| !status.is_recent)?;
@@ -220,6 +226,9 @@ pub(super) fn add_to(told: &mut Explanation, state: &State, service: &Service, w
                 state.node_name(volume.key.node)
             )
             .into();
+            if volume.is_reverted && state.is_node_up(volume.key.node) {
+                told.cause = reverted_words::cause(state, volume);
+            }
             if state.is_engine_down(volume.key.node) {
                 told.next = format!(
                     "{}; if Docker does not come back, {way_out}",

@@ -21,6 +21,7 @@ pub(super) fn volume_view(state: &State, volume: &Volume, wall: Wall) -> v1::Vol
         _ if volume.locked_until.is_some() => VolumeState::Locked,
         _ if state.is_missing(volume) && !volume.abandoned => VolumeState::Missing,
         _ if volume.abandoned => VolumeState::Abandoned,
+        _ if volume.is_reverted => VolumeState::Reverted,
         (false, false) => VolumeState::InUse,
         (false, true) => VolumeState::Idle,
     };

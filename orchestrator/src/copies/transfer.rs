@@ -32,6 +32,7 @@ impl Copier {
     ) -> Result<(Mirror, v1::MirrorResult), Status> {
         let (from, capture) = (group.node(), capture_step(&self.state(), group, mode));
         let mirror = Mirror { node: to, name: name.to_owned(), generation: Revision(capture.generation) };
+        Box::pin(self.refuse_if_reverted(group, Some(&mirror))).await?;
         let project = if mode == CaptureMode::Idle { String::new() } else { capture.project.clone() };
         let mut receiver = self.open(to, name, Step::Receive(v1::ReceiveStep { project })).await?;
         let Output::MirrorListener(listener) = self.next(to, &mut receiver.output).await? else {
@@ -55,6 +56,7 @@ impl Copier {
             received
         };
         let ((result, at), _) = tokio::try_join!(sending, receiving)?;
+        self.note_marks(group, &result).await;
         tracing::debug!(volumes = group.title(), ?result, "copied volume data to another node");
         Ok((mirror, v1::MirrorResult { age_ms: result.age_ms + self.now().since_ms(at), ..result }))
     }

@@ -161,6 +161,9 @@ pub struct DataCheck {
     /// It has a standby copy, so the servers refuse to go on without its data.
     #[serde(default, skip_serializing_if = "is_default")]
     pub has_standby: bool,
+    /// It is older than its copies, so no container may run on it until an operator has chosen.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_reverted: bool,
 }
 
 /// Between the name of a volume and a time, in the name of the volume that keeps its content after a replacement.

@@ -23,6 +23,8 @@ pub const FEATURE_VOLUMES: &str = "volumes";
 pub const FEATURE_COPIES: &str = "copies";
 /// The agent reports which standby copies it has, and tests restores.
 pub const FEATURE_COPY_CHECKS: &str = "copy-checks";
+/// The agent keeps a mark beside each volume that it copies, and reports the marks and the generations of its mirrors.
+pub const FEATURE_MARKS: &str = "volume-marks";
 /// The host has restic, in a version that the agent can use.
 pub const FEATURE_RESTIC: &str = "restic";
 /// The host has a restic that the agent cannot use, so installing the distribution's package would not help.
@@ -119,6 +121,9 @@ pub struct NodeConditions {
     /// The latest repair of the node's rules or routes. Each new text becomes an event.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub network_repair: String,
+    /// The agent has started from a directory that is older than its earlier reports. Since State version 13.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_reverted: bool,
     /// Why the gateway lacks a port or a certificate; empty if it does not.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub gateway_problem: String,

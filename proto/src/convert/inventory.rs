@@ -25,6 +25,7 @@ mirror!(DataCheck {
     allowed_writers: set,
     anonymous: same,
     has_standby: same,
+    is_reverted: same,
 });
 
 impl From<&Inventory> for v1::DataInventory {

@@ -236,6 +236,7 @@ fn conditions() -> NodeConditions {
         removed_volumes: vec!["shop_old".to_owned()],
         network_problem: "a firewall".to_owned(),
         network_repair: "routes".to_owned(),
+        is_reverted: true,
         disk_problem: "full".to_owned(),
         certificate_problem: "expires".to_owned(),
         gateway_problem: "port 80 is taken".to_owned(),

@@ -13,7 +13,7 @@ use super::post_start::PostStart;
 use super::{Stopping, TaskMemory, shortened, stays_stopped, to_monotonic};
 use crate::health::{self, History};
 use crate::observed::{Container, ContainerState, Exit, Observed, current};
-use crate::{backoff, volumes};
+use crate::{backoff, data, volumes};
 
 /// How many start times are remembered per task, to avoid counting a run twice.
 pub(super) const COUNTED_KEPT: usize = 2;
@@ -61,6 +61,9 @@ impl TaskMemory {
         self.drift = observed.of_task(assignment.task).find_map(|c| c.drift).or(self.drift);
         let image_check = self.image_check.clone();
         let at_start = health::effective(&assignment.health, image_check.as_ref()).at_start();
+        let reverted = data::reverted(assignment);
+        // The stop for reverted data is no failure, whatever the restart policy.
+        self.halted |= reverted.is_some() && self.stop_sent && self.status.phase == Phase::Running;
         match container {
             // Keep `die_event_pending`: this observation may predate the `die` event.
             Some(Container { id, state: ContainerState::Running { started_at, .. }, .. }) => {
@@ -77,6 +80,9 @@ impl TaskMemory {
                 self.ended(&gone, assignment.restart, now, wall);
             }
             None => {}
+        }
+        if let Some(why) = reverted.filter(|_| self.status.phase != Phase::Running && !self.finished) {
+            self.change(|status| status.message = shortened(why));
         }
         let has_vanished = std::mem::replace(&mut self.has_container, container.is_some()) && container.is_none();
         if has_vanished && !self.finished && self.writes_data(assignment) {

@@ -8,6 +8,7 @@ mod fold;
 mod kernel;
 #[cfg(test)]
 mod limit_tests;
+mod old_list;
 mod post_start;
 
 use proto_model::assignment::{Assignment, AssignmentSet, Desired};
@@ -48,6 +49,15 @@ pub struct Memory {
     pub orphans: BTreeMap<String, Attempts>,
     /// Incarnations of unknown tasks start above this. Set when the persisted state was lost.
     pub floor: u32,
+    /// Set while the agent has only its saved assignments.
+    #[serde(skip)]
+    pub old_list: Option<old_list::OldList>,
+    /// The incarnation and sequence that the servers had of each task when the agent reached them, until compared.
+    #[serde(skip)]
+    pub heard: BTreeMap<TaskId, (u32, u64)>,
+    /// The servers have heard more from this node than it remembers, so its directory was reverted.
+    #[serde(skip)]
+    pub is_reverted: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, Default)]
@@ -240,6 +250,7 @@ impl Memory {
         if !observed.is_complete() {
             return;
         }
+        self.doubt_tasks(set, observed);
         for (id, assignment) in &set.tasks {
             let floor = self.floor;
             let task = self.tasks.entry(*id).or_insert_with(|| TaskMemory::above(floor));
@@ -255,6 +266,7 @@ impl Memory {
                 Desired::Stop => task.fold_stopping(assignment, observed, now, wall),
             }
         }
+        self.overtake_lost_reports(wall);
         self.forget(set, observed);
     }
 

@@ -17,6 +17,7 @@ use super::world::{World, assignment, brief, check};
 use super::*;
 
 mod hooks;
+mod old_lists;
 mod once;
 mod restarts;
 mod slow_starts;

@@ -75,6 +75,14 @@ pub fn is_complete(root: &Path, generation: u64) -> Result<bool> {
     Ok(stamp.is_some_and(|stamp| stamp.is_consistent && stamp.generation >= generation && has_data(&stamp)))
 }
 
+/// The generation of the last committed pass. It may be called while another call works on the mirror.
+pub fn generation(root: &Path) -> Result<Option<u64>> {
+    let Some(store) = if_present(Store::open(root))? else { return Ok(None) };
+    // In this order, because the commit mark becomes the head.
+    let (committed, head) = (store.stamp(COMMIT_MARK)?, store.stamp(HEAD)?);
+    Ok(committed.or(head).map(|stamp| stamp.generation))
+}
+
 /// Returns what is intact of the copy. If that has no stamp, its digest may be stale.
 fn recover(store: &Store) -> Result<Option<Version>> {
     let mut head = store.load(HEAD)?;

@@ -9,6 +9,7 @@ use proto_model::spec::MAX_PAUSE_DEFAULT_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::reverted_words::{cause as reverted_cause, choices as reverted_choices};
 use crate::model::copies::{CopyKind, VolumeSet};
 use crate::model::{Node, Service, Tie, Volume};
 use crate::placement::filter::usable;
@@ -174,6 +175,9 @@ impl Group {
                     "is a host path or an external volume, which Wherry does not copy"
                 }
                 () if state.is_missing(volume) => "is missing",
+                () if volume.is_reverted => {
+                    return Err(format!("{}; {}", reverted_cause(state, volume), reverted_choices(state, volume)));
+                }
                 () if volume.is_new => "has not been created yet",
                 () if volume.locked_until.is_some() => "is being copied already",
                 () => return Ok(()),

@@ -113,6 +113,7 @@ pub(crate) fn would_be_wasted(state: &State, volume: &Volume) -> Option<String> 
     let mirror = volume
         .standby
         .present_mirror()
+        .filter(|_| !volume.is_reverted || volume.standby.is_newer)
         .filter(|mirror| is_wanted(state, volume) && state.node(mirror.node).is_some())?;
     let (title, host) = (volume.key.title(), state.node_name(mirror.node));
     let when = if state.is_node_up(mirror.node) { "" } else { " once that node is back" };

@@ -1,6 +1,6 @@
 //! What the cluster remembers of standby copies and backups: when, where and how large, and never the data.
 
-use proto_model::compat::versions::{CONTENTS, LAST_DAY, OWN_SNAPSHOTS, SCHEDULES};
+use proto_model::compat::versions::{CONTENTS, LAST_DAY, OWN_SNAPSHOTS, REVERTED_NODES, SCHEDULES};
 use proto_model::id::{BlobDigest, NodeId, ProjectName};
 use proto_model::revision::{Revision, Time, Uid, Wall};
 use proto_model::spec::{Cron, Retention};
@@ -24,6 +24,10 @@ pub struct CopyLog {
     /// The standby copy's node has reported that it lacks the copy. The record stays, as a disk may only be unmounted.
     #[serde(default, skip_serializing_if = "super::is_default")]
     pub is_missing: bool,
+    /// The standby copy has data that the volume lost when it was reverted, so no pass may overwrite it. Since State
+    /// version 13.
+    #[serde(default, skip_serializing_if = "super::is_default")]
+    pub is_newer: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,6 +184,21 @@ pub enum CopyChange {
         set: VolumeSet,
         snapshot: String,
     },
+    /// Their node has reported these marks, by the names in Docker.
+    Marked {
+        set: VolumeSet,
+        marks: BTreeMap<String, u64>,
+    },
+    /// Their node has older data than it had. `newer` is their standby copy, if that has some of what they have lost.
+    Reverted {
+        set: VolumeSet,
+        newer: Option<Mirror>,
+    },
+    /// Their newer standby copy has become the volumes `previous` on its node. There are none if the copy is lost.
+    StandbySetAside {
+        set: VolumeSet,
+        previous: Vec<String>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -204,6 +223,9 @@ impl CopyChange {
             | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
             CopyChange::ConfirmContent { .. } | CopyChange::RestoredFrom { .. } => OWN_SNAPSHOTS,
+            CopyChange::Marked { .. } | CopyChange::Reverted { .. } | CopyChange::StandbySetAside { .. } => {
+                REVERTED_NODES
+            }
             CopyChange::PutTarget { target, .. } if target.state_schedule.iter().any(Cron::has_last_day) => LAST_DAY,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,

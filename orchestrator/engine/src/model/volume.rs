@@ -118,6 +118,12 @@ pub struct Volume {
     /// The id of an earlier project's snapshot, if an admin has restored its content from one. Since State version 13.
     #[serde(default, skip_serializing_if = "is_default")]
     pub restored_from: String,
+    /// The highest mark that its node has reported for this content; see `copies::reverted`. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub mark: u64,
+    /// Its node has older data than it had, and no operator has chosen how to go on. Since State version 13.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_reverted: bool,
     pub created_at: Wall,
     /// Last revision that changed it.
     pub modified: Revision,

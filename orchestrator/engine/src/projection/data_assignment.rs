@@ -117,6 +117,7 @@ pub fn checks(state: &State, task: &Task) -> Vec<DataCheck> {
         exclusive,
         has_standby: record
             .is_some_and(|volume| volume.standby.present_mirror().is_some_and(|copy| state.node(copy.node).is_some())),
+        is_reverted: record.is_some_and(|volume| volume.is_reverted),
         allowed_writers: state.grants(name).map(|grants| grants.writers.clone()).unwrap_or_default(),
         anonymous: record.is_some_and(|volume| volume.key.slot().is_some()),
     };

@@ -101,6 +101,7 @@ impl State {
     pub fn is_volume_lost(&self, volume: &Volume) -> bool {
         !self.is_node_up(volume.key.node)
             || self.is_missing(volume)
+            || volume.is_reverted
             || self.is_engine_down(volume.key.node) && self.is_volume_at_rest(volume)
     }
 

@@ -29,6 +29,8 @@ impl State {
             is_unconfirmed: false,
             confirmed_in: Default::default(),
             restored_from: String::new(),
+            mark: 0,
+            is_reverted: false,
             last_slot: None,
             is_primary: false,
             content: Default::default(),

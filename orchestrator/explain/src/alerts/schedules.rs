@@ -1,12 +1,14 @@
 //! The conditions of jobs, standby copies and backups.
 
 use proto_model::command;
-use proto_model::states::AlertKind::{BackupFailed, JobFailed, JobOverdue, RestoreTestFailed, StandbyStale};
+use proto_model::states::AlertKind::{
+    BackupFailed, JobFailed, JobOverdue, RestoreTestFailed, StandbyStale, VolumeReverted,
+};
 use proto_model::states::Severity::{Critical, Warning};
 
 use super::{AT_ONCE, Condition, Conditions, Moment, OUTAGE_MS, Words};
 use crate::{copies, job};
-use orchestrator_engine::copies::promotion;
+use orchestrator_engine::copies::{promotion, reverted_words};
 use orchestrator_engine::model::Volume;
 use orchestrator_engine::model::copies::CopyKind;
 use orchestrator_engine::state::State;
@@ -31,7 +33,18 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
             Condition::new((kind, Warning, AT_ONCE), key.to_string(), Some(&key.project), words),
         );
     }
-    for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some()) {
+    for volume in state.volumes().filter(|volume| volume.is_reverted && volume.is_live()) {
+        let (title, project) = (volume.key.title(), &volume.key.project);
+        let words = Words {
+            summary: format!("volume {title} was reverted, and its services wait for your choice"),
+            cause: reverted_words::cause(state, volume),
+            next: reverted_words::choices(state, volume),
+            command: command!("ctl volume list -p {}", project).into(),
+        };
+        let key = format!("reverted/{title}");
+        found.insert(key, Condition::new((VolumeReverted, Critical, AT_ONCE), title, Some(project), words));
+    }
+    for volume in state.volumes().filter(|volume| state.copy_policy(volume).is_some() && !volume.is_reverted) {
         for kind in CopyKind::ALL {
             found.extend(
                 of_volume(state, volume, kind, moment)

@@ -141,6 +141,24 @@ pub(super) fn with_own_snapshots() -> (Vec<(&'static str, Command)>, State) {
     (vec![("restored-from-13", restored), ("confirm-content-13", confirm)], state)
 }
 
+/// The changes about a reverted volume, and a State in which one waits with a newer standby copy.
+pub(super) fn with_reverted_volume() -> (Vec<(&'static str, Command)>, State) {
+    let (_, mut state) = history();
+    accept(&mut state, &Command::RaiseVersion { to: 13 });
+    let change = |change| Command::ChangeCopies { change: Box::new(change) };
+    let set = Group::of_one(state.volumes().next().expect("its task has a volume")).set();
+    let marks = set.volumes.iter().map(|(name, _)| (name.clone(), 70)).collect();
+    let newer = Mirror { node: proto::id::NodeId(99), name: "standby-1".to_owned(), generation: Revision(70) };
+    let marked = change(CopyChange::Marked { set: set.clone(), marks });
+    let reverted = change(CopyChange::Reverted { set: set.clone(), newer: Some(newer) });
+    let set_aside = change(CopyChange::StandbySetAside { set, previous: vec!["data.previous-standby-70".to_owned()] });
+    accept(&mut state, &marked);
+    accept(&mut state, &reverted);
+    assert!(state.volumes().all(|volume| volume.mark == 70 && volume.is_reverted && volume.standby.is_newer));
+    accept(&mut state.clone(), &set_aside);
+    (vec![("marked-13", marked), ("reverted-13", reverted), ("standby-set-aside-13", set_aside)], state)
+}
+
 /// A move that keeps the content, and a State in which a task has completed on a volume.
 pub(super) fn with_completion() -> (Vec<(&'static str, Command)>, State) {
     let (_, mut state) = history();

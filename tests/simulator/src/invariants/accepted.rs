@@ -1,4 +1,5 @@
-//! The set and the table an agent goes by never get older, also not over a restart of the agent.
+//! The set and the table an agent goes by never get older, also not over a restart of the agent, unless its
+//! directory was reverted.
 
 use proto::revision::{Epoch, Revision};
 use std::collections::BTreeMap;
@@ -9,8 +10,8 @@ use crate::sim::event::Fact;
 
 #[derive(Debug, Default)]
 pub(super) struct Accepted {
-    newest: BTreeMap<usize, (Epoch, Revision)>,
-    table: BTreeMap<usize, (Epoch, Revision)>,
+    newest: BTreeMap<(usize, u64), (Epoch, Revision)>,
+    table: BTreeMap<(usize, u64), (Epoch, Revision)>,
 }
 
 impl Promise for Accepted {
@@ -23,12 +24,12 @@ impl Promise for Accepted {
             Fact::Accepted { agent } => {
                 let Some(set) = &world.agents[*agent].accepted else { return Ok(()) };
                 let now = (set.epoch, set.revision);
-                (agent, self.newest.insert(*agent, now), now)
+                (agent, self.newest.insert((*agent, world.agents[*agent].reverts), now), now)
             }
             Fact::Named { agent } => {
                 let table = &world.agents[*agent].table;
                 let now = (table.epoch, table.revision);
-                (agent, self.table.insert(*agent, now), now)
+                (agent, self.table.insert((*agent, world.agents[*agent].reverts), now), now)
             }
             _ => return Ok(()),
         };

@@ -29,6 +29,7 @@ mod reasons;
 mod replay;
 mod rest;
 mod restarts;
+mod reverted;
 mod serving;
 mod settles;
 mod sound;
@@ -87,6 +88,7 @@ pub fn all() -> Promises {
         Box::new(replay::Replay),
         Box::new(rest::Rest),
         Box::<restarts::Restarts>::default(),
+        Box::new(reverted::Reverted),
         Box::new(serving::Serving),
         Box::new(settles::Settles),
         Box::<stopped::Stopped>::default(),

@@ -89,7 +89,7 @@ impl Starts {
         let is_seen = status.phase == Phase::Running && status.started_at == self.newest.1;
         let (process, floor) = self.first_seen_by;
         let is_lost = floor != agent.memory.floor || self.is_hurried && process != agent.process || self.is_replaced;
-        if !is_seen || is_lost {
+        if !is_seen || is_lost || agent.reverts > 0 {
             return Ok(());
         }
         let known = world.state.task(id).filter(|t| t.status.sequence == status.sequence);

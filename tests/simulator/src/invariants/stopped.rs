@@ -34,6 +34,8 @@ impl Promise for Stopped {
                 }
                 Ok(())
             }
+            // A reverted host cannot know better until a server answers.
+            Fact::Started { host, .. } if world.agents[*host].reverts > 0 => Ok(()),
             Fact::Started { task, container, .. } if self.confirmed.contains(task) => {
                 Err(format!("{container} of {task} runs although its stop was confirmed"))
             }

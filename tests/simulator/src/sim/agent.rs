@@ -37,7 +37,7 @@ fn read_again<T: Record>(kept: &T) -> T {
 }
 
 /// What is on an agent's disk.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone)]
 pub struct Disk {
     /// The set accepted last.
     pub assignments: Option<Arc<AssignmentSet>>,
@@ -90,6 +90,12 @@ pub struct Agent {
     pub disk_full_until: u64,
     /// What its disk holds.
     pub disk: Disk,
+    /// An earlier copy of that.
+    pub snapshot: Option<Disk>,
+    /// How often its disk went back to such a copy.
+    pub reverts: u64,
+    /// This process has had a table from a server.
+    pub has_table: bool,
     /// Conditions told last.
     pub told: Option<NodeConditions>,
     /// Its host's wall clock against the world's, in milliseconds.
@@ -135,6 +141,9 @@ impl Agent {
             doomed: false,
             disk_full_until: 0,
             disk: Disk::default(),
+            snapshot: None,
+            reverts: 0,
+            has_table: false,
             told: None,
             wall_offset: 0,
             calls: BTreeMap::new(),
@@ -166,6 +175,7 @@ impl Agent {
         let old = std::mem::replace(self, Agent::new(self.info.clone()));
         self.process = old.process;
         self.disk = old.disk;
+        (self.snapshot, self.reverts) = (old.snapshot, old.reverts);
         self.cut_until = old.cut_until;
         self.disk_full_until = old.disk_full_until;
         self.wall_offset = old.wall_offset;
@@ -229,6 +239,8 @@ impl World {
             None => Memory::after_loss(wall, told),
         };
         body.disk.damaged = false;
+        body.memory.distrust_list(now);
+        body.has_table = set.is_none();
         body.disk.memory = Some(body.memory.clone());
         body.accepted = set.map(Arc::new);
         let process = body.process;
@@ -473,7 +485,11 @@ impl World {
         }
         let (now, wall) = self.clocks(agent);
         let body = &mut self.agents[agent];
+        let was_reverted = body.memory.is_reverted;
         body.memory.fold(&set, &body.observed, now, wall);
+        if body.memory.is_reverted && !was_reverted {
+            self.saw(Trouble::RevertNamed);
+        }
         self.watch_processes(agent, &set);
         loop {
             self.name(agent);
@@ -571,6 +587,7 @@ impl World {
             engine_problem: body.engine_problem.clone(),
             strangers: orphaned,
             removed_volumes: body.memory.removed_volumes(),
+            is_reverted: body.memory.is_reverted,
             ..NodeConditions::default()
         }
     }

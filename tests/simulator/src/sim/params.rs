@@ -37,6 +37,10 @@ pub enum Trouble {
     Suspend,
     /// An agent's memory file is damaged while its process is down.
     MemoryLost,
+    /// An agent's directory goes back to an earlier copy.
+    Reverted,
+    /// The cluster has named a node whose directory went back.
+    RevertNamed,
     /// An agent's disk takes no new set for a while.
     DiskFull,
     /// An agent connects to a server that lags behind.
@@ -104,7 +108,8 @@ pub const CHANCES: [(Trouble, u64); 11] = [
 
 impl Kind for Trouble {
     fn all() -> impl Iterator<Item = Trouble> {
-        HAPPENINGS.into_iter().chain(CHANCES.into_iter().map(|(trouble, _)| trouble))
+        let chances = CHANCES.into_iter().map(|(trouble, _)| trouble);
+        HAPPENINGS.into_iter().chain(chances).chain([Trouble::Reverted, Trouble::RevertNamed])
     }
 }
 
@@ -149,6 +154,9 @@ impl Params {
             }
         }
         let troubles = if quiet { Vec::new() } else { HAPPENINGS.into_iter().filter(|_| rng.chance(450)).collect() };
+        // It is not drawn, so that the other seeds keep the worlds in which they have found bugs.
+        let reverts = (!quiet && seed % 8 == 5).then_some(Trouble::Reverted);
+        let troubles = troubles.into_iter().chain(reverts).collect();
         Params {
             seed,
             nodes: rng.range(1, 6),

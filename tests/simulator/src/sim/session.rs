@@ -264,9 +264,15 @@ impl World {
             Down::Assignments(set) => self.accept_set(agent, set),
             Down::Endpoints(table) => {
                 if may_replace(&table, &body.table) {
+                    if !std::mem::replace(&mut body.has_table, true) {
+                        body.memory.note_reported(body.info.id, &table);
+                    }
                     body.table = Arc::clone(&table);
                     body.disk.endpoints = Some(table);
                     self.facts.push(Fact::Named { agent });
+                    if !self.agents[agent].memory.heard.is_empty() {
+                        self.turn(agent);
+                    }
                 }
             }
             Down::Acknowledged(number) => {
@@ -297,6 +303,7 @@ impl World {
         self.trace.say(self.now, format_args!("agent {agent} takes set {} of {} tasks", set.revision, set.tasks.len()));
         body.disk.assignments = Some(Arc::clone(&set));
         body.accepted = Some(set);
+        body.memory.trust_list();
         self.facts.push(Fact::Accepted { agent });
         self.find_engine_once(agent);
         self.turn(agent);

@@ -35,6 +35,7 @@ impl World {
             Trouble::AgentCrash => self.crash_agent(at, false),
             Trouble::Relabel => self.relabel(at),
             Trouble::MemoryLost if self.rng.chance(250) => self.crash_agent(at, true),
+            Trouble::Reverted => self.revert(at),
             Trouble::LeaderChange if self.leader.leads => {
                 let outage = self.rng.skewed(200, 8_000);
                 self.depose(outage);
@@ -150,6 +151,20 @@ impl World {
         self.agents[at].disk.damaged |= damaged;
         let down = self.rng.skewed(100, 45_000);
         self.after(down, Event::AgentStarts { agent: at });
+    }
+
+    /// The first time takes a snapshot of the agent's directory, and the next puts it back.
+    fn revert(&mut self, at: usize) {
+        let body = &mut self.agents[at];
+        if !body.alive || body.suspended_until > self.now || body.disk.assignments.is_none() {
+            return;
+        }
+        let Some(snapshot) = body.snapshot.take() else { return body.snapshot = Some(body.disk.clone()) };
+        self.crash_agent(at, false);
+        self.say(format_args!("the directory of agent {at} goes back"));
+        self.agents[at].disk = snapshot;
+        self.agents[at].reverts += 1;
+        self.saw(Trouble::Reverted);
     }
 
     /// A connection breaks: both ends learn of it some time.

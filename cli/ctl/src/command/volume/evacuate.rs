@@ -20,7 +20,10 @@ pub fn movable<'a>(snapshot: &'a v1::Snapshot, node: &'a str) -> impl Iterator<I
         snapshot.services.iter().any(|s| s.global && s.key.as_ref().is_some_and(|key| full(key) == *name))
     };
     snapshot.volumes.iter().filter(move |v| {
-        let is_current = matches!(v.state(), Some(VolumeState::InUse | VolumeState::Idle | VolumeState::Locked));
+        let is_current = matches!(
+            v.state(),
+            Some(VolumeState::InUse | VolumeState::Idle | VolumeState::Locked | VolumeState::Reverted)
+        );
         let is_named = v.service.is_none() && !is_path(&v.docker_name);
         let is_per_node = !v.services.is_empty() && v.services.iter().all(is_global);
         v.node == node && v.needed && is_current && is_named && !is_per_node

@@ -10,6 +10,7 @@ use super::edit::{abandon, forget, new_record, replace_content, retry_blocked, u
 use super::records::follow_manifest;
 use crate::apply::{Refused, completions, done};
 use crate::command::VolumeAction;
+use crate::copies::Group;
 use crate::copies::host_path::steps_to_volume;
 use crate::copies::standby::would_be_wasted;
 use crate::model::copies::CopyKind;
@@ -56,6 +57,11 @@ pub(in crate::apply) fn change(state: &mut State, key: &VolumeKey, action: Volum
         VolumeAction::MoveUnchangedTo(node) => {
             let moved = move_to(state, key, node);
             completions::follow_copy(state, &volume, &moved, state.revision);
+        }
+        VolumeAction::Use if volume.is_reverted && volume.is_live() => {
+            // The volumes of a service are from one moment, so the choice is for all of them.
+            let together = Group::of_one(&volume).with_companions(state);
+            together.volumes().iter().filter(|one| one.is_reverted).for_each(|one| choose(state, one, false));
         }
         VolumeAction::Use | VolumeAction::UseEmpty => choose(state, &volume, action == VolumeAction::UseEmpty),
     }
@@ -239,7 +245,7 @@ fn check_choice(state: &State, volume: &Volume, empty: bool) -> Result<(), Strin
 
 fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let (key, name) = (&chosen.key, &chosen.docker_name);
-    let is_other_data = empty || chosen.abandoned || state.is_missing(chosen);
+    let is_other_data = empty || chosen.abandoned || chosen.is_reverted || state.is_missing(chosen);
     if is_other_data {
         replace_content(state, key);
     }
@@ -263,7 +269,7 @@ fn choose(state: &mut State, chosen: &Volume, empty: bool) {
     let directory_id = found.map_or(0, Found::id_with_files);
     update(state, key, |volume| {
         (volume.abandoned, volume.is_primary, volume.is_new) = (false, true, is_new);
-        (volume.labelled, volume.directory_id) = (labelled, directory_id);
+        (volume.labelled, volume.directory_id, volume.is_reverted) = (labelled, directory_id, false);
     });
     let which = if empty { "an empty" } else { "the" };
     let message = format!("{which} {} on {} is used from now on", describe(name), state.node_name(key.node));
@@ -290,6 +296,8 @@ pub(super) fn move_to(state: &mut State, key: &VolumeKey, node: NodeId) -> Volum
         is_new: false,
         labelled: false,
         standby: Box::default(),
+        mark: 0,
+        is_reverted: false,
         ..source
     });
     state.record(key, EventKind::VolumeMoved, format!("to {}", state.node_name(node)));

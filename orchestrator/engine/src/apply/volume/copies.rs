@@ -8,6 +8,7 @@ use std::sync::Arc;
 use super::actions::{check, move_to};
 use super::edit::{replace_content, retry_blocked, update};
 use super::records::follow_manifest;
+use super::reverted;
 use crate::apply::{backup_targets, completions, done};
 use crate::command::VolumeAction;
 use crate::copies::standby;
@@ -39,6 +40,10 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         CopyChange::AdoptSnapshots => backup_targets::adopt_snapshots(state)?,
         CopyChange::Copied { set, kind, outcome, warnings } => {
             for volume in records(state, set)? {
+                // A late outcome must not make the cluster forget the copy that it protects.
+                if *kind == CopyKind::Standby && outcome.is_ok() && volume.standby.is_newer {
+                    continue;
+                }
                 announce(state, (&volume.key).into(), *kind, volume.copy_log(*kind), outcome, warnings);
                 let content = set.contents.get(&volume.docker_name).copied().unwrap_or_default();
                 update(state, &volume.key, |volume| match kind {
@@ -101,6 +106,16 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
         }
         CopyChange::RestoredFrom { set, snapshot } => unreplaced(state, set)?
             .for_each(|volume| update(state, &volume.key, |volume| volume.restored_from.clone_from(snapshot))),
+        CopyChange::Marked { set, marks } => {
+            for volume in unreplaced(state, set)? {
+                let mark = marks.get(&volume.docker_name).copied().unwrap_or_default();
+                update(state, &volume.key, |volume| volume.mark = volume.mark.max(mark));
+            }
+        }
+        CopyChange::Reverted { set, newer } => {
+            unreplaced(state, set)?.for_each(|volume| reverted::note(state, &volume.key, newer.as_ref()));
+        }
+        CopyChange::StandbySetAside { set, previous } => reverted::set_aside(state, &records(state, set)?, previous),
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
@@ -245,7 +260,8 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
             // Something else may have created the volume again, without labels.
             let labelled = state.found(to.node, &volume.docker_name).is_some_and(|found| found.labelled);
             update(state, &volume.key, |volume| {
-                (volume.locked_until, volume.is_new, volume.labelled) = (None, false, labelled)
+                (volume.locked_until, volume.is_new, volume.labelled) = (None, false, labelled);
+                volume.is_reverted = false;
             });
             retry_blocked(state, to.node, &volume.docker_name);
         } else {

@@ -34,7 +34,7 @@ pub(super) fn new_record(state: &State, key: VolumeKey, name: &str) -> Volume {
 pub(super) fn replace_content(state: &mut State, key: &VolumeKey) {
     let content = state.uid();
     if state.version() >= CONTENTS {
-        update(state, key, |volume| (volume.content, volume.standby.failure) = (content, None));
+        update(state, key, |volume| (volume.content, volume.standby.failure, volume.mark) = (content, None, 0));
     }
     if state.version() >= OWN_SNAPSHOTS {
         update(state, key, |volume| (volume.is_unconfirmed, volume.restored_from) = (true, String::new()));

@@ -13,6 +13,7 @@ mod grants;
 mod inventory;
 mod migration;
 mod records;
+mod reverted;
 
 pub(super) use actions::{change, end_lock};
 pub(super) use copies::change as change_copies;

@@ -51,7 +51,7 @@ pub(super) fn copies(draw: &Draw<'_>) -> Command {
     let choice = match () {
         () if draw.state.recovery().is_some() && draw.chance(300) => 16,
         () if has_lost && draw.flip() => 13,
-        () => draw.range(0, 20),
+        () => draw.range(0, 23),
     };
     draw.plausible(&|| Command::ChangeCopies { change: Box::new(copy_change(draw, choice)) })
 }
@@ -95,6 +95,12 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
         }
         19 => CopyChange::ConfirmContent { set },
         20 => CopyChange::RestoredFrom { set, snapshot: draw.hex() },
+        21 => {
+            let marks = set.volumes.iter().map(|(name, _)| (name.clone(), draw.number(1_000))).collect();
+            CopyChange::Marked { set, marks }
+        }
+        22 => CopyChange::Reverted { set, newer: draw.maybe(700, || mirror.clone()) },
+        23 => CopyChange::StandbySetAside { set, previous: warnings },
         16 => CopyChange::AdoptSnapshots,
         17 => CopyChange::Switch { set, to: mirror, cause: SwitchCause::Import, previous: warnings },
         15 => {

@@ -1,5 +1,5 @@
-//! A database with a standby copy and backups on three hosts, under restores, rollbacks, wiped disks and failovers. The
-//! decisions are those of the production engines; a volume's content is a number.
+//! A database with a standby copy and backups on three hosts, under restores, rollbacks, wiped and reverted disks, and
+//! failovers. The decisions are those of the production engines; a volume's content is a number.
 //!
 //! # Flow
 //! Time passes in ticks. In each, a trouble may happen (`troubles`), the leader reconciles and takes its copies one step
@@ -9,6 +9,7 @@
 //! `work` restates the order of steps in `orchestrator/src/copies`. A lost host is powered off, never only cut off.
 
 mod promises;
+mod reverts;
 mod troubles;
 mod work;
 
@@ -19,7 +20,8 @@ use orchestrator::leader::LeaseEvent;
 use orchestrator::leader::term::LeaderTerm;
 use proto::id::{ClusterId, NodeId, SessionId};
 use proto::node::{
-    FEATURE_COPIES, FEATURE_COPY_CHECKS, FEATURE_FENCE, FEATURE_PREPARE, FEATURE_RESTIC, FEATURE_VOLUMES, NodeInfo,
+    FEATURE_COPIES, FEATURE_COPY_CHECKS, FEATURE_FENCE, FEATURE_MARKS, FEATURE_PREPARE, FEATURE_RESTIC,
+    FEATURE_VOLUMES, NodeInfo,
 };
 use proto::revision::{Time, Wall};
 use std::collections::BTreeMap;
@@ -67,6 +69,7 @@ pub struct CopyWorld {
     expected: Contents,
     /// Since when the cluster has listed a standby copy that its node, which is up, lacks.
     lying_since: Option<u64>,
+    disks: reverts::Disks,
     entries: u64,
     seen: Seen<Trouble>,
     trace: Trace,
@@ -96,6 +99,7 @@ impl Simulated for CopyWorld {
             snapshots: Vec::new(),
             expected: Contents::new(),
             lying_since: None,
+            disks: Default::default(),
             entries: 0,
             seen: Seen::default(),
             trace,
@@ -109,6 +113,8 @@ impl Simulated for CopyWorld {
             (0..ticks).try_for_each(|_| self.tick())?;
             self.trouble()?;
         }
+        self.come_to_rest()?;
+        self.revert_a_disk()?;
         self.come_to_rest()
     }
 
@@ -125,8 +131,15 @@ impl CopyWorld {
     fn bootstrap(&mut self) {
         self.commit(Command::Bootstrap { cluster: ClusterId(7), ranges: Ranges::default() });
         self.commit(Command::RaiseVersion { to: STATE_VERSION });
-        let features =
-            [FEATURE_PREPARE, FEATURE_VOLUMES, FEATURE_FENCE, FEATURE_COPIES, FEATURE_COPY_CHECKS, FEATURE_RESTIC];
+        let features = [
+            FEATURE_PREPARE,
+            FEATURE_VOLUMES,
+            FEATURE_FENCE,
+            FEATURE_COPIES,
+            FEATURE_COPY_CHECKS,
+            FEATURE_RESTIC,
+            FEATURE_MARKS,
+        ];
         for id in Vec::from_iter(self.hosts.iter().map(|host| host.id)) {
             let info =
                 NodeInfo { features: features.map(str::to_owned).into(), ..node_info(id, format!("host{}", id.0)) };
@@ -210,6 +223,7 @@ impl CopyWorld {
             let new = DataCopy { labelled: true, project: troubles::PROJECT.to_owned(), ..DataCopy::default() };
             self.host(node).docker.ensure(name, new).has_data = true;
             self.contents.insert((node, name.clone()), *content);
+            self.raise_mark(node, name, self.state.revision().0);
         }
         self.report_inventory(node);
     }

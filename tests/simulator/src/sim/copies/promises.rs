@@ -10,7 +10,7 @@ use super::troubles::Trouble;
 use super::{Content, CopyWorld, TICK_MS};
 use crate::sim::data::host::Condition;
 
-const NOTICED_WITHIN_MS: u64 = 60_000;
+pub(super) const NOTICED_WITHIN_MS: u64 = 60_000;
 /// Far less than the standby's interval. A backup that has failed is tried again after a minute or two.
 const PROTECTED_WITHIN_MS: u64 = 600_000;
 
@@ -30,6 +30,7 @@ impl CopyWorld {
     }
 
     pub(super) fn check_tick(&mut self) -> Result<(), String> {
+        self.check_no_false_alarm()?;
         // Every release that works asks for both copies of what it mounts, and the others are rolled back to one.
         let running = self.state.tasks().filter(|task| task.is_wanted() && task.status.phase == Phase::Running);
         for volume in running.flat_map(|task| self.state.volumes_of(task)).filter(|volume| volume.is_live()) {

@@ -37,6 +37,9 @@ pub enum Trouble {
     LeaderLost,
     Wiped,
     WipeNoticed,
+    StandbyReverted,
+    NewerCopyPromoted,
+    OlderDataKept,
     ProtectedAtTheEnd,
 }
 
@@ -45,7 +48,8 @@ impl Kind for Trouble {
         use Trouble::*;
         let commands =
             [MovedToOtherVolumes, RolledBack, Undone, ArchiveRestored, SnapshotRestored, CopyChosen, Promoted];
-        commands.into_iter().chain([FailedOver, HostLost, LeaderLost, Wiped, WipeNoticed, ProtectedAtTheEnd])
+        let faults = [FailedOver, HostLost, LeaderLost, Wiped, WipeNoticed, ProtectedAtTheEnd];
+        commands.into_iter().chain(faults).chain([StandbyReverted, NewerCopyPromoted, OlderDataKept])
     }
 }
 

@@ -89,6 +89,7 @@ impl CopyWorld {
         }
         if self.now.is_multiple_of(LOOK_UP_EVERY_MS) {
             self.look_up();
+            self.compare_all();
         }
     }
 
@@ -130,10 +131,11 @@ impl CopyWorld {
     }
 
     fn capture(&mut self, group: Group, mirror: Option<Mirror>) -> Operation {
+        let may_copy = self.prepare_copy(&group, mirror.as_ref());
         let read = group.volumes().iter().map(|volume| Some((volume.docker_name.clone(), self.content_of(volume)?)));
         let are_on = self.is_on(group.node()) && mirror.as_ref().is_none_or(|mirror| self.is_on(mirror.node));
         let kind = if mirror.is_some() { CopyKind::Standby } else { CopyKind::Backup };
-        let place = read.collect::<Option<Contents>>().filter(|_| are_on).map(|contents| match mirror {
+        let place = read.collect::<Option<Contents>>().filter(|_| are_on && may_copy).map(|contents| match mirror {
             Some(mirror) => {
                 self.mirrors.insert((mirror.node, mirror.name.clone()), (mirror.generation.0, contents));
                 CopyPlace::Mirror(mirror)
@@ -155,7 +157,8 @@ impl CopyWorld {
             Source::Standby { mirror, .. } => {
                 self.change(CopyChange::UseUpStandby { set: group.set() });
                 let place = Some((mirror.node, mirror.name.clone())).filter(|(node, _)| self.is_on(*node))?;
-                (mirror.node, self.mirrors.get(&place)?.1.clone())
+                let held = self.mirrors.get(&place).filter(|(generation, _)| *generation >= mirror.generation.0);
+                (mirror.node, held?.1.clone())
             }
             Source::Snapshot { contents, to } => (*to, contents.clone()),
             Source::Archive => (group.node(), [(group.first().docker_name.clone(), self.new_content())].into()),

@@ -1,0 +1,94 @@
+//! A volume's mark: a number that rises before each copy of the volume, and falls only if its disk is reverted.
+//!
+//! The file is beside the volume's `_data`. So it is on the same disk, no container sees it, it stays when the data is
+//! replaced, and Docker deletes it with the volume. It is overwritten in place, so that a full disk stops no copy.
+
+use std::collections::BTreeMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use super::step::{Result, blocking};
+use super::storage::{cannot, check_file_name, if_present, sync_dir};
+use super::swap::Volumes;
+
+const FILE: &str = "wherry-mark";
+
+/// By the volumes' names in Docker.
+pub type Marks = BTreeMap<String, u64>;
+
+/// 0 for a volume without a mark. A volume that does not exist is left out.
+pub async fn read(volumes: &dyn Volumes, names: Vec<String>) -> Result<Marks> {
+    let read = |path: &Path| {
+        let Some(file) = if_present(File::open(path))? else { return Ok(0) };
+        file.lock_shared()?;
+        number_in(&file)
+    };
+    for_each(volumes, names, read).await
+}
+
+/// Raises each mark to at least `generation`, durably. A volume whose first mark cannot be written goes without one.
+pub async fn raise(volumes: &dyn Volumes, names: Vec<String>, generation: u64) -> Result<Marks> {
+    for_each(volumes, names, move |path| raise_one(path, |_| generation)).await
+}
+
+/// For a copy that stays on this node. A mark rises only by one, so that it stays below a newer standby copy whose node
+/// could not be asked yet.
+pub async fn step_up(volumes: &dyn Volumes, names: Vec<String>, generation: u64) -> Result<Marks> {
+    for_each(volumes, names, move |path| raise_one(path, |old| if old == 0 { generation } else { 0 })).await
+}
+
+fn raise_one(path: &Path, at_least: impl Fn(u64) -> u64) -> io::Result<u64> {
+    let file = match OpenOptions::new().read(true).write(true).create(true).truncate(false).open(path) {
+        Err(_) if !path.try_exists()? => return Ok(0),
+        opened => opened?,
+    };
+    file.lock()?;
+    let old = number_in(&file)?;
+    // Generations fall when the servers are restored.
+    let new = at_least(old).max(old.saturating_add(1));
+    let written = file.write_all_at(format!("{new:020}\n").as_bytes(), 0).and_then(|()| file.sync_all());
+    match written {
+        Err(_) if old == 0 && file.set_len(0).is_ok() => Ok(0),
+        Ok(()) if old == 0 => path.parent().map_or(Ok(()), sync_dir).map(|()| new),
+        written => written.map(|()| new),
+    }
+}
+
+/// A power cut may leave a new file empty.
+fn number_in(mut file: &File) -> io::Result<u64> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).trim().parse().unwrap_or(0))
+}
+
+async fn for_each(
+    volumes: &dyn Volumes,
+    names: Vec<String>,
+    act: impl Fn(&Path) -> io::Result<u64> + Send + 'static,
+) -> Result<Marks> {
+    let mut files: Vec<(String, PathBuf)> = Vec::new();
+    for name in names {
+        check_file_name(&name)?;
+        files.extend(volumes.find(&name).await?.map(|data| (name, data.with_file_name(FILE))));
+    }
+    let one = move |(name, path): (String, PathBuf)| Ok((name, act(&path).map_err(cannot("use", &path))?));
+    blocking(move || files.into_iter().map(one).collect()).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mark_always_rises_and_a_cut_file_counts_as_none() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join(FILE);
+        std::fs::write(&path, "").unwrap();
+        let raised = [500, 20, 20, 900].map(|generation| raise_one(&path, |_| generation).unwrap());
+        assert_eq!(raised, [500, 501, 502, 900]);
+        assert_eq!(number_in(&File::open(&path).unwrap()).unwrap(), 900);
+        assert_eq!(raise_one(&dir.path().join("absent").join(FILE), |_| 7).unwrap(), 0);
+    }
+}

@@ -1,0 +1,35 @@
+//! What is said about a volume that was reverted: the same words in refusals, events, alerts and `ctl why`.
+
+use proto_model::command;
+
+use crate::model::Volume;
+use crate::state::State;
+
+pub fn cause(state: &State, volume: &Volume) -> String {
+    format!(
+        "volume {} has older data than it had before, as if {} was restored from a snapshot",
+        volume.key.title(),
+        state.node_name(volume.key.node)
+    )
+}
+
+/// The commands between which an operator chooses.
+pub fn choices(state: &State, volume: &Volume) -> String {
+    let title = volume.key.title();
+    let keep = command!("ctl volume use {} --node {}", title, state.node_name(volume.key.node));
+    let newer = volume.standby.present_mirror().filter(|mirror| state.node(mirror.node).is_some());
+    match newer.filter(|_| volume.standby.is_newer) {
+        Some(mirror) => format!(
+            "to switch to the newer standby copy on {}, run `{}`. To keep the older data, run `{keep}`. Either way, \
+             the other data is kept",
+            state.node_name(mirror.node),
+            command!("ctl volume promote {}", title)
+        ),
+        None if volume.backups.last_good.is_some() => format!(
+            "if `{}` shows a newer backup, restore it with `{}`. To keep the older data, run `{keep}`",
+            command!("ctl backup list {}", volume.key.project),
+            command!("ctl backup restore {}", title)
+        ),
+        None => format!("no copy is known to be newer. To keep the older data, run `{keep}`"),
+    }
+}

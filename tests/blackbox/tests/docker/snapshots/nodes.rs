@@ -1,0 +1,171 @@
+//! A node that goes back to a snapshot overwrites no newer copy, removes nothing by its old list, and is named.
+
+use serde_json::Value;
+use tests_blackbox::docker::cluster::Cluster;
+use tests_blackbox::docker::dev::{project, service};
+use tests_blackbox::docker::engine_kind::{EngineKind, Engines};
+use tests_blackbox::docker::host::Host;
+use tests_blackbox::docker::quorum::eventually;
+use tests_blackbox::docker::snapshot::Scope;
+
+use crate::data::setup::until_says;
+
+const IDLE: &str = "trap exit TERM; sleep 1d & wait";
+const ROW: &str = "data/volumes/p_a/_data/row";
+const SAVE_VOLUME: &str = "cp -a data/volumes/p_a saved";
+const COPIED_ROW: &str = "data/wherry-copies/*/standby-*/copy/root/data/p_a/row";
+
+/// `db` runs on the host `at`, and may then run anywhere. The other host has its standby copy, with the row `old`.
+fn with_database(at: usize) -> Cluster {
+    let cluster = Cluster::of(2, Engines::Mixed);
+    let (first, other) = (&cluster.hosts[0], Cluster::node_name(1 - at));
+    first.ok(&format!("ctl node drain {other}"));
+    let db = service("db", IDLE, "    user: '0'\n    restart: always\n    volumes: ['a:/a']\n");
+    first.apply(&(project("p", &[db]) + "volumes: {a: {x-wherry: {max_pause: 5s, standby: {every: 5s}}}}\n"));
+    first.ok(&format!("ctl node activate {other}"));
+    write_row(&cluster, at, "old");
+    cluster
+}
+
+/// Returns when the standby copy has the row, and the servers know of that copy.
+fn write_row(cluster: &Cluster, at: usize, row: &str) {
+    let taken = || volume(&cluster.hosts[0])["standby"]["taken_at"].clone();
+    let before = taken();
+    cluster.hosts[at].ok(&format!("echo {row} >{ROW}"));
+    until_says(&cluster.hosts[1 - at], &format!("cat {COPIED_ROW}"), row);
+    eventually("the copy is recorded", || taken() != before);
+}
+
+/// Reverts only the volume's directory, while Wherry's programs keep running.
+fn put_volume_back(host: &mut Host) {
+    let saved = host.engine.beside().join("saved");
+    host.engine.while_off(|data| {
+        std::fs::remove_dir_all(data.join("volumes/p_a")).expect("nothing writes there");
+        let copied = std::process::Command::new("cp").arg("-a").args([saved, data.join("volumes/p_a")]).status();
+        assert!(copied.expect("cp starts").success());
+    });
+}
+
+fn volume(host: &Host) -> Value {
+    let mut all = host.get("volumes").into_iter();
+    all.find(|volume| volume["docker_name"] == "p_a" && volume["state"] != "abandoned").unwrap_or_default()
+}
+
+/// Waits until the volume is named, and its container is stopped but kept. Returns what `ctl why` says.
+fn until_waiting(cluster: &Cluster, at: usize) -> String {
+    let first = &cluster.hosts[0];
+    eventually("the volume is named", || volume(first)["state"] == "reverted");
+    until_says(&cluster.hosts[at], "docker inspect -f '{{.State.Status}}' p-db-1", "exited");
+    assert_eq!(cluster.hosts[at].ok(&format!("cat {ROW}")), "old");
+    assert_eq!(cluster.hosts[1 - at].ok(&format!("cat {COPIED_ROW}")), "new");
+    first.sh("ctl why p/db").out.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+#[test]
+fn a_newer_standby_copy_is_kept_and_can_be_promoted() {
+    let mut cluster = with_database(1);
+    let snapshot = cluster.hosts[1].snapshot(Scope::Volumes);
+    write_row(&cluster, 1, "new");
+    cluster.hosts[1].put_back(&snapshot);
+    cluster.power_on(1).expect(0);
+
+    let (why, first) = (until_waiting(&cluster, 1), &cluster.hosts[0]);
+    assert!(why.contains("`ctl volume promote p/a`") && why.contains("`ctl volume use p/a --node pi-2`"), "{why}");
+    until_says(first, "ctl get alerts -o json", "volume-reverted");
+    until_says(first, "ctl events", "volume-reverted");
+    until_says(first, "ctl doctor", "has older data");
+    until_says(first, "ctl why p", "ctl volume promote");
+    first.ok("ctl volume promote p/a --yes");
+    assert_eq!(first.ok(&format!("cat {ROW}")), "new");
+    assert_eq!(cluster.hosts[1].ok(&format!("cat {ROW}")), "old");
+    write_row(&cluster, 0, "later");
+    assert_eq!(volume(first)["state"], "in-use");
+}
+
+#[test]
+fn the_older_data_can_be_kept_when_only_docker_went_back() {
+    let mut cluster = with_database(1);
+    cluster.hosts[1].ok(SAVE_VOLUME);
+    write_row(&cluster, 1, "new");
+    let container = cluster.hosts[1].ok("docker inspect -f '{{.Id}}' p-db-1");
+    put_volume_back(&mut cluster.hosts[1]);
+
+    until_waiting(&cluster, 1);
+    let [first, second] = &cluster.hosts[..] else { unreachable!() };
+    first.ok("ctl volume use p/a --node pi-2 --yes");
+    until_says(second, "docker ps -q --no-trunc", &container);
+    until_says(first, &format!("cat {COPIED_ROW}"), "old");
+    assert_eq!(first.ok("cat data/volumes/p_a.previous-standby-*/_data/row"), "new");
+    write_row(&cluster, 1, "later");
+    assert_eq!(volume(first)["state"], "in-use");
+}
+
+#[test]
+fn older_data_is_not_backed_up_until_it_is_chosen_and_then_pushes_no_snapshot_out() {
+    let mut host = Host::bare(EngineKind::Classic);
+    host.allow = "host-paths";
+    host.init();
+    host.ok("ctl backup target add far $PWD/repository --new-password-file password");
+    let db = service("db", IDLE, "    user: '0'\n    restart: always\n    volumes: ['a:/a']\n");
+    let backup = "backup: {schedule: '0 3 29 2 *', to: far, keep: {last: 1}}";
+    host.apply(&(project("p", &[db]) + &format!("volumes: {{a: {{x-wherry: {{max_pause: 5s, {backup}}}}}}}\n")));
+    host.ok(&format!("echo old >{ROW}; {SAVE_VOLUME}; echo new >{ROW}; ctl backup run p"));
+    put_volume_back(&mut host);
+
+    until_says(&host, "ctl backup run p", "has older data");
+    assert_eq!(host.ok("ctl backup list p -o name | wc -l"), "1");
+    until_says(&host, "ctl why p/db", "ctl backup restore");
+    host.ok("ctl volume use p/a --yes; ctl backup run p");
+    let series =
+        "restic -r repository -p password snapshots --json | grep -o '\"hostname\":\"[^\"]*' | sort -u | wc -l";
+    assert_eq!(host.ok(series), "2", "`keep` compares only the snapshots of one series");
+}
+
+/// The server is reverted too, so only the standby's node knows of the newer data.
+#[test]
+fn the_only_servers_host_does_not_overwrite_its_newer_standby_copy() {
+    let mut cluster = with_database(0);
+    let snapshot = cluster.hosts[0].snapshot(Scope::Volumes);
+    write_row(&cluster, 0, "new");
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+    let first = &cluster.hosts[0];
+    eventually("the volume is named, after the adoption if the cluster has paused", || {
+        first.sh("ctl cluster adopt --yes");
+        volume(first)["state"] == "reverted"
+    });
+    until_waiting(&cluster, 0);
+    first.ok("ctl volume promote p/a --yes");
+    assert_eq!(cluster.hosts[1].ok(&format!("cat {ROW}")), "new");
+}
+
+#[test]
+fn an_old_list_starts_no_old_version_and_its_node_is_named() {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    let file = |version: u32| {
+        let placed =
+            "    user: '0'\n    restart: always\n    deploy: {placement: {constraints: [node.hostname == pi-2]}}\n";
+        let db =
+            service("db", &format!("echo {version} >>/a/row; {IDLE}"), &format!("{placed}    volumes: ['a:/a']\n"));
+        project("p", &[db, service("web", IDLE, placed)]) + "volumes: {a: {}}\n"
+    };
+    cluster.hosts[0].apply(&file(1));
+    let snapshot = cluster.hosts[1].snapshot(Scope::Wherry);
+    cluster.hosts[0].apply(&file(2));
+    let containers = cluster.hosts[1].ok("docker ps -aq --no-trunc -f name=p-db -f name=p-web | sort");
+    cluster.hosts[1].put_back(&snapshot);
+    cluster.hosts[1].ok("docker kill p-db-1 p-web-1");
+
+    // No server answers, so the command does not end yet.
+    cluster.disconnect(0);
+    let (first, second) = (&cluster.hosts[0], &cluster.hosts[1]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| cluster.power_on(1));
+        until_says(second, "docker inspect -f '{{.State.Status}}' p-web-1", "running");
+        assert_eq!(second.ok(&format!("cat {ROW}")), "1\n2");
+        cluster.reconnect(0);
+    });
+    until_says(first, "ctl events", "node-reverted");
+    until_says(second, &format!("paste -s -d, {ROW}"), "1,2,2");
+    assert_eq!(second.ok("docker ps -aq --no-trunc -f name=p-db -f name=p-web | sort"), containers);
+}
