@@ -202,10 +202,11 @@ fn of_node(node: &v1::Node, name: &str) -> Vec<Finding> {
     let state = format!("the node is {}{}{}", node.state, if node.reason.is_empty() { "" } else { ": " }, node.reason);
     let mut findings = vec![match node.state() {
         Some(NodeState::Down) => {
-            return vec![
-                Finding::new("node", Level::Error, state)
-                    .remedy("start the host, and run `sudo wherry doctor --local` there"),
-            ];
+            let remedy = format!(
+                "start the host, and run `sudo wherry doctor --local` there. If you have moved its disk to other \
+                 hardware, leave the old host off, and {why}"
+            );
+            return vec![Finding::new("node", Level::Error, state).remedy(remedy)];
         }
         Some(NodeState::Degraded) => Finding::new("node", Level::Error, state).remedy(&why),
         _ => Finding::new("node", Level::Ok, format!("the node is {}", node.state)),

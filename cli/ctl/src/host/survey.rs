@@ -67,6 +67,14 @@ pub async fn report(host: &Supervisor, asked: &HostSelection) -> Result<HostRepo
         findings.retain(|finding| finding.check != Role::Agent.word());
         let remedy = proto::machine::clone_remedy(node, &dir_flag(host, asked));
         findings.push(Finding::new("clone", Level::Warning, why).remedy(remedy));
+    } else if running[0].is_some() && proto::machine_file::is_in_doubt(&layout.agent) {
+        let waits = |finding: &&mut Finding| finding.check == Role::Agent.word() && !finding.remedy.is_empty();
+        for finding in findings.iter_mut().filter(waits) {
+            finding.remedy = "this host's directory comes from other hardware, so the cluster accepts it only after \
+                 its node has been down for 90 s. If that takes longer, check that this host can reach a server's \
+                 port 7421"
+                .to_owned();
+        }
     }
     let running: Vec<PathBuf> = running.into_iter().flatten().collect();
     let in_use = running.first().and_then(|link| std::fs::read_link(link).ok()).filter(|path| path.is_file());

@@ -82,6 +82,8 @@ struct Known {
     given: Vec<String>,
     /// The process that last greeted as each member.
     callers: BTreeMap<ServerId, Process>,
+    /// The instance that was last recognized as each member.
+    recognized: BTreeMap<ServerId, u64>,
     answers: Answers,
     clones: Clones,
 }
@@ -241,7 +243,13 @@ impl Whereabouts {
             Some(Answer::Server { process, .. }) if process == *caller => Some(process),
             _ => self.process_at(expected).await,
         };
-        rules::verdict(caller, has_newer_record, expected, there.as_ref())
+        let recognized = &mut self.0.known.lock().recognized;
+        let earlier = recognized.get(&caller.id).copied();
+        let verdict = rules::verdict(caller, has_newer_record, expected, there.as_ref(), earlier);
+        if verdict == Verdict::Recognized {
+            recognized.insert(caller.id, caller.instance);
+        }
+        verdict
     }
 
     /// The addresses at which other members answer.
@@ -345,6 +353,7 @@ impl Whereabouts {
         let (members, routing) = (members(&self.0.raft), self.0.peers.routing());
         let mut known = self.0.known.lock();
         known.callers.retain(|id, _| members.iter().any(|member| member.id == *id));
+        known.recognized.retain(|id, _| members.iter().any(|member| member.id == *id));
         let mut wanted = BTreeSet::from_iter(members.iter().map(|member| member.recorded.clone()));
         wanted.retain(|address| is_address(address));
         if members.iter().any(|member| rules::place(member, &known.answers) != Place::Recorded) {

@@ -55,7 +55,7 @@ pub enum Place {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
     Recognized,
-    /// It may be the server at a new address, which does not count yet.
+    /// It has not answered at the expected address. It may be the server at a new one, which does not count yet.
     Unexpected,
     Clone,
 }
@@ -103,13 +103,22 @@ pub fn moved(
 }
 
 /// Judges a `caller` that this server expects at `expected`, where `there` answers now. `has_newer_record` means that
-/// the caller's membership is newer than this server's, and has the caller's address.
-pub fn verdict(caller: &Process, has_newer_record: bool, expected: &str, there: Option<&Process>) -> Verdict {
+/// the caller's membership is newer than this server's, and has the caller's address. `recognized` is the instance that
+/// this server last took for that member.
+pub fn verdict(
+    caller: &Process,
+    has_newer_record: bool,
+    expected: &str,
+    there: Option<&Process>,
+    recognized: Option<u64>,
+) -> Verdict {
     let is_elsewhere = is_address(expected) && caller.address != expected;
     match there.filter(|there| there.id == caller.id) {
         _ if is_elsewhere && has_newer_record => Verdict::Recognized,
         Some(there) if there.instance != caller.instance => Verdict::Clone,
         None if is_elsewhere => Verdict::Unexpected,
+        // A clone behind NAT claims its original's address, and could lead without ever answering there.
+        None if is_address(expected) && recognized != Some(caller.instance) => Verdict::Unexpected,
         _ => Verdict::Recognized,
     }
 }
@@ -171,16 +180,20 @@ mod tests {
     #[test]
     fn the_process_at_the_expected_address_is_the_server() {
         let (original, clone, behind_nat) = (process(1, 1, old(1)), process(1, 2, new(1)), process(1, 2, old(1)));
-        let judged = |caller: &Process, is_newer, there: Option<&Process>| verdict(caller, is_newer, &old(1), there);
+        let judged =
+            |caller: &Process, is_newer, there: Option<&Process>| verdict(caller, is_newer, &old(1), there, Some(1));
         assert_eq!(judged(&original, false, Some(&original)), Verdict::Recognized);
         assert_eq!(judged(&original, false, None), Verdict::Recognized, "a firewall may pass one direction only");
+        assert_eq!(judged(&behind_nat, false, None), Verdict::Unexpected, "it only claims the address");
+        assert_eq!(judged(&behind_nat, true, None), Verdict::Unexpected);
+        assert_eq!(verdict(&original, false, &old(1), None, None), Verdict::Unexpected, "it has never answered there");
         assert_eq!(judged(&clone, false, Some(&original)), Verdict::Clone);
         assert_eq!(judged(&behind_nat, true, Some(&original)), Verdict::Clone);
         assert_eq!(judged(&clone, false, None), Verdict::Unexpected);
         assert_eq!(judged(&clone, false, Some(&process(2, 3, old(1)))), Verdict::Unexpected);
         assert_eq!(judged(&clone, false, Some(&clone)), Verdict::Recognized, "it listens on both addresses");
         assert_eq!(judged(&clone, true, Some(&original)), Verdict::Recognized, "this server has missed the move");
-        assert_eq!(verdict(&clone, false, "/run/wherry/api.sock", None), Verdict::Recognized);
+        assert_eq!(verdict(&clone, false, "/run/wherry/api.sock", None, None), Verdict::Recognized);
     }
 
     /// Every way to split the servers and the clones of a minority of them into two sides.

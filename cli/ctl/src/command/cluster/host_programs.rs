@@ -30,6 +30,8 @@ pub(super) const READY_WITHIN: Duration = Duration::from_secs(60);
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// How long a server waits for others with new addresses. The same person may have to start those next.
 const FOUND_WITHIN: Duration = Duration::from_secs(20);
+/// The leader admits other hardware after 90 s, and the agent asks only every few seconds.
+const HARDWARE_WITHIN: Duration = Duration::from_secs(110);
 
 const TOKEN_FILE: &str = "join-token";
 
@@ -146,6 +148,12 @@ pub(super) async fn start_both(
     change.end(&[Role::Server, Role::Agent], processes::id(layout, Role::Server).is_some(), outcome)
 }
 
+/// Adds the time for which the cluster keeps a node's directory on other hardware waiting.
+fn with_hardware_wait(layout: &Layout, within: Duration) -> Duration {
+    let waits = proto::machine_file::is_in_doubt(&layout.agent) && agent_files::refusal(layout).is_none();
+    within + if waits { HARDWARE_WITHIN } else { Duration::ZERO }
+}
+
 /// Gives up early if only commands on other hosts can help.
 async fn until_node_ready(
     session: &mut Session,
@@ -160,7 +168,7 @@ async fn until_node_ready(
         }
         if stuck.is_some() { Ok(()) } else { outcome }
     };
-    host.until(&mut session.terminal, started, READY_WITHIN, is_settled).await?;
+    host.until(&mut session.terminal, started, with_hardware_wait(layout, READY_WITHIN), is_settled).await?;
     let Some(v1::ServerProblem { message, remedy, .. }) = stuck else { return Ok(()) };
     Err(Failure::new(Exit::TimedOut, message)
         .hint(remedy)

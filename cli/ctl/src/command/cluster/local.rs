@@ -223,6 +223,10 @@ async fn join_as_node(
         Err(Failure::refused(why).hint(proto::machine::clone_remedy(&node, &dir_flag(&args.host))))
     };
     let outcome = steps.await.map_err(|failure| match failure.exit {
+        Exit::TimedOut if is_accepted() && proto::machine_file::is_in_doubt(&layout.agent) => failure.hint(
+            "the agent keeps running, and takes its node over by itself once that has been down for 90 s; `ctl get \
+             nodes` shows when. If the servers' addresses have changed, join with the new addresses",
+        ),
         Exit::TimedOut if is_accepted() => failure.hint(
             "the agent keeps trying to connect; if the servers' addresses have changed, join with the new addresses",
         ),
