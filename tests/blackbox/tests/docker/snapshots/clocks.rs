@@ -71,22 +71,25 @@ fn a_jump_is_named_and_deletes_no_token_and_no_snapshot() {
     let snapshots = || host.ok("ctl backup list shop -o json | jq '.items[].id'").lines().count();
     let tokens = || host.ok("ctl token list -o json | jq '.items[].id'");
     host.ok(&format!("{} --new-password-file password", add_target(dir.path())));
-    let volume = "volumes:\n  a:\n    x-wherry: {backup: {to: far, schedule: '0 0 29 2 *', keep: {last: 3}}}\n";
+    let volume = "volumes:\n  a:\n    x-wherry: {backup: {to: far, schedule: '0 0 1 1 *', keep: {last: 2}}}\n";
     host.apply(&(shop("    volumes: [a:/a]\n") + volume));
     save("first");
+    save("second");
     let earlier = tokens();
 
     clock.set_offset(YEAR_S);
     says(host, "ctl get alerts", "the leader's clock has jumped forward by 365d");
-    (0..3).for_each(|_| drop(save("ahead")));
-    assert!(snapshots() >= 4, "`keep` waits");
+    // Only a scheduled backup applies `keep`. The next one starts when that has ended.
+    eventually("the yearly backup is made", || snapshots() == 3);
+    save("ahead");
+    assert_eq!(snapshots(), 4, "`keep` waits");
     host.ok("ctl token create agent");
     clock.set_offset(0);
     says(host, "ctl get events", "the leader's clock has jumped back by 365d");
     assert!(!earlier.is_empty() && earlier.lines().all(|id| tokens().contains(id)), "{earlier}");
 
+    eventually("backups go on, and `keep` leaves one snapshot that is dated next year", || snapshots() == 2);
     save("last");
-    assert_eq!(snapshots(), 3, "`keep` applies again, and leaves a snapshot that is dated next year");
     host.ok("ctl exec shop/web rm /a/mark; ctl backup restore shop --yes");
     says(host, "ctl exec shop/web cat /a/mark", "last");
 }
