@@ -169,6 +169,8 @@ pub enum Command {
     },
     /// Node conditions reported by its agent.
     ReportConditions { node: NodeId, conditions: NodeConditions },
+    /// Records that a node has older assignments than it had confirmed. Since State version 13.
+    NoteNodeRevert { node: NodeId },
     /// Applies a plan computed by `reconcile`.
     ApplyPlan { plan: Plan },
     /// Stores the cluster's CA, which the leader generates. Accepted only once.
@@ -253,6 +255,8 @@ pub enum Command {
     NoteMismatch { id: ServerId, index: u64 },
     /// Records that a second process with this server's identity was found at `address`.
     NoteServerClone { id: ServerId, address: String },
+    /// Only records the event that a server's log has lost entries that it had acknowledged. Since State version 13.
+    NoteServerRevert { id: ServerId },
     /// Records a jump forward that the leader has seen its clock make, and the nodes whose clocks differ from it. Like
     /// any command, it also shows State the leader's time. Since State version 13.
     NoteClocks { jumped_ms: Option<i64>, differences: BTreeMap<NodeId, i64> },
@@ -366,7 +370,9 @@ impl Command {
                     | RecoveryStep::ReportRevision { .. },
             } => proto_model::compat::versions::LINEAGE,
             Command::Recover { .. } | Command::NoteMismatch { .. } => RECOVERY,
-            Command::NoteServerClone { .. } => proto_model::compat::versions::SERVER_CLONES,
+            Command::NoteServerClone { .. } | Command::NoteServerRevert { .. } => {
+                proto_model::compat::versions::SERVER_CLONES
+            }
             Command::UndoProject { .. } => UNDO_TO_SERVED,
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { manifest, .. }, .. }
                 if manifest.inputs.is_some() =>
@@ -376,6 +382,7 @@ impl Command {
             Command::ChangeArtifact { change: ArtifactChange::AddHolder { sizes, .. }, .. } if !sizes.is_empty() => {
                 POOLS
             }
+            Command::NoteNodeRevert { .. } => proto_model::compat::versions::REVERTED_NODES,
             Command::ReportConditions { conditions, .. } if conditions.is_reverted => {
                 proto_model::compat::versions::REVERTED_NODES
             }

@@ -34,6 +34,7 @@ use super::meter::{Meter, SyncLatency};
 use super::options::Timing;
 use super::peer::Peer;
 use super::peer_receiver::{PeerError, PeerReceiver};
+use super::reverted_logs::RevertedLogs;
 use super::state_machine::Checkpoints;
 use super::transport::Transport;
 use super::type_config::{Applied, Encoded, Proposed, Raft};
@@ -74,6 +75,7 @@ pub(super) struct Inner {
     pub(super) timing: Timing,
     pub(super) holding: AtomicBool,
     pub(super) answers: Answers,
+    pub(super) reverted: RevertedLogs,
     pub(super) receiver: PeerReceiver,
     pub(super) open: Mutex<Option<OpenResources>>,
 }
@@ -442,6 +444,11 @@ impl RaftHandle {
     }
     pub(super) fn answered(&self) -> &Answers {
         &self.0.answers
+    }
+
+    /// The followers that were found, since the last call, to have lost entries that they had acknowledged.
+    pub fn take_reverted(&self) -> BTreeSet<ServerId> {
+        self.0.reverted.take()
     }
     pub(super) fn peer_receiver(&self) -> PeerReceiver {
         self.0.receiver.clone()

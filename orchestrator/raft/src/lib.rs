@@ -48,6 +48,7 @@ mod quorum;
 mod recent;
 mod record;
 mod replay;
+mod reverted_logs;
 mod round_trip;
 mod snapshot;
 mod snapshot_file;

@@ -16,6 +16,7 @@ use super::bulk_append::{BulkAppend, is_bulk};
 use super::last_contact::Answers;
 use super::pause::Pause;
 use super::peer::Peer;
+use super::reverted_logs::{RevertedLogs, Sent};
 use super::transport::{Transport, TransportError};
 use super::type_config::{Snapshot, TypeConfig, Vote};
 
@@ -25,6 +26,7 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) answers: Answers,
     pub(super) pause: Pause,
+    pub(super) reverted: RevertedLogs,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -37,6 +39,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             answers: self.answers.clone(),
             bulk: BulkAppend::default(),
             pause: self.pause.clone(),
+            reverted: self.reverted.clone(),
         }
     }
 }
@@ -49,6 +52,7 @@ pub(super) struct Connection {
     transport: Arc<dyn Transport>,
     answers: Answers,
     pause: Pause,
+    reverted: RevertedLogs,
 }
 
 // === impl Connection ===
@@ -74,12 +78,17 @@ impl RaftNetwork<TypeConfig> for Connection {
             let cause = "no majority responds in time, so this leader pauses".to_owned();
             return Err(Unreachable::new(&TransportError::Unreachable { to: self.to.id, cause }).into());
         }
+        let last = message.entries.last().map(|entry| entry.log_id);
+        let sent = Sent { vote: message.vote, previous: message.prev_log_id, last };
         let answer = match is_bulk(&message) {
             true => self.bulk.send(&self.transport, &self.to, message, option.hard_ttl()).await,
             // openraft's own timeout must come first, because it then tries again at once. After an error from here it
             // would be silent for half a second, and followers whose disks had stalled would start an election.
             false => self.transport.append_entries(&self.to, message, 2 * option.hard_ttl()).await,
         };
+        if let Ok(answer) = &answer {
+            self.reverted.hear(self.to.id, sent, answer);
+        }
         self.noted(answer).map_err(Into::into)
     }
 

@@ -31,6 +31,7 @@ use super::peer_receiver::PeerReceiver;
 use super::pre_vote;
 use super::proposer::{Log, Proposer};
 use super::record::SnapshotRecord;
+use super::reverted_logs::RevertedLogs;
 use super::snapshot::Snapshots;
 use super::state_machine::StateMachine;
 use super::type_config::{Raft, Vote};
@@ -127,8 +128,9 @@ impl RaftHandle {
         let mut machine = StateMachine::new(snapshots.clone(), begin, fault.clone()).counting(crashes);
         require_new_election(&mut store, &mut machine, id).await;
         let (state, checkpoints) = (machine.subscribe(), machine.checkpoints());
-        let (answers, pause) = (Answers::none(), Pause::default());
-        let network = Network { transport: options.transport.clone(), answers: answers.clone(), pause: pause.clone() };
+        let (answers, pause, reverted) = (Answers::none(), Pause::default(), RevertedLogs::default());
+        let transport = options.transport.clone();
+        let network = Network { transport, answers: answers.clone(), pause: pause.clone(), reverted: reverted.clone() };
         let raft = Raft::new(id.0, config, network, store.clone(), machine)
             .await
             .map_err(|e| RaftError::Fatal { cause: fault.cause().unwrap_or_else(|| e.to_string()) })?;
@@ -188,6 +190,7 @@ impl RaftHandle {
             timing: options.timing,
             holding: AtomicBool::new(false),
             answers,
+            reverted,
             receiver,
             open: Mutex::new(Some(open)),
         })))

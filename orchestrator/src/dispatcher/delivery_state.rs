@@ -34,6 +34,10 @@ impl DeliveryState {
         !is_same
     }
 
+    pub fn set_revision(&self) -> Option<Revision> {
+        self.set.as_ref().map(|set| set.revision)
+    }
+
     pub fn sent_table(&mut self, table: &EndpointTable) {
         self.table = Some((table.epoch, table.revision));
         self.behind.1 = 0;

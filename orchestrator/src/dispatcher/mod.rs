@@ -3,6 +3,7 @@
 //! Makes no scheduling decisions and changes State only through Raft. Independent of the operator API.
 
 mod claims;
+pub mod confirmed_sets;
 pub mod delivery_state;
 mod deregistration;
 mod images;
@@ -45,6 +46,7 @@ use crate::pki::seal::SealError;
 use crate::pki::sealer::Sealer;
 use crate::raft::{Applied, Clock, RaftHandle};
 use crate::switchboard::{Pushed, Switchboard};
+use confirmed_sets::ConfirmedSets;
 use projections::Projections;
 use sessions::Sessions;
 use variable_audit::VariableAudit;
@@ -61,6 +63,7 @@ struct Inner {
     projections: Projections,
     /// The endpoint table that each node has confirmed to be in effect.
     loaded: Mutex<BTreeMap<NodeId, Revision>>,
+    confirmed_sets: Mutex<ConfirmedSets>,
     leases: mpsc::UnboundedSender<LeaseEvent>,
     load: LoadControl,
     switchboard: Switchboard,
@@ -108,6 +111,7 @@ impl Dispatcher {
                 state,
                 projections,
                 loaded: Mutex::default(),
+                confirmed_sets: Mutex::default(),
                 leases,
                 load,
                 switchboard: artifacts.switchboard().clone(),

@@ -15,6 +15,7 @@ use proto::v1;
 use proto::v1::agent_message::Message as FromAgent;
 use proto::v1::server_message::Message as ToAgent;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::StreamExt;
@@ -70,6 +71,8 @@ struct Session {
     news: Arc<Notify>,
     lineage: LineageCheck,
     heartbeats: watch::Sender<u64>,
+    /// The agent began this session with older assignments than it had confirmed.
+    is_reverted: AtomicBool,
 }
 
 /// Reads the hello, registers the node and starts the session.
@@ -105,6 +108,8 @@ pub(super) async fn open(
     let node = accept_hello(&dispatcher, caller, hello).await?;
     let lineage = LineageCheck::new(&dispatcher.state.borrow(), node, theirs.as_ref());
     let claim = Claim { node, said, address };
+    let state = dispatcher.state.borrow().clone();
+    dispatcher.confirmed_sets.lock().retain(|node| state.node(node).is_some());
     let (id, Line { fence, news, heartbeats }) = dispatcher.begin_session(node);
     tracing::info!(%node, session = id.0, "agent connected");
     let (queues, responses) = outgoing::open(welcome(&dispatcher, id, version), fence.clone());
@@ -131,6 +136,7 @@ pub(super) async fn open(
         lineage,
         news,
         heartbeats,
+        is_reverted: AtomicBool::new(false),
     });
     let record = super::claims::record(session.dispatcher.clone(), claim);
     tokio::spawn(session.fence.clone().run_until_cancelled_owned(record));
@@ -360,12 +366,25 @@ impl Session {
         }
     }
 
+    /// `lineage` holds the assignments back until the first heartbeat, which therefore names the set on the disk.
+    async fn check_for_revert(&self, has: Revision) {
+        let (node, sent) = (self.node, self.delivery().set_revision());
+        let is_reverted = self.dispatcher.confirmed_sets.lock().hear(node, self.id, has, sent);
+        if is_reverted {
+            tracing::warn!(%node, "the node has started from an earlier copy of its directory; check its volumes");
+            // If this fails, the session's next conditions make the event.
+            let _ = self.dispatcher.raft.propose(None, Command::NoteNodeRevert { node }).await;
+            self.is_reverted.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Handles one message; an error ends the session.
     async fn take(&self, message: FromAgent, reports: &mpsc::Sender<Report>) -> Result<(), &'static str> {
         let report = match message {
             FromAgent::Hello(_) => return Err("the agent sent a second `hello` message"),
             FromAgent::Heartbeat(beat) => {
                 self.heartbeats.send_modify(|count| *count += 1);
+                self.check_for_revert(Revision(beat.assignment_revision)).await;
                 self.lineage.take(&self.dispatcher.raft, &self.dispatcher.state, &beat).await?;
                 let _ = self.dispatcher.leases.send(LeaseEvent::Heard(self.node));
                 self.dispatcher.clocks.hear(self.node, beat.at_unix_ms);
@@ -508,6 +527,7 @@ impl Session {
         );
         conditions.shutting_down &= self.dispatcher.state.borrow().version() >= SHUTDOWNS;
         let state = self.dispatcher.state.borrow().clone();
+        conditions.is_reverted |= self.is_reverted.load(Ordering::Relaxed);
         conditions.is_reverted &= state.version() >= proto::compat::versions::REVERTED_NODES;
         conditions.unlisted_tasks.clear();
         crate::engine::admission::registrations::withhold_excess(&state, self.node, &mut conditions);

@@ -1,7 +1,8 @@
 //! Servers compare hashes of their States. One that a majority contradicts, or that a restore has replaced, fences
 //! itself: it stops, and does not start again with these data.
 //!
-//! Any difference is logged, counted in the metrics, and recorded as an event by the leader. Nothing else enters the log.
+//! Any difference is logged, counted in the metrics, and recorded as an event by the leader. So is a follower whose
+//! log was reverted, apart from the metrics. Nothing else enters the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -121,6 +122,7 @@ impl Agreement {
             }
             let mismatches = self.hashes().mismatches();
             alarms.raise(raft, mismatches).await;
+            record_reverts(raft).await;
         }
     }
 
@@ -145,6 +147,18 @@ impl Agreement {
             Ok(Err(_)) | Err(_) => {}
         }
         Ok(())
+    }
+}
+
+/// If this server has stopped leading, the revert is only in its log file.
+async fn record_reverts(raft: &RaftHandle) {
+    for id in raft.take_reverted() {
+        let is_recorded = raft.propose(None, Command::NoteServerRevert { id }).await.is_ok();
+        tracing::warn!(
+            server = %id, is_recorded,
+            "another server has lost changes that it had stored, and gets them again. Unless its host was restored \
+             from a snapshot, check its disk"
+        );
     }
 }
 

@@ -90,7 +90,7 @@ event_kinds! {
         CertificateFailed = "certificate-failed", ZoneDelegation = "zone-delegation",
         // Servers and identities.
         ServerJoined = "server-joined", ServerPromoted = "server-promoted", ServerRemoved = "server-removed",
-        ServerCloned = "server-cloned",
+        ServerCloned = "server-cloned", ServerReverted = "server-reverted",
         LeaderElected = "leader-elected", StateMismatch = "state-mismatch", ClusterRestored = "cluster-restored",
         KeyRotationBegun = "key-rotation-begun", KeyRotated = "key-rotated", Enrolled = "enrolled", Revoked = "revoked",
         // Clocks.

@@ -31,6 +31,7 @@ mod sealing_key;
 mod second_node;
 mod server;
 mod server_clones;
+mod server_reverts;
 mod servers_lab;
 mod three_servers;
 mod variables;

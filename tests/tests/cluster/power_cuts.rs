@@ -82,6 +82,9 @@ async fn three_servers_without_power_lose_nothing() {
     let acknowledged = writer.stop().await;
     let found = release_of("shop", &lab.control(0)).await;
     assert_eq!(lost(&acknowledged, found), Vec::<u64>::new(), "release {found} is there");
+    let asked = proto::v1::GetSnapshotRequest { project: String::new(), events: 1_000, tasks: None };
+    let events = tests::site::snapshot(lab.control(0), asked).await.expect("it answers").events;
+    assert!(events.iter().all(|event| event.kind != "server-reverted"), "a power cut was taken for a revert");
     tell("three servers", &[0, 1, 2], &lab, late, acknowledged.len());
 }
 

@@ -147,6 +147,13 @@ impl Session {
         }
     }
 
+    /// Returns once the server has taken the heartbeat.
+    async fn beat(&mut self, assignment_revision: u64) {
+        let beat = FromAgent::Heartbeat(v1::Heartbeat { assignment_revision, ..Default::default() });
+        self.sender.send(v1::AgentMessage { message: Some(beat) }).await.expect("room for a heartbeat");
+        while !matches!(self.next().await, ToAgent::Heartbeat(_)) {}
+    }
+
     async fn report(&self, number: u64, task: u64, status: v1::TaskStatus) {
         let reports = vec![v1::TaskReport { task, status: Some(status) }];
         let batch = FromAgent::Statuses(v1::StatusBatch { number, reports });
@@ -161,6 +168,27 @@ fn running(sequence: u64) -> v1::TaskStatus {
         health: v1::Health::None.into(),
         sequence,
         ..v1::TaskStatus::default()
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_returns_with_an_older_set_than_it_confirmed_is_named_each_time() {
+    let server = Server::new().await;
+    let reverts = async || {
+        let asked = v1::GetSnapshotRequest { project: String::new(), events: 1_000, tasks: None };
+        let events = server.control().await.get_snapshot(asked).await.expect("it answers").into_inner().events;
+        events.iter().filter(|event| event.kind == "node-reverted").count()
+    };
+    for count in 0..2 {
+        let mut session = Session::open(&server).await;
+        let confirmed = session.set(|_| true).await.revision;
+        session.beat(confirmed).await;
+        Session::open(&server).await.beat(confirmed).await;
+        assert_eq!(reverts().await, count, "a restart is no revert");
+        let mut session = Session::open(&server).await;
+        session.beat(confirmed - 1).await;
+        session.beat(confirmed - 1).await;
+        assert_eq!(reverts().await, count + 1);
     }
 }
 

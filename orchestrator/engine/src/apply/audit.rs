@@ -248,6 +248,7 @@ fn what(command: &Command) -> Option<What> {
         Command::RenewLeases { .. }
         | Command::NoteMismatch { .. }
         | Command::NoteServerClone { .. }
+        | Command::NoteServerRevert { .. }
         | Command::NoteLeader { .. }
         | Command::NoteClocks { .. }
         | Command::NoteTokenUse { .. }
@@ -262,6 +263,7 @@ fn what(command: &Command) -> Option<What> {
         | Command::NoteClaim { .. }
         | Command::ReportStatuses { .. }
         | Command::ReportConditions { .. }
+        | Command::NoteNodeRevert { .. }
         | Command::ReportInventory { .. }
         | Command::SettleImage { .. }
         | Command::ChangeArtifact { .. }

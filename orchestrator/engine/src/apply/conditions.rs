@@ -11,6 +11,19 @@ use crate::outcome::{Outcome, Rejection};
 use crate::state::State;
 use proto_model::compat::versions::{ENGINE_LOSS, OUTAGES};
 
+const REVERTED: &str = "the node's agent has started from an earlier copy of its directory, such as a snapshot of the \
+                        host. The node's volumes may hold older data too; check them";
+
+/// Also sets the condition, so that the agent's own report of this revert makes no second event.
+pub(super) fn note_revert(state: &mut State, id: NodeId) -> Outcome {
+    let Some(known) = state.nodes.get(&id) else { return Outcome::Rejected(Rejection::NoNode(id)) };
+    let mut node = (**known).clone();
+    node.conditions.is_reverted = true;
+    state.record(EventSubject::cluster(&node.info.hostname), EventKind::NodeReverted, REVERTED.to_owned());
+    state.nodes.insert(id, Arc::new(node));
+    done(state, true)
+}
+
 /// Stores a node's conditions, and records an event when a problem appears or clears.
 pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions) -> Outcome {
     let Some(known) = state.nodes.get(&id).cloned() else { return Outcome::Rejected(Rejection::NoNode(id)) };
@@ -57,9 +70,7 @@ pub(super) fn report(state: &mut State, id: NodeId, conditions: &NodeConditions)
         state.record(subject.clone(), EventKind::GatewayProblem, problem.to_owned());
     }
     if conditions.is_reverted && !known.conditions.is_reverted {
-        let message = "the node's agent has started from an earlier copy of its directory, such as a snapshot of the \
-                       host. The node's volumes may hold older data too; check them";
-        state.record(subject.clone(), EventKind::NodeReverted, message.to_owned());
+        state.record(subject.clone(), EventKind::NodeReverted, REVERTED.to_owned());
     }
     if known.conditions.network_repair != conditions.network_repair && !conditions.network_repair.is_empty() {
         state.record(subject.clone(), EventKind::NetworkRepaired, conditions.network_repair.clone());

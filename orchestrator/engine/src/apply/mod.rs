@@ -255,6 +255,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
             status::report(state, *node, reports)
         }
         Command::SettleImage { task, id, digest } => image::settle(state, *task, id, digest),
+        Command::NoteNodeRevert { node } => conditions::note_revert(state, *node),
         Command::ReportConditions { node, conditions } => {
             let outcome = conditions::report(state, *node, conditions);
             recovery::lineage::follow_orphans(state, *node);
@@ -288,6 +289,7 @@ fn dispatch(state: &mut State, command: &Command) -> Outcome {
         Command::Recover { step } => recovery::step(state, step),
         Command::NoteMismatch { id, index } => server::note_mismatch(state, *id, *index),
         Command::NoteServerClone { id, address } => server::note_clone(state, *id, address),
+        Command::NoteServerRevert { id } => server::note_revert(state, *id),
         Command::NoteClocks { jumped_ms, differences } => clocks::note(state, *jumped_ms, differences),
         Command::NoteLeader { id } => failover::note_leader(state, *id),
         Command::ChangeVolume { volume, action } => volume::change(state, volume, *action),

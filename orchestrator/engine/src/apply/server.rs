@@ -64,6 +64,17 @@ pub(super) fn note_clone(state: &mut State, id: ServerId, address: &str) -> Outc
     done(state, true)
 }
 
+pub(super) fn note_revert(state: &mut State, id: ServerId) -> Outcome {
+    let Some(server) = state.server(id) else { return Outcome::Rejected(Rejection::NoServer(id)) };
+    let message = format!(
+        "server {} has lost changes that it had stored, and gets them again from the leader. Unless its host was \
+         restored from a snapshot, its disk loses synced writes; check it",
+        state.server_name(server)
+    );
+    state.record(EventSubject::cluster(format!("server/{id}")), EventKind::ServerReverted, message);
+    done(state, true)
+}
+
 /// Removes a server permanently: its certificates stop working and its id cannot be reused.
 pub(super) fn remove(state: &mut State, id: ServerId) -> Outcome {
     let known = state.servers.remove(&id);

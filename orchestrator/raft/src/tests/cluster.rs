@@ -183,6 +183,7 @@ async fn a_server_that_fell_behind_the_log_is_sent_a_snapshot() {
     cluster.same_state().await;
     assert!(sample::holds(&cluster.servers[2].state().borrow(), 59));
     until("its own log was replaced", || cluster.servers[2].metrics().purged > Some(behind)).await;
+    assert!(cluster.servers.iter().all(|server| server.take_reverted().is_empty()), "it has lost nothing");
     cluster.shutdown().await;
 }
 

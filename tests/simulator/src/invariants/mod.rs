@@ -88,7 +88,7 @@ pub fn all() -> Promises {
         Box::new(replay::Replay),
         Box::new(rest::Rest),
         Box::<restarts::Restarts>::default(),
-        Box::new(reverted::Reverted),
+        Box::<reverted::Reverted>::default(),
         Box::new(serving::Serving),
         Box::new(settles::Settles),
         Box::<stopped::Stopped>::default(),

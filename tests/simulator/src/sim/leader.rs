@@ -3,6 +3,7 @@
 //! What a round leads to (`leader::term`), which session counts (`dispatcher::sessions`) and what an agent is told
 //! (`dispatcher::delivery_state`) is production's; how a loop waits is restated here.
 
+use orchestrator::dispatcher::confirmed_sets::ConfirmedSets;
 use orchestrator::dispatcher::delivery_state::DeliveryState;
 use orchestrator::dispatcher::sessions::Sessions;
 use orchestrator::engine::model::Asker;
@@ -14,7 +15,7 @@ use orchestrator::leader::term::{LeaderTerm, PAUSE_MS, raised};
 use proto::assignment::AssignmentSet;
 use proto::endpoint::EndpointTable;
 use proto::id::{RequestId, ServerId, SessionId};
-use proto::revision::Time;
+use proto::revision::{Revision, Time};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -47,6 +48,9 @@ pub struct Leader {
     pub beats: BTreeMap<usize, u64>,
     /// When the last pause ended.
     pub resumed: u64,
+    /// The last set that an agent has confirmed to this leader, by agent. Kept apart from production's record.
+    pub confirmed: BTreeMap<usize, Revision>,
+    confirmed_sets: ConfirmedSets,
     base: Time,
     judgement: LeaderTerm,
     sessions: Sessions<u64>,
@@ -69,6 +73,9 @@ pub struct Link {
     told: DeliveryState,
     /// The State by which it was last told; none: whatever is true is news.
     seen: Option<AssignmentProjection>,
+    /// Production sends nothing before the first heartbeat. Only a reverted agent depends on that.
+    awaits_heartbeat: bool,
+    is_reverted: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -104,6 +111,8 @@ impl Leader {
             pause_seen: false,
             beats: BTreeMap::new(),
             resumed: 0,
+            confirmed: BTreeMap::new(),
+            confirmed_sets: ConfirmedSets::default(),
             base: Time(0),
             judgement: LeaderTerm::begin(&State::empty(), Time(0)),
             sessions: Sessions::default(),
@@ -121,6 +130,10 @@ impl Leader {
 
     pub fn leases(&self) -> &Leases {
         self.judgement.leases()
+    }
+
+    pub fn has_proposals(&self) -> bool {
+        !self.pending.is_empty() || !self.in_flight.is_empty()
     }
 
     /// Its monotonic clock steps forward.
@@ -358,7 +371,9 @@ impl World {
         }
         let (node, wall) = (self.agents[agent].info.id, self.wall(None));
         let (session, earlier) = self.leader.sessions.begin(node, wall, link);
-        self.leader.links.insert(agent, Link { id: link, session, told: DeliveryState::default(), seen: None });
+        let (told, awaits_heartbeat) = (DeliveryState::default(), self.agents[agent].reverts > 0);
+        let begun = Link { id: link, session, told, seen: None, awaits_heartbeat, is_reverted: false };
+        self.leader.links.insert(agent, begun);
         if let Some(earlier) = earlier {
             let delay = self.rng.range(1, 100);
             self.after(delay, Event::Broken { agent, link: earlier });
@@ -407,7 +422,7 @@ impl World {
 
     /// Sends a session what moved, through the messages of the wire.
     fn publish_to(&mut self, agent: usize, state: &State, table: &Arc<EndpointTable>) {
-        let Some(link) = self.leader.links.get_mut(&agent) else { return };
+        let Some(link) = self.leader.links.get_mut(&agent).filter(|link| !link.awaits_heartbeat) else { return };
         let (id, node) = (link.id, self.agents[agent].info.id);
         let mut messages = Vec::new();
         // Production looks at the sets of those only whom the change concerns.
@@ -447,9 +462,18 @@ impl World {
         match message {
             Up::Hello => {}
             Up::Heartbeat { assignments, endpoints } => {
-                let again = current.told.beat(assignments, endpoints);
+                let sent = current.told.set_revision();
+                let is_reverted = self.leader.confirmed_sets.hear(node, current.session, assignments, sent);
+                current.is_reverted |= is_reverted;
+                let again = current.told.beat(assignments, endpoints) | std::mem::take(&mut current.awaits_heartbeat);
                 if again {
                     current.seen = None;
+                }
+                self.leader.confirmed.retain(|other, confirmed| *other != agent || *confirmed <= assignments);
+                self.leader.confirmed.extend(sent.filter(|sent| *sent == assignments).map(|sent| (agent, sent)));
+                if is_reverted {
+                    self.saw(Trouble::RevertNamed);
+                    self.propose(Origin::Nobody, None, Command::NoteNodeRevert { node });
                 }
                 self.beat_taken(agent);
                 self.lease_event(LeaseEvent::Heard(node));
@@ -462,7 +486,8 @@ impl World {
                 let command = Command::report_statuses(node, reports, self.state.version());
                 self.propose(Origin::Statuses { agent, link, number }, None, command);
             }
-            Up::Conditions(conditions) => {
+            Up::Conditions(mut conditions) => {
+                conditions.is_reverted |= current.is_reverted;
                 self.propose(Origin::Conditions, None, Command::ReportConditions { node, conditions: *conditions });
             }
         }

@@ -1,5 +1,5 @@
 //! The faults that a provider's panel and a wrong clock cause: a host goes back to an earlier copy of its directory, exists
-//! twice, or jumps by a year. The cluster must name each within a minute, except a follower that only has to catch up.
+//! twice, or jumps by a year. The cluster must name each within a minute.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -166,7 +166,7 @@ async fn applied_revision(lab: &Lab, at: usize) -> u64 {
 
 /// A follower forgets entries that it has acknowledged. Raft promises nothing if the leader fails before it has them again.
 pub async fn roll_server_back(lab: &mut Lab, at: usize) {
-    let copy = DiskCopy::of(lab, at);
+    let (watch, copy) = (Watch::begin(lab, at).await, DiskCopy::of(lab, at));
     let copied = applied_revision(lab, at).await;
     until("it has applied more", async || (applied_revision(lab, at).await > copied + 100).then_some(())).await;
     let reached = applied_revision(lab, at).await;
@@ -176,6 +176,7 @@ pub async fn roll_server_back(lab: &mut Lab, at: usize) {
     start_server(lab, at).await;
     assert!(applied_revision(lab, at).await < reached, "the server has not gone back");
     lab.heal(at);
+    watch.until_named(lab, "server-reverted").await;
     until("it has caught up", async || (applied_revision(lab, at).await >= reached).then_some(())).await;
 }
 

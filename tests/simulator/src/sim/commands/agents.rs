@@ -151,6 +151,7 @@ pub(super) fn odd_report(draw: &Draw<'_>) -> Command {
     let node = draw.state.task(task).map_or_else(|| draw.node(), |task| task.node);
     match draw.range(0, 6) {
         0 | 1 => Command::report_statuses(node, vec![(task, odd_status(draw))], draw.state.version()),
+        2 if draw.range(0, 1) == 0 => Command::NoteNodeRevert { node },
         2..5 => Command::ReportConditions { node, conditions: odd_conditions(draw) },
         5 => Command::ReportInventory { node, inventory: Box::new(odd_inventory(draw)) },
         _ => {

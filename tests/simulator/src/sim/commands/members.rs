@@ -200,6 +200,7 @@ pub(super) fn server(draw: &Draw<'_>) -> Command {
     match draw.range(0, 10) {
         0 => Command::RemoveServer { id },
         6 => Command::NoteServerClone { id, address: format!("10.0.0.{}:7421", draw.number(100)) },
+        7 if draw.range(0, 1) == 0 => Command::NoteServerRevert { id },
         1 => Command::PromoteServer { id },
         2 if draw.range(0, 1) == 0 => {
             let ms = || (draw.number(1 << 40) as i64).wrapping_sub(draw.number(1 << 40) as i64);
