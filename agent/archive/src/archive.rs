@@ -183,7 +183,7 @@ impl Archive {
         for project in subdirectories(&self.dir)? {
             for dir in subdirectories(&project)? {
                 match Manifest::load(&dir) {
-                    Ok(manifest) => sweep.count(&dir, &manifest, oldest_ns, is_deleted(&manifest)),
+                    Ok(manifest) => sweep.count(&dir, &manifest, (oldest_ns, now_ns), is_deleted(&manifest)),
                     Err(error) => outcome = outcome.and(self.delete_unreadable(&project, &dir, error, now_ns)),
                 }
             }

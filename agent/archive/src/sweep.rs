@@ -77,9 +77,12 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    pub fn count(&mut self, dir: &Path, manifest: &Manifest, oldest_ns: u64, is_deleted: bool) {
+    pub fn count(&mut self, dir: &Path, manifest: &Manifest, (oldest_ns, now_ns): (u64, u64), is_deleted: bool) {
         let log = Arc::<Path>::from(dir);
-        let expired = manifest.chunks.iter().take_while(|chunk| chunk.period.to < oldest_ns).count();
+        // A chunk from a clock that was ahead expires with the next one, which was written after it.
+        let old = manifest.chunks.iter().take_while(|chunk| !(oldest_ns..=now_ns).contains(&chunk.period.to));
+        let expired =
+            old.zip(1..).filter(|(chunk, _)| chunk.period.to < oldest_ns).last().map_or(0, |(_, count)| count);
         if expired > 0 || manifest.chunks.is_empty() && manifest.files.is_none() {
             self.deletions.insert(log.clone(), vec![None; expired]);
         }

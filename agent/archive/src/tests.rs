@@ -296,6 +296,15 @@ fn nothing_expires_while_the_clock_is_doubted() {
 }
 
 #[test]
+fn a_chunk_from_the_future_expires_with_the_next_one() {
+    let (node, next_year) = (Node::new(100), 365 * 86_400_000);
+    node.run_once("p", 0, (next_year..next_year + 10).chain(0..10));
+    let all_bytes = node.archive.sweep(0, NOW_NS).unwrap();
+    assert!(all_bytes > 0 && node.archive.sweep(0, START_NS + 13 * DAY_NS).unwrap() == all_bytes);
+    assert_eq!(node.archive.sweep(0, START_NS + 15 * DAY_NS).unwrap(), 0);
+}
+
+#[test]
 fn lines_are_found_after_the_clock_was_set_back() {
     let node = Node::new(100);
     let web = node.start("p", 1);

@@ -64,6 +64,11 @@ fn origin(extensions: &Extensions) -> String {
 // === impl CallContext ===
 
 impl CallContext {
+    /// When the caller's own certificate expires.
+    pub(crate) fn certified_until(&self) -> Option<proto::revision::Wall> {
+        self.certificate.as_ref().filter(|_| self.on_behalf_of.is_none()).map(|shown| shown.name.until)
+    }
+
     /// Authenticates the caller. Does not check permissions.
     pub(super) fn new<B>(
         authenticator: &Arc<Authenticator>,

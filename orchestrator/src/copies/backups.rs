@@ -4,7 +4,7 @@ use proto::command;
 use proto::compat::versions::OWN_SNAPSHOTS;
 use proto::id::{NodeId, ProjectName, ServiceKey};
 use proto::node::FEATURE_COPY_CHECKS;
-use proto::spec::{BackupHook, BackupPolicy};
+use proto::spec::{BackupHook, BackupPolicy, Retention};
 use proto::streams::{CHUNK_BYTES, Input};
 use proto::v1::mirror_action::Step;
 use proto::v1::restic_step::Command as Restic;
@@ -142,9 +142,10 @@ impl Copier {
         }
         let copy = self.good_copy(CopyPlace::Target(policy.target.clone()), &captured);
         self.note_marks(group, &captured).await;
+        let keep = self.safe_retention(group.node(), backup::retention(&state, group, policy));
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, Some(group), &copy),
-            keep: self.may_remove_snapshots(group.node()).then(|| (&backup::retention(&state, group, policy)).into()),
+            keep: keep.as_ref().ok().map(Into::into),
             generation,
             ..in_series(&state, group.project().as_str(), Some(&origin::series_lineage(&state, group)))
         };
@@ -154,12 +155,17 @@ impl Copier {
         let emptiness = copy.is_empty_snapshot().then(|| empty::warning(&self.state(), group));
         Ok((
             copy,
-            [Vec::from_iter(emptiness.into_iter().chain(ignored)), captured.warnings, uploaded.warnings].concat(),
+            [
+                Vec::from_iter(emptiness.into_iter().chain(ignored).chain(keep.err())),
+                captured.warnings,
+                uploaded.warnings,
+            ]
+            .concat(),
         ))
     }
 
-    fn may_remove_snapshots(&self, node: NodeId) -> bool {
-        backup::may_remove_snapshots(&self.state(), node, self.now(), self.clock.wall())
+    fn safe_retention(&self, node: NodeId, keep: Retention) -> Result<Retention, String> {
+        backup::safe_retention(&self.state(), node, self.now(), self.clock.wall(), keep)
     }
 
     pub(crate) async fn save_state(&self, name: &str, progress: &Progress) -> Copied {
@@ -178,9 +184,10 @@ impl Copier {
         let file = file.map_err(|error| Status::internal(error.to_string()))??;
         let size = v1::MirrorResult { bytes: file.len() as u64, ..Default::default() };
         let copy = self.good_copy(CopyPlace::Target(name.to_owned()), &size);
+        let keep = self.safe_retention(node, target.state_keep);
         let upload = v1::ResticBackup {
             tags: snapshot_tags::write(&state, None, &copy),
-            keep: self.may_remove_snapshots(node).then(|| (&target.state_keep).into()),
+            keep: keep.as_ref().ok().map(Into::into),
             file_name: STATE_FILE.to_owned(),
             ..in_series(&state, "cluster", None)
         };
@@ -194,7 +201,7 @@ impl Copier {
             Ok(())
         };
         let ((), result) = tokio::try_join!(send, self.result(node, &mut stream.output, progress))?;
-        Ok((copy, result.warnings))
+        Ok((copy, Vec::from_iter(keep.err().into_iter().chain(result.warnings))))
     }
 
     /// Returns the node that has the volumes now.

@@ -16,6 +16,8 @@ const OF_STATE: &str = "cluster-state";
 const UNCONFIRMED: &str = "unconfirmed";
 /// The date of a snapshot if the jump of the clock that was doubted at the time proves wrong.
 const EARLIEST: &str = "earliest";
+/// Cluster time, which tells the order of snapshots whatever the wall clock said.
+const ORDER: &str = "order";
 
 /// For the cluster's state if there is no group.
 pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Vec<String> {
@@ -41,8 +43,8 @@ pub(super) fn write(state: &State, group: Option<&Group>, copy: &GoodCopy) -> Ve
     // While the clock is behind, its date would rank the snapshot below older ones.
     let behind_ms = state.clocks().doubt.map_or(0, |doubt| doubt.by_ms.min(0).unsigned_abs());
     let (taken, earliest) = (copy.taken_at.0.saturating_add(behind_ms), state.earliest_at(copy.taken, copy.taken_at));
-    tags.extend([format!("bytes={}", copy.bytes), format!("taken={taken}")]);
-    tags.extend((earliest < copy.taken_at).then(|| format!("{EARLIEST}={}", earliest.0)));
+    tags.extend([format!("bytes={}", copy.bytes), format!("taken={taken}"), format!("{ORDER}={}", copy.taken.0)]);
+    tags.extend((earliest.0 < taken).then(|| format!("{EARLIEST}={}", earliest.0)));
     tags
 }
 
@@ -149,18 +151,20 @@ pub(super) fn read_all(state: &State, target: &str, all: &[v1::ResticSnapshot]) 
     backups
 }
 
-/// A snapshot from the time that a clock has skipped proves that the clock came back. What it dated meanwhile must not
-/// stay the newest.
+/// A later snapshot with a date between the two possible ones proves the earlier one right. The doubted snapshot must
+/// then not stay the newest.
 fn correct_dates(backups: &mut [v1::BackupSnapshot], tags: &[&Vec<String>]) {
-    let earliest =
-        |at: usize| tags[at].iter().find_map(|tag| tag.strip_prefix(EARLIEST)?.strip_prefix('=')?.parse::<u64>().ok());
+    let number = |at: usize, name: &str| {
+        tags[at].iter().find_map(|tag| tag.strip_prefix(name)?.strip_prefix('=')?.parse::<u64>().ok())
+    };
+    let earliest = |at: usize| number(at, EARLIEST);
     let (doubted, sure): (Vec<_>, Vec<_>) = (0..backups.len()).partition(|at| earliest(*at).is_some());
     for at in doubted {
         let (own, from) = (&backups[at], earliest(at).unwrap_or_default());
         let disproves = |other: &v1::BackupSnapshot| {
             other.origin == own.origin && other.at_unix_ms > from && other.at_unix_ms < own.at_unix_ms
         };
-        if sure.iter().any(|other| disproves(&backups[*other])) {
+        if sure.iter().any(|other| disproves(&backups[*other]) && number(*other, ORDER) >= number(at, ORDER)) {
             backups[at].at_unix_ms = from;
         }
     }
@@ -180,6 +184,30 @@ mod tests {
             read_all(&State::empty(), "far", &all)[1].at_unix_ms
         };
         assert_eq!(["cluster=c taken=30", "cluster=c taken=910", "cluster=other taken=30"].map(dates), [20, 900, 900]);
+    }
+
+    #[test]
+    fn a_snapshot_after_a_jump_back_is_the_newest_only_until_a_later_one_confirms_the_clock() {
+        use crate::engine::model::copies::CopyPlace;
+        use crate::engine::{Command, STATE_VERSION, Stamped, apply};
+        use proto::revision::Time;
+        const HOUR_MS: u64 = 3_600_000;
+
+        let (mut state, mut all) = (State::empty(), Vec::new());
+        let mut save = |hour: u64, wall_hour: u64| {
+            let (at, wall) = (Time(hour * HOUR_MS), Wall(wall_hour * HOUR_MS));
+            let bootstrap = Command::Bootstrap { cluster: ClusterId(1), ranges: Default::default() };
+            for command in [bootstrap, Command::RaiseVersion { to: STATE_VERSION }] {
+                apply(&mut state, &Stamped { at, wall, request: None, by: None, command });
+            }
+            let place = CopyPlace::Target("far".to_owned());
+            let tags = write(&state, None, &GoodCopy { place, taken: at, taken_at: wall, bytes: 1, pause_ms: 0 });
+            all.push(v1::ResticSnapshot { id: "x".into(), at_unix_ms: 0, tags });
+            Vec::from_iter(read_all(&state, "far", &all).iter().map(|one| one.at_unix_ms / HOUR_MS))
+        };
+        save(1, 900);
+        assert_eq!(save(2, 20), [900, 901]);
+        assert_eq!(save(4, 22), [900, 20, 22]);
     }
 
     fn with(tags: &str) -> Option<v1::BackupSnapshot> {

@@ -11,6 +11,7 @@ use proto::id::{NodeId, ServerId};
 use proto::identity::{CertificateName, Subject};
 use proto::join_token::TokenKind;
 use proto::peer::proves_enrolment;
+use proto::revision::Wall;
 use proto::sync::Mutex;
 use proto::v1;
 use proto::v1::enrolment_server::Enrolment;
@@ -72,11 +73,17 @@ impl EnrolmentService {
         )))
     }
 
-    fn certificate(&self, state: &State, subject: Subject, key: &[u8]) -> Result<v1::EnrolResponse, Status> {
+    fn certificate(
+        &self,
+        state: &State,
+        subject: Subject,
+        key: &[u8],
+        held: Option<Wall>,
+    ) -> Result<v1::EnrolResponse, Status> {
         let cluster = state.cluster().ok_or_else(not_initialized)?;
-        // A certificate that began at a time in the past could have expired when the clock is corrected.
-        let now = state.latest(self.clock.wall());
-        let name = CertificateName { cluster, subject, epoch: state.epoch(), until: ends(now, self.life) };
+        let now = self.clock.wall();
+        let until = expiry(now, state.latest(now), self.life, held);
+        let name = CertificateName { cluster, subject, epoch: state.epoch(), until };
         let authority = self.authority.now()?;
         let certificate = authority.issue(&name, key, now).map_err(|e| Status::internal(e.to_string()))?;
         let mut sealing_keys = self.keys_for(state, &name.subject)?.into_iter();
@@ -130,6 +137,12 @@ impl EnrolmentService {
     }
 }
 
+/// While the clock may be behind, a renewal keeps the time that the caller holds already, or correcting the clock would
+/// lock it out. Nobody gains time from the doubt.
+fn expiry(now: Wall, latest: Wall, life: Duration, held: Option<Wall>) -> Wall {
+    ends(now, life).max(held.unwrap_or(now).min(ends(latest, life)))
+}
+
 fn refused(rejection: &Rejection) -> Status {
     Status::permission_denied(rejection.to_string())
 }
@@ -163,7 +176,7 @@ impl Enrolment for EnrolmentService {
             Err(error) => return Err(Status::unavailable(error.to_string())),
         };
         tracing::info!(%subject, token = format!("{:016x}", request.token), "joined");
-        self.certificate(&self.raft.state().borrow(), subject, &request.public_key).map(Response::new)
+        self.certificate(&self.raft.state().borrow(), subject, &request.public_key, None).map(Response::new)
     }
 
     async fn renew(&self, request: Request<v1::RenewRequest>) -> Answer<v1::EnrolResponse> {
@@ -179,7 +192,8 @@ impl Enrolment for EnrolmentService {
         let state = self.raft.state().borrow().clone();
         let known =
             state.identity(&subject).ok_or_else(|| Status::unauthenticated(format!("{subject} was revoked")))?;
-        self.certificate(&state, subject, &known.key).map(Response::new)
+        let held = CallContext::of(request.extensions())?.certified_until();
+        self.certificate(&state, subject, &known.key, held).map(Response::new)
     }
 }
 
@@ -190,4 +204,15 @@ fn node(text: &str) -> Result<NodeId, Status> {
             "the join request's node ID must be 16 hexadecimal digits. Join with the servers' version of Wherry",
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jump_back_neither_adds_to_the_life_of_a_certificate_nor_takes_from_it() {
+        let until = |held: Option<u64>| expiry(Wall(1_000), Wall(50_000), Duration::from_secs(9), held.map(Wall)).0;
+        assert_eq!([None, Some(2_000), Some(55_000), Some(99_000)].map(until), [10_000, 10_000, 55_000, 59_000]);
+    }
 }

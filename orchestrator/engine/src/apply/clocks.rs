@@ -29,8 +29,10 @@ pub(super) fn follow(state: &mut State, jump_ms: Option<i64>) {
     let before = state.clocks.doubt.map_or(0, |doubt| doubt.by_ms);
     let sum = before.saturating_add(by_ms);
     state.clocks.doubt = (sum.unsigned_abs() >= JUMP_MIN_MS).then_some(ClockJump { by_ms: sum, at: state.clock });
-    // While the clock may be behind, every date seems to be in the future.
-    if before.min(by_ms) < 0 && state.clocks.doubt.is_none_or(|doubt| doubt.by_ms > 0) {
+    move_tokens(state, by_ms);
+    limit_previews(state, by_ms < 0);
+    // Any other jump back may be the wrong one, so it has to last first.
+    if by_ms < 0 && sum > -(JUMP_MIN_MS as i64) && sum <= before / 2 {
         correct_future_dates(state);
     }
     if by_ms < 0 {
@@ -55,9 +57,8 @@ fn end_doubt_if_due(state: &mut State) {
         let message = "the leader's clock has run steadily since its jump, and is trusted again".to_owned();
         state.record(EventSubject::cluster("clock"), EventKind::ClockTrusted, message);
     }
-    if doubt.is_some_and(|doubt| doubt.by_ms < 0) {
-        correct_future_dates(state);
-    }
+    limit_previews(state, doubt.is_some_and(|doubt| doubt.by_ms < 0));
+    correct_future_dates(state);
 }
 
 fn prove(state: &mut State, by_ms: i64) {
@@ -101,40 +102,69 @@ fn keep_remaining_times(state: &mut State, back_ms: u64) {
     }
 }
 
-/// What is dated in the future begins now.
-fn correct_future_dates(state: &mut State) {
-    let now = state.wall;
-    let ahead_ms = |date: Wall, limit: Wall| difference_ms(date, limit).and_then(|ms| u64::try_from(ms).ok());
+fn is_future(date: Wall, now: Wall) -> bool {
+    difference_ms(date, now).is_some_and(|ms| ms > 0)
+}
+
+/// A token that a jump back leaves in the future keeps its remaining time. It gets its dates back if the clock returns
+/// to them, since nothing tells which of the two times is the right one.
+fn move_tokens(state: &mut State, by_ms: i64) {
+    let (now, mut earlier) = (state.wall, std::mem::take(&mut state.clocks.token_dates));
+    let before = Wall(now.0.saturating_add_signed(by_ms.saturating_neg()));
     for (id, mut token) in state.tokens.clone() {
-        if let Some(ms) = ahead_ms(token.made, now) {
+        let kept = earlier.remove(&id).filter(|(made, _)| is_future(*made, before));
+        let moved = |date: Wall| Wall(date.0.saturating_add_signed(by_ms));
+        let (dates, kept) = match kept {
+            _ if by_ms < 0 && is_future(token.made, now) => {
+                ((moved(token.made), moved(token.expires)), Some((token.made, token.expires)))
+            }
+            Some((made, expires)) if !is_future(made, now) && now < expires => ((made, expires), None),
+            _ => ((token.made, token.expires), kept),
+        };
+        state.clocks.token_dates.extend(kept.map(|kept| (id, kept)));
+        if dates != (token.made, token.expires) {
             let dated = Arc::make_mut(&mut token);
-            (dated.made, dated.expires) = (now, Wall(dated.expires.0.saturating_sub(ms)));
+            (dated.made, dated.expires) = dates;
             state.tokens.insert(id, token);
         }
     }
+}
+
+/// After a jump back, no preview has more than its whole lifetime left. What is cut off is given back as far as a later
+/// jump allows, so that a clock that is corrected deletes nothing.
+fn limit_previews(state: &mut State, went_back: bool) {
+    let (now, earlier) = (state.wall, std::mem::take(&mut state.clocks.preview_expiries));
     for (project, mut preview) in state.previews.clone() {
         let Some(policy) = state.policy_of_preview(&project) else { continue };
-        let limit = Wall(now.0.saturating_add(policy.settings.expire_after_ms));
-        if ahead_ms(preview.expires_at, limit).is_some() {
-            let dated = Arc::make_mut(&mut preview);
-            (dated.created_at, dated.expires_at) = (dated.created_at.min(now), limit);
-            state.previews.insert(project, preview);
+        let Some(kept) = earlier.get(&project).copied().or(went_back.then_some(preview.expires_at)) else { continue };
+        let (limit, expiry) =
+            (Wall(now.0.saturating_add(policy.settings.expire_after_ms)), kept.max(preview.expires_at));
+        if is_future(expiry, limit) {
+            state.clocks.preview_expiries.insert(project.clone(), expiry);
         }
+        Arc::make_mut(&mut preview).expires_at = expiry.min(limit);
+        state.previews.insert(project, preview);
     }
+}
+
+/// Exports and schedules that are dated in the future begin now.
+fn correct_future_dates(state: &mut State) {
+    let now = state.wall;
     for (name, mut export) in state.exports.clone() {
-        if ahead_ms(export.settings.since.max(export.settings.widened), now).is_some() {
+        if is_future(export.settings.since.max(export.settings.widened), now) {
             let settings = &mut Arc::make_mut(&mut export).settings;
             (settings.since, settings.widened) = (settings.since.min(now), settings.widened.min(now));
             state.exports.insert(name, export);
         }
     }
     // A run that came up to a day early stands in for the one that was meant.
-    let is_far = |(first, _): &(Wall, Wall)| first.0 > now.0.saturating_add(DAY_MS);
+    let limit = Wall(now.0.saturating_add(DAY_MS));
     for (key, mut job) in state.jobs.clone() {
-        if ahead_ms(job.armed_at, now).is_some() || job.fired.iter().any(is_far) {
+        if is_future(job.armed_at, now) || job.fired.iter().any(|(_, last)| *last > limit) {
             let record = Arc::make_mut(&mut job);
-            record.armed_at = record.armed_at.min(now);
-            record.fired.retain(|range| !is_far(range));
+            (record.armed_at, record.next) = (record.armed_at.min(now), None);
+            record.fired.retain(|(first, _)| *first <= limit);
+            record.fired.iter_mut().for_each(|(_, last)| *last = limit.min(*last));
             state.jobs.insert(key, job);
         }
     }

@@ -38,9 +38,9 @@ pub(super) fn store_token(state: &mut State, token: &Token) -> Outcome {
     // Re-date the token on the leader's clock, which is the one that checks its expiry.
     let dated = (state.version >= PRESENT_WALL).then(|| {
         let life_ms = token.expires.0.saturating_sub(token.made.0);
-        let made = state.latest(now);
-        Token { made, expires: Wall(made.0.saturating_add(life_ms)), ..token.clone() }
+        Token { made: now, expires: Wall(now.0.saturating_add(life_ms)), ..token.clone() }
     });
+    state.clocks.token_dates.remove(&token.id);
     let token = dated.as_ref().unwrap_or(token);
     let over: Vec<u64> = state
         .tokens

@@ -76,11 +76,30 @@ pub(super) fn due_policy(
     ((is_scheduled || is_early) && is_possible()).then_some(BackupPolicy { keep, ..policy })
 }
 
-/// Whether a backup that a node makes now may remove older snapshots. With a wrong date, it would count as a day, a
-/// week and a year of its own, and push the oldest of each out.
-pub fn may_remove_snapshots(state: &State, node: NodeId, now: Time, wall: Wall) -> bool {
+/// What a backup that a node makes now keeps. With a wrong date, it would count as a day, a week and a year of its own,
+/// and push the oldest of each out. So it removes nothing while a clock is known to be in doubt, and the error says why.
+pub fn safe_retention(
+    state: &State,
+    node: NodeId,
+    now: Time,
+    wall: Wall,
+    keep: Retention,
+) -> Result<Retention, String> {
     let clocks = state.clocks();
-    clocks.doubt.is_none() && state.unseen_jump_ms(now, wall).is_none() && !clocks.differences.contains_key(&node)
+    let has_jumped = clocks.doubt.is_some_and(|doubt| doubt.by_ms < 0 || state.present_jump(now).is_some())
+        || state.unseen_jump_ms(now, wall).is_some();
+    let differs = clocks.differences.contains_key(&node) || clocks.doubt.is_some() && state.is_clock_contradicted();
+    if keep != Retention::default() && (has_jumped || differs) {
+        let cause = if differs { "the hosts' clocks differ" } else { "the leader's clock has jumped" };
+        return Err(format!("no old snapshots were removed, because {cause}; `ctl doctor` has the details"));
+    }
+    // Every start after a pause looks like a jump, and some hosts make all their backups then. The spare place
+    // also covers a backup that a jump starts before the leader has proven that jump.
+    let spare = u32::from(clocks.doubt.is_some());
+    let [last, hourly, daily, weekly, monthly, yearly] =
+        [keep.last, keep.hourly, keep.daily, keep.weekly, keep.monthly, keep.yearly]
+            .map(|count| if count == 0 { 0 } else { count.saturating_add(spare) });
+    Ok(Retention { last, hourly, daily, weekly, monthly, yearly })
 }
 
 /// The paths that a backup leaves out, each as `VOLUME/PATH`.

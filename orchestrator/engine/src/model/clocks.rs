@@ -1,7 +1,7 @@
 //! What the cluster knows of its wall clocks. See `docs/decisions/0071-wall-clock-jumps.md`.
 
-use proto_model::id::NodeId;
-use proto_model::revision::Time;
+use proto_model::id::{NodeId, ProjectName};
+use proto_model::revision::{Time, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -15,6 +15,12 @@ pub struct Clocks {
     pub proven: Option<ClockJump>,
     /// How many milliseconds a node's clock is ahead of the leader's, for the nodes where that is much.
     pub differences: BTreeMap<NodeId, i64>,
+    /// When tokens were made and expired before a jump back moved these dates, in case the clock returns.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub token_dates: BTreeMap<u64, (Wall, Wall)>,
+    /// The same for the expiry of previews.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub preview_expiries: BTreeMap<ProjectName, Wall>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

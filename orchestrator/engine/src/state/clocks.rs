@@ -25,7 +25,7 @@ impl State {
         Wall(wall.0.saturating_sub(ahead_ms.max(0).unsigned_abs()))
     }
 
-    /// `wall` without a jump back that is still doubted, or not in the log yet. A lifetime starts at this time.
+    /// `wall` without a jump back that is still doubted, or not in the log yet. A preview's lifetime starts then.
     pub fn latest(&self, wall: Wall) -> Wall {
         Wall(wall.max(self.wall).0.saturating_add(self.doubted_ms().min(0).unsigned_abs()))
     }

@@ -21,7 +21,7 @@ use orchestrator::explain::alerts::{Moment, conditions};
 use proto::event::EventKind;
 use proto::id::{BlobDigest, ClusterId, NodeId, ProjectName};
 use proto::revision::{Time, Wall};
-use proto::spec::{BlobKind, ContainerSpec, Cron, JobSchedule, JobSpec, ProjectSpec, ServiceSpec};
+use proto::spec::{BlobKind, ContainerSpec, Cron, JobSchedule, JobSpec, ProjectSpec, Retention, ServiceSpec};
 use proto::states::AlertKind;
 use proto::wall_clock::{DOUBTED_FOR_MS, JUMP_MIN_MS};
 
@@ -38,6 +38,8 @@ const YEAR_MS: u64 = 365 * DAY_MS;
 const BEGIN_MS: u64 = 1_800_000_000_000;
 /// Of the job and of the backups.
 const EVERY_MS: u64 = 2 * MINUTE_MS;
+const DEAD_BATTERY_MS: i64 = -10 * YEAR_MS.cast_signed();
+const DAYS_KEPT: u32 = 7;
 const TROUBLES_IN_A_RUN: u64 = 8;
 const FROM_ACME: &str = "shop.example.net";
 const LOCAL: &str = "shop.localhost";
@@ -74,7 +76,8 @@ pub struct ClockWorld {
     offsets_ms: [i64; 3],
     /// Runs of the job and backups since the last trouble.
     started: [u64; 2],
-    tokens: u64,
+    /// Those that must stay.
+    tokens: Vec<u64>,
     alarms: u64,
     entries: u64,
     seen: Seen<Trouble>,
@@ -103,6 +106,7 @@ impl Simulated for ClockWorld {
             self.trouble()?;
             self.check_recovery()?;
         }
+        self.check_hours_behind()?;
         self.check_a_year_off()?;
         Ok(DOUBTED_FOR_MS)
     }
@@ -210,10 +214,12 @@ impl ClockWorld {
 
     /// What people do, whatever the clock says.
     fn work(&mut self) -> Result<(), String> {
-        self.tokens += 1;
-        let (id, hash, grant, history) = (self.tokens, "0".repeat(64), Grant::Agent, Default::default());
+        let (id, hash, grant, history) = (self.entries, "0".repeat(64), Grant::Agent, Default::default());
         let token = Token { id, hash, grant, uses: 1, used: 0, made: Wall(0), expires: Wall(DAY_MS), history };
         self.commit(Command::PutToken { token })?;
+        keeps(self.state.token(id).is_some_and(|it| it.expires.0 == self.wall().0 + DAY_MS), "promised_life")?;
+        // One from a clock that is behind ends early when the clock is corrected.
+        self.tokens.extend((self.offsets_ms[0] > -(JUMP_MIN_MS as i64)).then_some(id));
         self.commit(Command::ChangeAlerts { change: AlertChange::Silence { subject: "shop".into(), for_ms: DAY_MS } })?;
         self.change_previews(PreviewChange::Open(name("shop-demo")))
     }
@@ -259,8 +265,10 @@ impl ClockWorld {
         let (now, wall) = (self.now, self.wall());
         for work in copies::due(&self.state, now, wall) {
             let Work::SaveState(target) = work else { continue };
-            let removes = backup::may_remove_snapshots(&self.state, NodeId(1), now, wall);
-            keeps(!removes || self.offsets_ms[0].unsigned_abs() < DAY_MS, "nothing_deleted: old snapshots")?;
+            let is_usual = self.days_kept() == Some(DAYS_KEPT);
+            // A clock that is wrong for more than an hour is believed.
+            let may_count = self.offsets_ms[0].unsigned_abs() < DAY_MS || self.offsets_ms[0] == DEAD_BATTERY_MS;
+            keeps(!is_usual || may_count, "nothing_deleted: old snapshots")?;
             let copy = GoodCopy {
                 place: CopyPlace::Target(target.clone()),
                 taken: now,
@@ -272,6 +280,12 @@ impl ClockWorld {
             self.started[1] += 1;
         }
         Ok(())
+    }
+
+    /// `None` if a backup removes no snapshots.
+    fn days_kept(&self) -> Option<u32> {
+        let keep = Retention { daily: DAYS_KEPT, ..Default::default() };
+        backup::safe_retention(&self.state, NodeId(1), self.now, self.wall(), keep).ok().map(|keep| keep.daily)
     }
 
     fn stay_off(&mut self, ms: u64) {
@@ -330,7 +344,7 @@ impl ClockWorld {
 
     fn check_nothing_is_deleted(&self) -> Result<(), String> {
         keeps(self.state.previews().any(|(_, preview)| !preview.is_removing()), "nothing_deleted: the preview")?;
-        keeps(self.state.tokens().count() as u64 == self.tokens, "nothing_deleted: a token")?;
+        keeps(self.tokens.iter().all(|id| self.state.token(*id).is_some()), "nothing_deleted: a token")?;
         keeps(self.has_certificate_from_acme(), "nothing_deleted: the certificate from ACME")
     }
 
@@ -355,9 +369,20 @@ impl ClockWorld {
         self.work()
     }
 
+    /// As on a host whose battery is dead, until somebody sets its clock.
+    fn check_hours_behind(&mut self) -> Result<(), String> {
+        self.offsets_ms = [DEAD_BATTERY_MS; 3];
+        self.pass(DOUBTED_FOR_MS + MINUTE_MS)?;
+        self.offsets_ms = [0; 3];
+        self.pass(DOUBTED_FOR_MS + MINUTE_MS)?;
+        let is_valid = |id: &u64| self.state.token(*id).is_some_and(|token| self.wall() < token.expires);
+        keeps(self.tokens.last().is_some_and(is_valid), "nothing_deleted: a token has expired")
+    }
+
     fn check_a_year_off(&mut self) -> Result<(), String> {
         let alarms = self.alarms;
-        self.stay_off(YEAR_MS);
+        // A pause of exactly one year would look like the return of a clock that was right to be a year ahead.
+        self.stay_off(YEAR_MS + 2 * DAY_MS);
         self.started = [0; 2];
         self.pass(EVERY_MS)?;
         keeps(self.started.iter().all(|count| (1..=3).contains(count)), "schedules_go_on: after a year")?;
@@ -365,6 +390,6 @@ impl ClockWorld {
         keeps(self.alarms == alarms && !self.has_alert(), "no_false_alarm: the cluster was off")?;
         keeps(self.state.previews().all(|(_, preview)| preview.is_removing()), "goes_on: the preview stays")?;
         keeps(!self.has_certificate_from_acme(), "goes_on: an expired certificate stays")?;
-        keeps(backup::may_remove_snapshots(&self.state, NodeId(1), self.now, self.wall()), "goes_on: no retention")
+        keeps(self.days_kept() == Some(DAYS_KEPT), "goes_on: no retention")
     }
 }
