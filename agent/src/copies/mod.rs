@@ -104,6 +104,11 @@ impl Copies {
             Step::Test(step) => {
                 Box::pin(restore_test::run(&context, &storage.open(&name, purpose, cancel).await?, &step)).await
             }
+            // The leader cannot name the copies that it has forgotten.
+            Step::LookUp(step) if step.mirrors.is_empty() && step.volumes.is_empty() => {
+                let generations = blocking(move || storage.standby_contents(&owner)).await?;
+                Ok(MirrorResult { generations, ..MirrorResult::default() })
+            }
             Step::LookUp(step) => {
                 let marks = volume_marks::read(&context.runtime, step.volumes).await?;
                 let look = move || Ok((storage.generations(step.mirrors.keys()), storage.look_up(step.mirrors)));

@@ -154,6 +154,28 @@ impl Storage {
         held.filter(|_| !mirror.install_journal().exists()).unwrap_or(0)
     }
 
+    /// The generation of each volume in the standby copies of `owner`, by `MIRROR/VOLUME`. Blocks.
+    pub fn standby_contents(&self, owner: &str) -> io::Result<BTreeMap<String, u64>> {
+        let mut contents = BTreeMap::new();
+        for entry in if_present(fs::read_dir(&self.dir))?.into_iter().flatten() {
+            let mirror = Mirror { dir: entry?.path(), turn: None, temporary_in: None };
+            let is_owned = || fs::read_to_string(mirror.dir.join(OWNER)).is_ok_and(|written| written == owner);
+            if !mirror.name().starts_with("standby-") || !is_owned() {
+                continue;
+            }
+            let Some(generation) = agent_mirror::generation(&mirror.root()).ok().flatten() else { continue };
+            let is_used = mirror.install_journal().exists();
+            for volume in if_present(fs::read_dir(agent_mirror::data_dir(&mirror.root())))?.into_iter().flatten() {
+                let volume = volume?;
+                // An install leaves an empty directory in the place of each volume that it has taken.
+                if !is_used || fs::read_dir(volume.path()).is_ok_and(|mut files| files.next().is_some()) {
+                    contents.insert(format!("{}/{}", mirror.name(), volume.file_name().display()), generation);
+                }
+            }
+        }
+        Ok(contents)
+    }
+
     fn remove_if_empty(&self) {
         // While this is locked, no step begins to create its directory.
         let queues = self.lock_live_queues();

@@ -18,6 +18,7 @@ use proto_model::task_state::TaskStatus;
 use proto_model::{command, gateway};
 
 use crate::command::Command;
+use crate::copies::reverted_words;
 use crate::model::gateway::IMPORT_AGAIN;
 use crate::model::{FoundGateway, FoundNode, FoundTask, Need, RecoveryStep, Service, Volume, VolumeKey};
 use crate::networking::routes::routes;
@@ -178,6 +179,7 @@ pub fn compare(before: &State, after: &State) -> Vec<AdoptedService> {
             .chain(hosts_lost(before, after, service))
             .chain(set_aside(before, after, service))
             .chain(undecided(after, service))
+            .chain(reverted(after, service))
             .chain(missing_content(after, service))
             .chain(losses(after, service).into_iter().map(|doubt| doubt.cause))
             .chain(outdated_login(after, service))
@@ -331,6 +333,14 @@ fn set_aside(before: &State, after: &State, service: &Service) -> Vec<String> {
         .filter(|copy| copy.abandoned && before.volume(&copy.key).is_none_or(|known| !known.abandoned))
         .map(|copy| format!("the copy of `{}` on {} is not used", copy.key.name, after.node_name(copy.key.node)))
         .collect()
+}
+
+fn reverted(state: &State, service: &Service) -> Vec<String> {
+    let volumes = state.volumes().filter(|v| v.is_reverted && v.is_live() && service.mounts(&v.docker_name));
+    let describe = |volume: &Arc<Volume>| {
+        format!("{}, so adoption stops the service until you choose its data", reverted_words::cause(state, volume))
+    };
+    volumes.map(describe).collect()
 }
 
 /// The volumes of which adoption has found several copies, and cannot tell the current one.

@@ -43,6 +43,15 @@ pub(crate) fn is_lost(state: &State, last: Revision, revision: Revision) -> bool
     revision.0 <= COUNTER_MAX && (revision > last || state.lineage().gap_of_revision(revision).is_some())
 }
 
+/// Whether the revision was given out, by servers that skip ids, after the backup from which State was restored.
+pub(crate) fn is_after_backup(state: &State, revision: Revision) -> bool {
+    state.recovery().filter(|recovery| !recovery.has_witnesses()).is_some_and(|recovery| {
+        let (backup, first_gap) = (recovery.base.1, state.lineage().gaps.first());
+        first_gap.is_some_and(|gap| gap.revisions.1 <= backup)
+            && recovery.resumed.is_some_and(|resumed| backup < revision && revision < resumed)
+    })
+}
+
 /// Whether the node has already shown this revision, or a later one. It keeps them until it gets new assignments.
 pub(crate) fn is_known(state: &State, node: NodeId, revision: Revision) -> bool {
     let shown = state.recovery().and_then(|recovery| recovery.witnesses.get(&node));

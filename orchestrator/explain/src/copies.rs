@@ -57,6 +57,10 @@ impl CopyStatus {
 
 /// `None` if the manifest does not ask for this kind of copy.
 pub fn status(state: &State, volume: &Volume, kind: CopyKind, wall: Wall) -> Option<CopyStatus> {
+    // The manifest that asked for a newer copy may have been lost with the servers' state.
+    if kind == CopyKind::Standby && volume.standby.is_newer && volume.is_reverted && volume.is_live() {
+        return Some(of_standby(state, volume, u64::MAX, wall));
+    }
     let (policy, group) = (state.copy_policy(volume)?, Group::of_one(volume));
     if kind == CopyKind::Standby {
         return Some(of_standby(state, volume, policy.standby?.max_age_ms(), wall));

@@ -11,6 +11,7 @@
 
 mod backups;
 mod claims;
+mod forgotten;
 mod listing;
 mod progress;
 mod restore_test;

@@ -11,7 +11,7 @@ use super::progress::Progress;
 use super::{Copier, NO_MIRROR, volume_labels};
 use crate::engine::State;
 use crate::engine::copies::reverted::{self, Generations};
-use crate::engine::copies::{Group, reverted_words};
+use crate::engine::copies::{Group, forgotten, reverted_words};
 use crate::engine::model::Volume;
 use crate::engine::model::copies::{CopyChange, Mirror};
 
@@ -49,6 +49,13 @@ impl Copier {
 
     /// Must precede each copy of the group. `target` is the mirror on another node that the copy will overwrite.
     pub(super) async fn refuse_if_reverted(&self, group: &Group, target: Option<&Mirror>) -> Result<(), Status> {
+        let before = self.state();
+        if target.is_some() && forgotten::may_concern(&before, group) {
+            for node in before.nodes() {
+                // The copy of a node that does not answer is set aside later.
+                let _ = Box::pin(self.compare_forgotten(node.info.id)).await;
+            }
+        }
         let asked = self.state();
         Box::pin(self.compare(&asked, present(&asked, group)?.volumes(), target)).await?;
         let state = self.state();
@@ -57,19 +64,20 @@ impl Copier {
             let (cause, choices) = (reverted_words::cause(&state, volume), reverted_words::choices(&state, volume));
             return Err(Status::failed_precondition(format!("{cause}; {choices}")));
         }
-        match reverted::newer_standby(&state, &group).filter(|_| target.is_some()) {
-            Some((members, mirror)) => Box::pin(self.set_aside(&state, &members, &mirror)).await,
-            None => Ok(()),
+        let Some(target) = target else { return Ok(()) };
+        if let Some((members, mirror)) = reverted::newer_standby(&state, &group) {
+            Box::pin(self.set_aside(&state, &members, &mirror)).await?;
         }
+        if !forgotten::is_recorded(&self.state(), target) {
+            Box::pin(self.set_aside_if_forgotten(target)).await?;
+        }
+        Ok(())
     }
 
     /// Makes volumes of a standby copy that is newer than the data that an operator has chosen. It can be repeated.
     async fn set_aside(&self, state: &State, members: &Group, mirror: &Mirror) -> Result<(), Status> {
         let target = |volume: &Volume| {
-            let (from, mut labels) = (&volume.docker_name, volume_labels(state, members.project(), &volume.key.name));
-            labels.insert(label::PREVIOUS_OF.to_owned(), from.clone());
-            let docker_name = format!("{from}{PREVIOUS}standby-{}", mirror.generation.0);
-            v1::TargetVolume { from: from.clone(), docker_name, labels }
+            previous_volume(&volume.docker_name, mirror, volume_labels(state, members.project(), &volume.key.name))
         };
         let exists = state.node(mirror.node).is_some() && !members.first().standby.is_missing;
         let targets = Vec::from_iter(members.volumes().iter().filter(|_| exists).map(target));
@@ -90,6 +98,13 @@ impl Copier {
             let _ = self.commit(CopyChange::Marked { set: group.set(), marks: result.marks.clone() }).await;
         }
     }
+}
+
+/// The volume in which the mirror's copy of `from` is set aside.
+pub(super) fn previous_volume(from: &str, mirror: &Mirror, mut labels: BTreeMap<String, String>) -> v1::TargetVolume {
+    labels.insert(label::PREVIOUS_OF.to_owned(), from.to_owned());
+    let docker_name = format!("{from}{PREVIOUS}standby-{}", mirror.generation.0);
+    v1::TargetVolume { from: from.to_owned(), docker_name, labels }
 }
 
 fn present(state: &State, group: &Group) -> Result<Group, Status> {

@@ -33,6 +33,8 @@ const AT_ONCE: usize = 4;
 const SESSIONS_AWAITED: Duration = Duration::from_secs(3);
 /// How often nodes are asked whether they still have their standby copies, and for the marks of their volumes.
 const LOOK_UP_EVERY: Duration = Duration::from_secs(15);
+/// Nodes reconnect one by one after the servers went back, and an admin may be about to adopt them.
+const COMPARE_EVERY_WHILE_PAUSED: Duration = Duration::from_secs(3);
 const SWEEP_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 impl Copier {
@@ -44,7 +46,7 @@ impl Copier {
         sleep(SESSIONS_AWAITED).await;
         self.expect_leftovers(&self.state());
         let (mut states, mut running) = (self.raft.state(), FuturesUnordered::new());
-        let mut next_look_up = Instant::now();
+        let (mut next_look_up, mut next_comparison) = (Instant::now(), Instant::now());
         loop {
             let (state, began) = (states.borrow_and_update().clone(), Instant::now());
             running.extend(
@@ -55,6 +57,11 @@ impl Copier {
                 running.extend(self.look_ups(&state));
                 running.extend(self.comparisons(&state));
                 next_look_up = began + LOOK_UP_EVERY;
+            } else if began >= next_comparison && state.has_gone_back() {
+                self.expect_leftovers(&state);
+                running.extend(self.comparisons(&state));
+                running.extend(self.searches(&state));
+                (next_look_up, next_comparison) = (began, began + COMPARE_EVERY_WHILE_PAUSED);
             }
             let is_idle = !copies::is_in_use(&state) && self.claims.mirrors().is_empty();
             drop(state);
@@ -78,10 +85,10 @@ impl Copier {
         }
     }
 
-    /// An earlier leader may have died in the middle of a move or a restore.
+    /// An earlier leader may have died in the middle of a move or a restore, or have made copies in a lost history.
     fn expect_leftovers(&self, state: &State) {
-        for node in state.nodes().filter(|node| copies::is_in_use(state) && node.info.features.contains(FEATURE_COPIES))
-        {
+        let may_have_any = copies::is_in_use(state) || state.recovery().is_some_and(|it| it.has_witnesses());
+        for node in state.nodes().filter(|node| may_have_any && node.info.features.contains(FEATURE_COPIES)) {
             self.claims.note(node.info.id, ["unknown".to_owned()]);
         }
     }
@@ -166,6 +173,20 @@ impl Copier {
         comparisons
     }
 
+    fn searches(&self, state: &State) -> Vec<BoxFuture<'_, ()>> {
+        let mut searches: Vec<BoxFuture<'_, ()>> = Vec::new();
+        for node in state.nodes().map(|node| node.info.id) {
+            let Some(claim) = self.claims.try_claim(&format!("search-{node}")) else { continue };
+            searches.push(Box::pin(async move {
+                if let Err(status) = self.compare_forgotten(node).await {
+                    tracing::debug!(cause = status.message(), "cannot ask a node for its standby copies");
+                }
+                drop(claim);
+            }));
+        }
+        searches
+    }
+
     fn sweeps(&self, state: &State) -> Vec<BoxFuture<'_, ()>> {
         let (mut kept, claimed) = (copies::mirrors_kept(state), self.claims.claimed());
         kept.iter().for_each(|(node, names)| self.claims.note(*node, names.iter().cloned()));
@@ -193,10 +214,17 @@ impl Copier {
 
     /// A mirror is claimed until State has it, so the claims must be read first.
     async fn sweep(&self, node: NodeId) -> Result<(), Status> {
+        // A copy that State stops recording meanwhile has not been looked at.
+        let recorded = copies::mirrors_kept(&self.state()).remove(&node).unwrap_or_default();
+        Box::pin(self.keep_forgotten(node)).await?;
         let _writers_wait = self.claims.claim(&Claims::sweep_of(node)).await;
         let mut keep = self.claims.claimed();
         self.raft.read_barrier().await.map_err(|error| Status::aborted(error.to_string()))?;
-        keep.extend(copies::mirrors_kept(&self.state()).remove(&node).unwrap_or_default());
+        let state = self.state();
+        if state.is_on_hold() || !state.is_node_up(node) {
+            return Ok(());
+        }
+        keep.extend(recorded.into_iter().chain(copies::mirrors_kept(&state).remove(&node).unwrap_or_default()));
         let step = v1::SweepStep { keep: keep.iter().cloned().collect() };
         self.ask(node, NO_MIRROR, Step::Sweep(step)).await?;
         self.claims.swept(node, &keep);

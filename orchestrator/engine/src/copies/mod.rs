@@ -9,6 +9,7 @@
 
 pub mod backup;
 pub mod empty;
+pub mod forgotten;
 mod group;
 pub mod host_path;
 pub mod notices;

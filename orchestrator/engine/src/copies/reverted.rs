@@ -19,6 +19,7 @@ use proto_model::revision::Revision;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::group::Group;
+use crate::lineage;
 use crate::model::Volume;
 use crate::model::copies::{CopyChange, Mirror};
 use crate::state::State;
@@ -78,8 +79,10 @@ pub fn after_answers(
         // An agent without marks may have made the copies that State knows, and all copies of a volume without a mark.
         // A copy from before the content was replaced is of other data.
         let known = recorded.map_or(Revision(0), |known| known.generation).max(volume.content_id().created);
-        let is_unknown = |copy: &Mirror| copy.generation > known;
-        let is_witnessed = mark > 0 && !volume.standby.is_newer && newer.as_ref().is_some_and(is_unknown);
+        // But the first mark may have been set in a history that the servers have lost too.
+        let is_lost = |at| lineage::is_lost(asked, asked.revision(), at) || lineage::is_after_backup(asked, at);
+        let is_proof = |copy: &Mirror| copy.generation > known && (mark > 0 || is_lost(copy.generation));
+        let is_witnessed = !volume.standby.is_newer && newer.as_ref().is_some_and(is_proof);
         if mark < volume.mark || is_witnessed {
             return Some(CopyChange::Reverted { set, newer });
         }

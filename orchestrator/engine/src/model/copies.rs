@@ -199,6 +199,12 @@ pub enum CopyChange {
         set: VolumeSet,
         previous: Vec<String>,
     },
+    /// A standby copy that State had forgotten has become the volumes `previous` on `node`.
+    ForgottenSetAside {
+        node: NodeId,
+        project: Option<ProjectName>,
+        previous: Vec<String>,
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -213,6 +219,11 @@ pub enum SwitchCause {
 }
 
 impl CopyChange {
+    /// Whether it only records the outcome of comparing marks.
+    pub fn is_comparison(&self) -> bool {
+        matches!(self, CopyChange::Marked { .. } | CopyChange::Reverted { .. })
+    }
+
     /// The oldest version of State that has this change.
     pub fn version(&self) -> u32 {
         match self {
@@ -223,9 +234,10 @@ impl CopyChange {
             | CopyChange::KeepContent { .. }
             | CopyChange::StandbyReported { .. } => CONTENTS,
             CopyChange::ConfirmContent { .. } | CopyChange::RestoredFrom { .. } => OWN_SNAPSHOTS,
-            CopyChange::Marked { .. } | CopyChange::Reverted { .. } | CopyChange::StandbySetAside { .. } => {
-                REVERTED_NODES
-            }
+            CopyChange::Marked { .. }
+            | CopyChange::Reverted { .. }
+            | CopyChange::StandbySetAside { .. }
+            | CopyChange::ForgottenSetAside { .. } => REVERTED_NODES,
             CopyChange::PutTarget { target, .. } if target.state_schedule.iter().any(Cron::has_last_day) => LAST_DAY,
             // A set has `contents` only if State has them.
             _ => SCHEDULES,

@@ -35,8 +35,9 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
     }
     for volume in state.volumes().filter(|volume| volume.is_reverted && volume.is_live()) {
         let (title, project) = (volume.key.title(), &volume.key.project);
+        let services = if state.is_paused() { "still run on the older data" } else { "wait for your choice" };
         let words = Words {
-            summary: format!("volume {title} was reverted, and its services wait for your choice"),
+            summary: format!("volume {title} was reverted, and its services {services}"),
             cause: reverted_words::cause(state, volume),
             next: reverted_words::choices(state, volume),
             command: command!("ctl volume list -p {}", project).into(),

@@ -156,7 +156,16 @@ pub(super) fn with_reverted_volume() -> (Vec<(&'static str, Command)>, State) {
     accept(&mut state, &reverted);
     assert!(state.volumes().all(|volume| volume.mark == 70 && volume.is_reverted && volume.standby.is_newer));
     accept(&mut state.clone(), &set_aside);
-    (vec![("marked-13", marked), ("reverted-13", reverted), ("standby-set-aside-13", set_aside)], state)
+    let previous = vec!["data.previous-standby-80".to_owned()];
+    let forgotten = change(CopyChange::ForgottenSetAside { node: proto::id::NodeId(99), project: None, previous });
+    accept(&mut state.clone(), &forgotten);
+    let changes = vec![
+        ("marked-13", marked),
+        ("reverted-13", reverted),
+        ("standby-set-aside-13", set_aside),
+        ("forgotten-set-aside-13", forgotten),
+    ];
+    (changes, state)
 }
 
 /// A move that keeps the content, and a State in which a task has completed on a volume.

@@ -49,8 +49,12 @@ impl Api {
         let (volume, _) = moves::find_promotion(&state, &project, &asked.volume)?;
         let view = volume_view(&state, &volume, self.clock.wall());
         let called = format!("{} on {}", title(&view), state.node_name(volume.key.node));
-        promotion::confirmation(&self.view_of(&project)?, &view, &called)
-            .ok_or_else(|| Status::failed_precondition(format!("{called} has no standby copy")))
+        let mut asked = promotion::confirmation(&self.view_of(&project)?, &view, &called)
+            .ok_or_else(|| Status::failed_precondition(format!("{called} has no standby copy")))?;
+        if let Some(note) = crate::engine::copies::reverted_words::promotion_note(&state, &volume) {
+            asked.notes = vec![note];
+        }
+        Ok(asked)
     }
 
     pub(in crate::api) async fn restore_plan(

@@ -1,6 +1,7 @@
 //! `ctl volume promote`: continues on the standby copy of a volume that is lost or missing.
 
 use proto::copies::promotion;
+use proto::states::VolumeState;
 use proto::{command, v1};
 
 use super::choice::{ChosenVolume, choose};
@@ -16,13 +17,18 @@ pub(super) async fn run(session: &mut Session, volume: &str, yes: bool) -> Resul
     let chosen = choose(session, &VolumeChoice { volume: volume.to_owned(), node: None, yes }, true).await?;
     let ChosenVolume { client, volume, title } = &chosen;
     let before = client.snapshot("", 0).await?;
-    let Some(asked) = promotion::confirmation(&before, volume, title) else {
+    let Some(mut asked) = promotion::confirmation(&before, volume, title) else {
         let hint = format!(
             "`{}` shows whether the volume has a backup",
             command!("{} backup list {}", session.ctl(), volume.project)
         );
         return Err(Failure::refused(format!("{title} has no standby copy")).hint(hint));
     };
+    if volume.state() == Some(VolumeState::Reverted) {
+        // Only the server knows whether the copy is newer than the volume.
+        let request = v1::PlanPromotionRequest { project: volume.project.clone(), volume: chosen.api_name() };
+        asked = client.call(request).await?;
+    }
     asked.notes.iter().for_each(|note| session.terminal.say(note));
     asked.warnings.iter().for_each(|warning| copy_progress::warn(session, warning));
     agree(session, yes, &asked.question)?;

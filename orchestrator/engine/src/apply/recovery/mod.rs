@@ -72,6 +72,10 @@ pub(super) fn step(state: &mut State, step: &RecoveryStep) -> Outcome {
 
 /// Adoption would silently undo these commands, or they would start a second copy of what runs.
 pub(super) fn refuse_while_paused(state: &State, command: &Command) -> Option<Outcome> {
+    // No node gets assignments before the adoption, so this names a reverted volume and stops nothing.
+    if state.has_gone_back() && matches!(command, Command::ChangeCopies { change } if change.is_comparison()) {
+        return None;
+    }
     let changes_tasks = matches!(
         command,
         Command::PutProject { .. }

@@ -116,6 +116,9 @@ fn make(state: &mut State, change: &CopyChange) -> Result<(), String> {
             unreplaced(state, set)?.for_each(|volume| reverted::note(state, &volume.key, newer.as_ref()));
         }
         CopyChange::StandbySetAside { set, previous } => reverted::set_aside(state, &records(state, set)?, previous),
+        CopyChange::ForgottenSetAside { node, project, previous } => {
+            reverted::name_forgotten(state, *node, project.as_ref(), previous);
+        }
         CopyChange::Switch { set, to, cause, previous } => {
             switch(state, set, to, *cause)?;
             for name in previous {
@@ -238,7 +241,10 @@ fn switch(state: &mut State, set: &VolumeSet, to: &Mirror, cause: SwitchCause) -
     }
     let host = state.node_name(to.node);
     for volume in volumes {
-        let taken = volume.standby.last_good.as_ref().map(|copy| ago(copy.taken_at, state.wall)).unwrap_or_default();
+        let taken = match &volume.standby.last_good {
+            Some(_) if volume.standby.is_newer => "before the volume was reverted".to_owned(),
+            copy => copy.as_ref().map(|copy| ago(copy.taken_at, state.wall)).unwrap_or_default(),
+        };
         match cause {
             SwitchCause::Promotion => state.record(
                 &volume.key,

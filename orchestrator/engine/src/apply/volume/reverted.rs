@@ -1,11 +1,13 @@
 //! Records that a volume was reverted, and what has become of its newer standby copy.
 
+use proto_model::command;
+use proto_model::id::{NodeId, ProjectName};
 use std::sync::Arc;
 
 use super::edit::update;
 use crate::copies::reverted_words::{cause, choices};
 use crate::model::copies::{CopyLog, CopyPlace, GoodCopy, Mirror};
-use crate::model::{EventKind, Volume, VolumeKey};
+use crate::model::{EventKind, EventSubject, Volume, VolumeKey};
 use crate::state::State;
 
 pub(super) fn note(state: &mut State, key: &VolumeKey, newer: Option<&Mirror>) {
@@ -47,4 +49,19 @@ pub(super) fn set_aside(state: &mut State, volumes: &[Arc<Volume>], previous: &[
         state.record(&first.key.project, EventKind::VolumeSetAside, message);
     }
     protected.iter().for_each(|volume| update(state, &volume.key, |volume| *volume.standby = CopyLog::default()));
+}
+
+pub(super) fn name_forgotten(state: &mut State, node: NodeId, project: Option<&ProjectName>, previous: &[String]) {
+    let host = state.node_name(node);
+    for name in previous {
+        let message = format!(
+            "a standby copy on {host} was made after the state to which the servers went back, so it may have newer \
+             data than the volume. It is kept in Docker volume {name}. To use it, save it with `{}`, and load that \
+             file with `{}`",
+            command!("ctl volume backup {} FILE --node {}", name, host),
+            command!("ctl volume restore VOLUME FILE")
+        );
+        let subject = project.map_or_else(|| EventSubject::cluster(host.clone()), Into::into);
+        state.record(subject, EventKind::VolumeSetAside, message);
+    }
 }

@@ -135,8 +135,64 @@ fn the_only_servers_host_does_not_overwrite_its_newer_standby_copy() {
         volume(first)["state"] == "reverted"
     });
     until_waiting(&cluster, 0);
-    first.ok("ctl volume promote p/a --yes");
+    promote_newer_copy(&cluster);
+}
+
+fn promote_newer_copy(cluster: &Cluster) {
+    let said = cluster.hosts[0].ok("ctl volume promote p/a --yes 2>&1 | tr -s '\\n ' ' '");
+    assert!(said.contains("is newer than volume p/a") && !said.contains("written since then"), "{said}");
     assert_eq!(cluster.hosts[1].ok(&format!("cat {ROW}")), "new");
+}
+
+/// The only server's host goes back to before `a` had a standby copy, a mark, and its companion `b`.
+fn with_forgotten_copy(placement: &str) -> Cluster {
+    let mut cluster = Cluster::of(2, Engines::Mixed);
+    let db = |more| {
+        service("db", IDLE, &format!("    user: '0'\n    restart: always\n{placement}    volumes: ['a:/a'{more}]\n"))
+    };
+    let first = &cluster.hosts[0];
+    first.ok("ctl node drain pi-2");
+    first.apply(&(project("p", &[db("")]) + "volumes: {a: {}}\n"));
+    first.ok(&format!("ctl node activate pi-2; echo old >{ROW}"));
+    let snapshot = first.snapshot(Scope::Engine);
+    let copied = "{x-wherry: {max_pause: 5s, standby: {every: 5s}}}";
+    first.apply(&(project("p", &[db(", 'b:/b'")]) + &format!("volumes: {{a: {copied}, b: {copied}}}\n")));
+    first.ok("echo log >data/volumes/p_b/_data/row");
+    until_says(&cluster.hosts[1], "cat data/wherry-copies/*/standby-*/copy/root/data/p_b/row", "log");
+    write_row(&cluster, 0, "new");
+    cluster.hosts[0].put_back(&snapshot);
+    cluster.power_on(0).expect(0);
+    cluster
+}
+
+#[test]
+fn a_forgotten_standby_copy_names_its_volume_before_the_adoption_and_can_be_promoted() {
+    let cluster = with_forgotten_copy("");
+    let [first, second] = &cluster.hosts[..] else { unreachable!() };
+    until_says(first, "ctl get alerts -o json", "still run on the older data");
+    until_says(first, "ctl cluster adopt --dry-run", "p/a has older data");
+    until_says(first, "docker inspect -f '{{.State.Status}}' p-db-1", "running");
+    first.ok("ctl cluster adopt --yes");
+    until_waiting(&cluster, 0);
+    promote_newer_copy(&cluster);
+    until_says(second, "cat data/volumes/p_b.previous-standby-*/_data/row", "log");
+}
+
+#[test]
+fn a_forgotten_standby_copy_that_cannot_be_promoted_becomes_a_volume_that_can_be_restored() {
+    let cluster = with_forgotten_copy("    deploy: {placement: {constraints: [node.hostname == pi]}}\n");
+    let first = &cluster.hosts[0];
+    until_says(first, "ctl get alerts -o json", "state-went-back");
+    first.ok("ctl cluster adopt --yes");
+    let why = until_waiting(&cluster, 0);
+    assert!(why.contains("is newer, but the standby copy cannot be promoted"), "{why}");
+    first.ok("ctl volume use p/a --node pi --yes");
+    until_says(first, "ctl events -o json", "ctl volume backup p_a.previous-standby-");
+    until_says(first, "ctl volume list", "p_a.previous-standby-");
+    let kept = cluster.hosts[1].ok("docker volume ls -q -f name=p_a.previous-standby-");
+    first
+        .ok(&format!("ctl volume backup {kept} newer.tar --node pi-2 --yes && ctl volume restore p/a newer.tar --yes"));
+    assert_eq!(first.ok(&format!("cat {ROW}")), "new");
 }
 
 #[test]

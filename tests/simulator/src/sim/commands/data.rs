@@ -100,6 +100,11 @@ fn copy_change(draw: &Draw<'_>, choice: u64) -> CopyChange {
             CopyChange::Marked { set, marks }
         }
         22 => CopyChange::Reverted { set, newer: draw.maybe(700, || mirror.clone()) },
+        23 if draw.is_odd() => CopyChange::ForgottenSetAside {
+            node: mirror.node,
+            project: draw.maybe(700, || set.project),
+            previous: warnings,
+        },
         23 => CopyChange::StandbySetAside { set, previous: warnings },
         16 => CopyChange::AdoptSnapshots,
         17 => CopyChange::Switch { set, to: mirror, cause: SwitchCause::Import, previous: warnings },
