@@ -207,8 +207,12 @@ fn next(state: &State, service: &Service, rollout: &Rollout) -> String {
             ),
             None if let Some(canary) = service.open_canary() => super::canary::next(name, canary),
             None if state.guarded_rollout(service).is_some() && !super::has_outdated(state, service) => format!(
-                "the update ends {} after its last new task became ready, and is rolled back if errors rise until then",
-                span(orchestrator_engine::model::incident::UPDATE_WATCHED_MS.max(service.policy().monitor_ms))
+                "the update ends {} after {}, and is rolled back if errors rise until then",
+                span(orchestrator_engine::model::incident::UPDATE_WATCHED_MS.max(service.policy().monitor_ms)),
+                match rollout.resumed_at {
+                    Some(_) => "it was resumed or its last new task became ready, whichever is later",
+                    None => "its last new task became ready",
+                }
             ),
             None => running_next(state, service),
         },

@@ -67,7 +67,8 @@ fn of_present(
     let of_update = of_rollout(state, service, slot, wall);
     // The failure of an update is a past event, which a present outage must not excuse.
     let of_failure = of_update.as_ref().map(|_| causes::of_rollout(state, service, now)).unwrap_or_default();
-    let (causes, retry) = if of_failure.is_empty() { (ranked, None) } else { (&of_failure[..], words::retry(service)) };
+    let (causes, retry) =
+        if of_failure.is_empty() { (ranked, None) } else { (&of_failure[..], words::retry(state, service, now)) };
     // Otherwise these causes are those of failing requests, or of an earlier rollback.
     let is_present = !of_failure.is_empty() || causes::has_failing_tasks(causes);
     let told = of_update.unwrap_or_else(|| from_last_statuses(state, service, slot, wall));

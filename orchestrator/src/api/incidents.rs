@@ -30,5 +30,9 @@ pub(super) fn during_update(errors: &UpdateErrors) -> v1::UpdateErrors {
         let more = command!("ctl why {} --since 5m", key);
         format!("the errors of {key} rose during the update: {figures}; see `{more}`")
     });
-    v1::UpdateErrors { warnings: warnings.collect(), undecided: errors.is_undecided }
+    let failing = errors.failing.iter().map(|(key, figures)| {
+        let more = command!("ctl why {} --since 5m", key);
+        format!("{key} may not work after the update: {figures}; see `{more}`")
+    });
+    v1::UpdateErrors { warnings: warnings.chain(failing).collect(), undecided: errors.is_undecided }
 }

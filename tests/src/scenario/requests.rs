@@ -16,6 +16,7 @@ impl World {
             ["during", project, release] => {
                 let found = self.observer.errors_during(&self.state, &parse(project)?, parse(release)?, self.now);
                 found.regressed.iter().for_each(|(key, figures)| self.say(format!("{key}: {figures}")));
+                found.failing.iter().for_each(|(key, figures)| self.say(format!("{key} may not work: {figures}")));
                 self.say(if found.is_undecided { "undecided" } else { "decided" });
                 Ok(())
             }

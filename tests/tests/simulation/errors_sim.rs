@@ -275,3 +275,105 @@ fn errors_during_an_outage_leave_the_update_paused_until_it_is_resumed() {
     assert!(paused.contains("shop/web paused") && !told.contains("rolling-back"), "{told}");
     assert!(resumed.contains("shop/web running"), "{told}");
 }
+
+/// All clients of `/poll` stall at once, and are answered after `held_s`. `beside` are the other requests.
+fn quiet_poll(held_s: u64, beside: &str) -> String {
+    let part = |seconds: u64, status: &str| format!("requests {seconds}s shop/web {beside} /poll={status}\n");
+    [part(8, "wait"), part(5, "stall"), part(held_s - 13, "wait"), part(5, "200")].concat()
+}
+
+#[test]
+fn a_busy_long_poll_that_goes_quiet_is_no_hang() {
+    let busy = "requests 120s shop/web /=200 /poll=200 /poll=200\n";
+    for (held_s, update) in [(25, ""), (25, UPDATE), (55, ""), (55, UPDATE)] {
+        let (day, night) = (quiet_poll(held_s, "/=200").repeat(2), quiet_poll(held_s, "").repeat(2));
+        let told = after_a_good_minute(&format!("{busy}{update}\n{day}{busy}{night}"));
+        assert!(!told.contains("State is written"), "{told}");
+    }
+    // A page that never answers is no long poll, even if it was one.
+    for before in [String::new(), quiet_poll(25, "/=200")] {
+        let told = after_a_good_minute(&format!("{busy}{before}{busy}{}", quiet_poll(90, "/=200")));
+        assert!(told.contains("errors-began") && told.contains("/poll worked before"), "{told}");
+    }
+}
+
+#[test]
+fn a_total_hang_is_found_with_one_patient_caller() {
+    let busy = "requests 120s shop/web /=200+one /=200+one\n";
+    let hang = "requests 8s shop/web /=wait+one\nrequests 1s shop/web /=stall+one\nrequests 45s shop/web /=wait+one";
+    let told = after_a_good_minute(&format!("{busy}{hang}"));
+    assert!(told.contains("errors-began") && told.contains("got no answer"), "{told}");
+    let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{hang}"));
+    assert!(told.contains("rolling-back") && told.contains("got no answer"), "{told}");
+}
+
+#[test]
+fn a_broken_release_right_after_a_rollback_is_rolled_back_too() {
+    let (busy, again) = ("requests 60s shop/web /=200 /=200\n", UPDATE.replace("app:2", "app:3"));
+    for (status, seconds) in [("500", 8), ("stall", 12)] {
+        let bad = |seconds| format!("requests {seconds}s shop/web /={status} /={status}\n");
+        let again = again.replace("/=200", &format!("/={status}"));
+        let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{}{again}\n{}{busy}", bad(seconds), bad(12)));
+        assert_eq!(told.matches("rolling-back: ").count(), 2, "{told}");
+        assert!(!told.contains("errors-began"), "{told}");
+    }
+}
+
+#[test]
+fn a_release_after_which_requests_still_fail_ends_with_a_warning() {
+    let update = "apply shop\n  web route=a.test image=app:2\n";
+    for bad in ["/=500 /cart=500", "/=stall /cart=stall", "/=200 /cart=500"] {
+        let before = format!("requests 60s shop/web /=200 /cart=200\nrequests 90s shop/web {bad}\n{update}");
+        let asked = |requests| format!("requests 14s shop/web {requests}\nrequests during shop 2\n");
+        let told = after_a_good_minute(&format!("{before}{}", asked(bad).repeat(3)));
+        assert!(told.contains("\nundecided") && told.contains("shop/web may not work"), "{told}");
+        let told = after_a_good_minute(&format!("{before}{}", asked("/=200 /cart=200").repeat(3)));
+        assert!(!told.contains("may not work"), "{told}");
+    }
+}
+
+#[test]
+fn a_page_that_worked_before_a_stop_is_missed_after_it() {
+    let visits = |seconds: u64, checkout: u16| {
+        format!("requests {seconds}s shop/web /=200 /=200 /=200 /about=200 /checkout={checkout}\n")
+    };
+    let stopped = format!("{}stop shop web\n{}", visits(200, 200), "requests 600s shop/web /=503\n");
+    let told = after_a_good_minute(&format!("{stopped}start shop web\n{}", visits(90, 500)));
+    assert!(told.contains("errors-began") && told.contains("/checkout"), "{told}");
+    let update = "apply shop\n  web route=a.test image=app:2 on-errors=rollback\n";
+    let told = after_a_good_minute(&format!("{stopped}{update}{}requests during shop 2", visits(90, 500)));
+    assert!(told.contains("rolling-back") || told.contains("errors-began"), "{told}");
+    let told = after_a_good_minute(&format!("{stopped}start shop web\n{}", visits(90, 200)));
+    assert!(!told.contains("errors-began"), "{told}");
+}
+
+/// A manifest in which `web` depends on `db`.
+fn with_db(keys: &str) -> String {
+    format!("apply shop\n  db\n  web route=a.test needs=db:started {keys}\n")
+}
+
+#[test]
+fn an_outage_that_is_over_excuses_no_release() {
+    let bad = |seconds: u64| format!("requests {seconds}s shop/web /=500\n");
+    let (before, update) = (with_db("") + "requests 60s shop/web /=200\n", with_db("image=app:2 on-errors=rollback"));
+    let paused = format!("{before}{update}requests 5s shop/web /=200\nstop shop db\n{}start shop db\n", bad(20));
+    let told = after_a_good_minute(&format!("{paused}{}why shop/web\nresume shop/web\n{}", bad(50), bad(25)));
+    let (why, resumed) = told.split_once("> why").and_then(|(_, rest)| rest.split_once("> resume")).expect("commands");
+    assert!(why.contains("ctl rollout undo shop/web") && !why.contains("may not be at fault"), "{told}");
+    let cause = why.lines().find(|line| line.starts_with("cause:")).expect("a cause");
+    assert_eq!(cause.matches("`db` was stopped").count(), 1, "{told}");
+    assert!(resumed.contains("rolling-back"), "{told}");
+    // The failures of the pause are not held against a release that works.
+    let told =
+        after_a_good_minute(&format!("{paused}{}resume shop/web\nrequests 40s shop/web /=200\nservices", bad(3)));
+    assert!(!told.contains("rolling-back") && told.contains("shop/web running"), "{told}");
+}
+
+#[test]
+fn an_outage_that_a_release_has_ended_does_not_excuse_it() {
+    let before = with_db("") + "requests 60s shop/web /=200\nstop shop db\nrequests 20s shop/web /=200\n";
+    let update = with_db("image=app:2 on-errors=rollback");
+    let after = "requests 15s shop/web /=500\nrequests 10s shop/web /=200\nwhy shop/web";
+    let told = after_a_good_minute(&format!("{before}{update}{after}"));
+    assert!(told.contains("rolling-back") && !told.contains("was stopped"), "{told}");
+}

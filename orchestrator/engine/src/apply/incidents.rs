@@ -53,20 +53,20 @@ fn stop_update(state: &mut State, service: &Service, figures: &FailedRequests) {
     let cause = format!("errors rose during the update: {figures}");
     // None of these can be refused: a guarded rollout has a release to go back to.
     let _ = rollout::fail_slot(state, key, Slot(1), None, &cause);
+    // Only these outages have been weighed, so no other may excuse the release.
+    let _ = rollout::edit(state, key, |rollout| rollout.outages.clone_from(&found));
     let Some(outage) = found.first() else {
         let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
         return;
     };
-    let cause = format!("{cause}. It was not rolled back, because {outage}");
-    state.record(key, EventKind::RolloutPaused, cause.clone());
-    let _ = rollout::edit(state, key, |rollout| {
-        rollout.outages = outages::merged(&rollout.outages, found);
-        rollout.state = RolloutState::Paused { cause };
-    });
+    state.record(key, EventKind::RolloutPaused, format!("{cause}. It was not rolled back, because {outage}"));
+    // `ctl why` and `ctl apply` name the outage themselves.
+    let cause = format!("{cause}. It was not rolled back, because an outage may explain that");
+    let _ = rollout::edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause });
 }
 
-/// The outages, since the new tasks began to serve, of what the service or a proxy in front of it needs. A database
-/// counts even without `depends_on`.
+/// The outages, since the new tasks began to serve or the update was resumed, of what the service or a proxy in front
+/// of it needs. A database counts even without `depends_on`.
 fn outages_in_update(state: &State, service: &Service) -> Vec<Outage> {
     if state.version < OUTAGES {
         return Vec::new();
@@ -74,6 +74,8 @@ fn outages_in_update(state: &State, service: &Service) -> Vec<Outage> {
     let (key, now) = (&service.key, state.clock);
     let new = state.tasks_of(key).filter(|task| task.spec_hash == service.spec_hash);
     let serving_since = new.filter_map(|task| task.ready_since).min().unwrap_or(now);
+    let resumed_at = service.rollout.as_ref().and_then(|rollout| rollout.resumed_at);
+    let serving_since = serving_since.max(resumed_at.unwrap_or_default());
     let is_needed = |outage: &Outage| {
         let other = outages::sibling(state, service, &outage.service).filter(|other| other.key != *key);
         other.is_some_and(|other| outage.is_dependency || other.spec.is_database())

@@ -46,12 +46,7 @@ pub(super) fn fail_slot(
     let log = task.and_then(|id| state.tasks.get(&id)).map(|t| log_of(t)).unwrap_or_default();
     let failure = SlotFailure { task, at: state.wall, cause: cause.to_owned(), log };
     let service = state.service(key).filter(|_| state.version >= OUTAGES);
-    let found = service.map(|service| {
-        // Errors are judged over the whole update, so the outage behind them may be over by now.
-        let began = service.rollout.as_ref().filter(|_| task.is_none() && service.spec.update.rollback_on_errors);
-        let times = began.map(|rollout| rollout.began).into_iter().chain([state.clock]);
-        times.fold(Vec::new(), |all, at| outages::merged(&all, outages::around(state, service, at, state.clock)))
-    });
+    let found = service.map(|service| outages::around(state, service, state.clock, state.clock));
     edit(state, key, |rollout| {
         rollout.failed.insert(slot, failure);
         rollout.outages = outages::merged(&rollout.outages, found.unwrap_or_default());
@@ -334,12 +329,14 @@ pub(super) fn resume(state: &mut State, service: &Service) -> Outcome {
         _ => return refused(key, "no rollout is paused"),
     }
     let (revision, clock) = (state.revision, state.clock);
+    let is_watched = state.version >= OUTAGES && service.spec.update.rollback_on_errors;
     state.record(key, EventKind::RolloutResumed, String::new());
     let _ = edit(state, key, |rollout| {
         rollout.state = RolloutState::Running;
         rollout.since = revision;
         if rollout.back.is_none() {
             rollout.outages.clear();
+            rollout.resumed_at = is_watched.then_some(clock);
         }
         rollout.failed.clear();
         rollout.unplaced.clear();

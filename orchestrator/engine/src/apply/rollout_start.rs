@@ -63,6 +63,7 @@ pub(super) fn fresh(state: &State, from: Option<Arc<Earlier>>, to: u64, release:
         ended_at: (!runs).then_some(state.wall),
         canary: None,
         outages: Vec::new(),
+        resumed_at: None,
     }
 }
 

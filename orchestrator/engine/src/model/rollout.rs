@@ -41,6 +41,9 @@ pub struct Rollout {
     /// The services that were down when a slot failed, or the update that this rolls back. Since State version 13.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub outages: Vec<Outage>,
+    /// When an operator last resumed an update with `on_errors: rollback`. Since State version 13.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resumed_at: Option<Time>,
 }
 
 /// A previous version of a service, kept as a rollback target.

@@ -508,9 +508,9 @@ fn is_paused_by_errors(service: &Service, rollout: &Rollout) -> bool {
 
 /// Until when an update stays open, so that rising errors can still roll it back.
 fn watched_until(state: &State, service: &Service, slots: &Slots<'_>) -> Option<Time> {
-    state.guarded_rollout(service)?;
+    let resumed_at = state.guarded_rollout(service)?.resumed_at.unwrap_or_default();
     let last_ready = slots.values().flat_map(|tasks| &tasks.current).filter_map(|task| task.ready_since).max()?;
-    Some(last_ready.after_ms(UPDATE_WATCHED_MS))
+    Some(last_ready.max(resumed_at).after_ms(UPDATE_WATCHED_MS))
 }
 
 /// Asks a task to stop. It drains first if it is receiving traffic and another task takes over.

@@ -27,6 +27,9 @@ pub fn of_rising_errors(state: &State, service: &Service, rollout: &Rollout, now
     let last = state.alerts().incidents.get(&service.key).and_then(|all| all.last());
     let overlapping = last.filter(|incident| incident.ended.is_none_or(|at| at >= rollout.began_at));
     let known = overlapping.map(|incident| incident.outages.clone()).unwrap_or_default();
-    let outages = [rollout.began, now].into_iter().fold(known, |all, at| merged(&all, around(state, service, at, now)));
+    // An outage that was over before a new task served, such as one that the release itself ended, explains nothing.
+    let new = state.tasks_of(&service.key).filter(|task| task.created >= rollout.began);
+    let serving_since = new.filter_map(|task| task.ready_since).min().unwrap_or(rollout.began);
+    let outages = [serving_since, now].into_iter().fold(known, |all, at| merged(&all, around(state, service, at, now)));
     with_release(outages, Some(rollout.release), true)
 }

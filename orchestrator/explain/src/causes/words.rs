@@ -4,11 +4,13 @@ use proto_model::command;
 use proto_model::revision::Time;
 use proto_model::states::ServiceState;
 
-use super::{Cause, Evidence, Kind};
-use orchestrator_engine::model::{Outage, RolloutState, Service};
+use super::{Cause, Evidence, Kind, present_incident};
+use orchestrator_engine::model::{Outage, RolloutState, Service, Task};
 use orchestrator_engine::outages::{is_down, sibling};
 use orchestrator_engine::state::State;
 
+/// An incident ends within this time after its cause, on a site that has visitors.
+const RECOVERY_MS: u64 = 40_000;
 const COINCIDENCE: &str = "which may be a coincidence";
 pub(crate) const APPLY_AGAIN: &str = "the release may not be at fault. Once that outage is over, apply it again";
 
@@ -67,8 +69,13 @@ pub(crate) fn of_dependency(state: &State, service: &Service, cause: &Cause) -> 
 }
 
 /// What to do about an update that has stopped because of an outage; `None` while it goes on by itself.
-pub(crate) fn retry(service: &Service) -> Option<String> {
+pub(crate) fn retry(state: &State, service: &Service, now: Time) -> Option<String> {
     match service.rollout.as_ref()?.state {
+        RolloutState::Paused { .. } if have_errors_outlasted_outages(state, service, now) => Some(format!(
+            "that outage is over, but requests still fail, so the release is probably at fault. To return to the \
+             previous version, run `{}`",
+            command!("ctl rollout undo {}", service.key)
+        )),
         RolloutState::Running => None,
         RolloutState::Done => Some(APPLY_AGAIN.to_owned()),
         RolloutState::Paused { .. } | RolloutState::Failed { .. } => Some(format!(
@@ -76,4 +83,24 @@ pub(crate) fn retry(service: &Service) -> Option<String> {
             command!("ctl rollout resume {}", service.key)
         )),
     }
+}
+
+/// Whether the service or a proxy in front of it still has an incident, well after the update's outages.
+fn have_errors_outlasted_outages(state: &State, service: &Service, now: Time) -> bool {
+    let Some(rollout) = service.rollout.as_ref().filter(|one| one.back.is_none() && !one.outages.is_empty()) else {
+        return false;
+    };
+    let is_long_over = |outage: &Outage| {
+        sibling(state, service, &outage.service).is_some_and(|other| {
+            let returned = |task: &Task| state.node(task.node).and_then(|node| node.returned);
+            let back = state.tasks_of(&other.key).filter_map(|task| task.ready_since.max(returned(task))).max();
+            !is_down(state, other, now) && back.is_some_and(|at| now.since_ms(at) >= RECOVERY_MS)
+        })
+    };
+    let shows_errors =
+        |one: &Service| one.key == service.key || one.spec.is_proxy_for(&service.key.service, &service.spec);
+    rollout.outages.iter().all(is_long_over)
+        && state
+            .services_of(&service.key.project)
+            .any(|one| shows_errors(one) && present_incident(state, one).is_some())
 }

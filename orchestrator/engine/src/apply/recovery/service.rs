@@ -232,6 +232,7 @@ fn keep_mixed_versions(state: &State, service: &mut Service, tasks: &[&Task]) {
         ended_at: None,
         canary: None,
         outages: Vec::new(),
+        resumed_at: None,
     });
 }
 

@@ -3,6 +3,9 @@
 //! Stalled requests alone prove nothing. Long polls end that way, and any visitor can ask for something slow and hang
 //! up. So they count only on pages that have answered promptly, and only while the successes have all but ceased. Then
 //! either several clients must be waiting, or nobody else gets a page and many of the usual successes are missing.
+//!
+//! A long poll answers promptly too while it has much to tell. So if other pages are served, or if a page has answered
+//! late before, its clients must also give up, or wait longer than a poll is held.
 
 use proto_model::load::{PathStalls, RouteResponses, is_page};
 use proto_model::revision::Time;
@@ -27,6 +30,12 @@ const PROMPT: u64 = 5;
 const CEASED: u64 = 4;
 /// A hang has ended after this many successes, and this time, without a client that waits.
 const RECOVERED: (u64, u64) = (3, 10_000);
+/// A long poll is taken to be held for at least a minute and a report, and for at most the gateway's usual timeout.
+const POLL_MS: (u64, u64) = (65_000, 300_000);
+/// An answer after this time shows that a page holds its clients.
+const HELD_MS: u64 = 15_000;
+/// When a long poll goes quiet, all its clients stall at once, which is in fewer intervals than this.
+const STALLING_INTERVALS: usize = 3;
 
 /// How much must have hung.
 #[derive(Debug, Clone, Copy)]
@@ -69,18 +78,28 @@ struct History {
     baseline: Outcomes,
     baseline_ms: u64,
     last: Option<Time>,
+    /// How long it last held its clients before it answered them.
+    held_ms: Option<u64>,
     hang: Option<Box<Hang>>,
+    /// Its service has been stopped since `last`.
+    was_suspended: bool,
 }
 
 /// The time since a client was first kept waiting, for as long as successes are missing.
 #[derive(Debug, Default)]
 struct Hang {
     since: Time,
+    /// Unlike `since`, this stays when the count starts again.
+    first_wait: Time,
     release: Option<u64>,
     own: Outcomes,
     waiting: ClientSet,
+    /// Somebody has got a page of the route in the meantime.
+    has_served: bool,
     /// The intervals in which clients waited, and when the last one began.
     intervals: (usize, Time),
+    /// The same for those in which further requests stalled.
+    stalling: (usize, Time),
     /// When a client last waited, and the successes since then.
     last_wait: (Time, u64),
     is_incident: bool,
@@ -92,12 +111,38 @@ impl Hang {
         self.own = self.own.plus(now.own);
         self.waiting.add(now.waiting);
         self.last_wait.1 += now.own.succeeded;
+        // The first reports also cover the time before the hang.
+        self.has_served |= now.served.count() > 0 && now.at.since_ms(self.first_wait) >= INTERVAL_MS;
         if now.waiting.count() > 0 {
             self.last_wait = (now.at, 0);
-            if self.intervals.0 == 0 || now.at.since_ms(self.intervals.1) >= INTERVAL_MS {
-                self.intervals = (self.intervals.0 + 1, now.at);
-            }
+            count_interval(&mut self.intervals, now.at);
         }
+        if now.own.failed > 0 {
+            count_interval(&mut self.stalling, now.at);
+        }
+    }
+
+    /// A request stalls only once, so clients that stall again and again have given up in between.
+    fn have_clients_given_up(&self) -> bool {
+        self.stalling.0 >= STALLING_INTERVALS && self.own.failed > self.waiting.count().into()
+    }
+
+    fn may_be_poll(&self, held_ms: Option<u64>, now: Time) -> bool {
+        let longest_ms = (held_ms.unwrap_or(0) * 3 / 2).clamp(POLL_MS.0, POLL_MS.1);
+        (self.has_served || held_ms.is_some())
+            && !self.have_clients_given_up()
+            && now.since_ms(self.first_wait) <= longest_ms
+    }
+
+    /// How long its clients have waited, if this report shows that they stayed and got a late answer.
+    fn answered_after_ms(&self, now: &Reading) -> Option<u64> {
+        let is_answered = now.own.succeeded > 0 && self.waiting.0 & now.served.0 != 0;
+        let have_stayed = self.is_present(now.at) && !self.have_clients_given_up();
+        Some(now.at.since_ms(self.first_wait)).filter(|ms| is_answered && have_stayed && *ms >= HELD_MS)
+    }
+
+    fn is_present(&self, now: Time) -> bool {
+        now.since_ms(self.last_wait.0) < RECOVERED.1
     }
 
     fn is_recognised(&self) -> bool {
@@ -109,9 +154,12 @@ impl Hang {
     }
 
     fn has(&self, needed: Evidence, usual_successes: u64) -> bool {
+        let are_missing = usual_successes >= needed.missing;
+        // One patient caller stalls only once, however many requests it would have made.
+        let is_total = are_missing && !self.has_served && self.own.succeeded == 0;
         self.intervals.0 >= needed.intervals
-            && self.own.failed >= needed.stalled
-            && (self.has_several_clients() || usual_successes >= needed.missing)
+            && self.own.failed >= if is_total { 1 } else { needed.stalled }
+            && (self.has_several_clients() || are_missing)
     }
 
     /// One slow request before an update must not hide what the new release does.
@@ -126,7 +174,7 @@ impl History {
     /// For a hang that an earlier leader has found.
     fn hanging(stalled: u64, now: Time) -> History {
         let own = Outcomes { succeeded: 0, failed: stalled.clamp(1, u32::MAX.into()) };
-        let hang = Hang { since: now, own, last_wait: (now, 0), is_incident: true, ..Hang::default() };
+        let hang = Hang { since: now, first_wait: now, own, last_wait: (now, 0), is_incident: true, ..Hang::default() };
         History { last: Some(now), hang: Some(Box::new(hang)), ..History::default() }
     }
 
@@ -148,11 +196,13 @@ impl History {
             self.end_hang();
         }
         // Its first report covers some time too.
-        let ms = self.last.replace(now.at).map_or(INTERVAL_MS, |last| now.at.since_ms(last));
+        let was_suspended = std::mem::take(&mut self.was_suspended);
+        let ms = self.last.replace(now.at).filter(|_| !was_suspended).map_or(INTERVAL_MS, |last| now.at.since_ms(last));
         if self.hang.is_none() {
             self.baseline_ms += ms;
             if may_hang && now.waiting.count() > 0 && now.own.succeeded * CEASED <= now.own.failed {
-                self.hang = Some(Box::new(Hang { since: now.at, release: now.release, ..Hang::default() }));
+                let hang = Hang { since: now.at, first_wait: now.at, release: now.release, ..Hang::default() };
+                self.hang = Some(Box::new(hang));
             }
         }
         match &mut self.hang {
@@ -175,12 +225,13 @@ impl History {
         let others_are_served =
             !hang.is_recognised() && !hang.has_several_clients() && !hang.waiting.includes(now.served);
         if successes_go_on || has_recovered || others_are_served && now.own.succeeded > 0 {
+            self.held_ms = hang.answered_after_ms(now).or(self.held_ms);
             self.end_hang();
         } else if others_are_served {
             // The count starts again, but the clients are kept: on a page that hangs, more of them will come.
             self.baseline_ms += now.at.since_ms(hang.since);
             (hang.since, hang.intervals.0) = (now.at, 0);
-        } else if now.waiting.count() > 0 {
+        } else if now.waiting.count() > 0 && !hang.may_be_poll(self.held_ms, now.at) {
             hang.is_incident |= hang.has(FOR_INCIDENT, usual);
             hang.is_regression |= hang.release.is_some() && hang.has(FOR_REGRESSION, usual);
         }
@@ -234,7 +285,7 @@ impl HangWatch {
             let Some(reading) = readings.get(path).or(history.hang.as_ref().map(|_| &idle)) else { continue };
             let is_prompt = history.is_prompt();
             history.add(reading, is_prompt);
-            if is_prompt {
+            if is_prompt && (history.held_ms.is_none() || history.is_recognised()) {
                 of_route.own.failed += reading.own.failed;
                 of_route.waiting.add(reading.waiting);
             }
@@ -251,6 +302,8 @@ impl HangWatch {
     fn add_to_route(&mut self, now: &Reading) {
         let has_hung = self.route.is_recognised();
         self.route.add(now, true);
+        // Only a page can be a long poll.
+        self.route.held_ms = None;
         if self.route.is_recognised() && now.waiting.count() > 0 {
             self.last_failure = Some(now.at);
         } else if has_hung && !self.route.is_recognised() {
@@ -272,6 +325,13 @@ impl HangWatch {
     pub(super) fn expire(&mut self, now: Time) {
         self.route.expire(now);
         self.paths.retain(|_, history| history.expire(now));
+    }
+
+    pub(super) fn suspend(&mut self) {
+        for history in self.paths.values_mut().chain([&mut self.route]) {
+            (history.hang, history.was_suspended) = (None, true);
+        }
+        self.last_failure = None;
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -298,7 +358,27 @@ impl HangWatch {
 
     /// Whether more reports may show that something has begun to hang during this release.
     pub(super) fn may_show_regression(&self, release: u64) -> bool {
-        self.hanging_paths().any(|(_, hang)| hang.release == Some(release))
+        let is_new = |one: &History| one.hang.as_ref().is_some_and(|hang| hang.release == Some(release));
+        self.paths.values().any(|one| one.held_ms.is_none() && is_new(one))
+    }
+
+    /// The pages that keep clients waiting now, even if that is no proof of a hang.
+    pub(super) fn suspicion(&self, now: Time) -> Option<Tally> {
+        let is_suspect = |one: &History, hang: &Hang| {
+            let has_lasted = one.held_ms.is_none() && hang.intervals.0 >= FOR_REGRESSION.intervals;
+            (has_lasted || hang.is_recognised()) && hang.own.failed > 0 && hang.last_wait.1 == 0 && hang.is_present(now)
+        };
+        let paths = BTreeMap::from_iter(self.paths.iter().filter_map(|(path, one)| {
+            Some((path.clone(), one.hang.as_deref().filter(|hang| is_suspect(one, hang))?.own))
+        }));
+        (!paths.is_empty()).then(|| Tally::of_hang(Outcomes::sum(paths.values().copied()), paths))
+    }
+
+    /// Forgets what has begun to hang during a release that was rolled back.
+    pub(super) fn forget(&mut self, release: u64) {
+        for one in self.paths.values_mut().chain([&mut self.route]) {
+            one.hang.take_if(|hang| hang.release == Some(release));
+        }
     }
 
     fn hanging_paths(&self) -> impl Iterator<Item = (&String, &Hang)> {
@@ -316,6 +396,12 @@ impl HangWatch {
         let since = wanted.iter().map(|(_, hang)| hang.since).min()?;
         let paths = BTreeMap::from_iter(wanted.into_iter().map(|(path, hang)| (path.clone(), hang.own)));
         Some((since, Tally::of_hang(Outcomes::sum(paths.values().copied()), paths)))
+    }
+}
+
+fn count_interval((count, last): &mut (usize, Time), now: Time) {
+    if *count == 0 || now.since_ms(*last) >= INTERVAL_MS {
+        (*count, *last) = (*count + 1, now);
     }
 }
 

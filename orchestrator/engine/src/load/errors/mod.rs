@@ -21,7 +21,8 @@ use proto_model::revision::Time;
 use std::collections::BTreeMap;
 
 use crate::model::incident::UPDATE_WATCHED_MS;
-use crate::model::{ErrorStep, FailedRequests, Incident, Service};
+use crate::model::{ErrorStep, FailedRequests, Incident, Origin, Rollout, Service};
+use crate::outages::time_of;
 use crate::state::State;
 use path::PATH_SILENCE_MS;
 pub use paths::PATHS_REMEMBERED_MAX;
@@ -54,6 +55,10 @@ struct ServiceWatch {
     /// When this leader first saw the open incident, and when it last revised it.
     open: Option<(Time, Time)>,
     update: Option<Update>,
+    /// This stays after the update has paused or ended.
+    last_update: Option<Update>,
+    /// When a report last came during a rollback.
+    rolling_back_at: Time,
     /// The latest release during which errors rose.
     regression: Option<(u64, FailedRequests)>,
 }
@@ -69,6 +74,8 @@ struct Update {
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct UpdateErrors {
     pub regressed: Vec<(ServiceKey, FailedRequests)>,
+    /// The watch has ended, and these requests fail, although nothing shows that the release has caused it.
+    pub failing: Vec<(ServiceKey, FailedRequests)>,
     /// The next reports may still show a rise.
     pub is_undecided: bool,
 }
@@ -88,7 +95,7 @@ impl ErrorWatch {
             let own = serving_release(state, service, now);
             let release = own.or_else(|| *releases.entry(project).or_insert_with(of_any));
             let update = release.map(|release| Update { release, is_own: own.is_some() });
-            let route = self.route(state, &service.key, &report.route, update, now);
+            let route = self.route(state, service, &report.route, update, now);
             route.add(report, threshold, release, state.version(), now);
             let is_failing = is_recent(route.last_failing_interval(), 2 * REPORT_MS, now);
             self.is_busy |= is_failing;
@@ -99,18 +106,17 @@ impl ErrorWatch {
     fn route(
         &mut self,
         state: &State,
-        key: &ServiceKey,
+        service: &Service,
         route: &str,
         update: Option<Update>,
         now: Time,
     ) -> &mut RouteWatch {
+        let key = &service.key;
         let is_new = self.services.get(key).is_none_or(|watch| !watch.routes.contains_key(route));
         let own = self.services.iter().filter(|(other, _)| other.project == key.project);
         let ignores_paths = is_new && own.map(|(_, watch)| watch.routes.len()).sum::<usize>() >= ROUTES_WITH_PATHS_MAX;
         let watch = self.services.entry(key.clone()).or_default();
-        if std::mem::replace(&mut watch.update, update) != update && update.is_some() {
-            watch.routes.values_mut().flat_map(RouteWatch::windows_mut).for_each(|window| window.begin_update(now));
-        }
+        watch.follow(state, service, update, now);
         watch.routes.entry(route.to_owned()).or_insert_with(|| {
             let mut new = RouteWatch::new(ignores_paths);
             // A new leader has not seen the route work, and must not take an open incident for one broken URL.
@@ -164,7 +170,18 @@ impl ErrorWatch {
             let Some(watch) = self.services.get(&service.key) else { continue };
             match &watch.regression {
                 Some((of, figures)) if *of == release => found.regressed.push((service.key.clone(), figures.clone())),
-                _ => found.is_undecided |= is_watched && watch.is_undecided(state, service, release, now),
+                _ => {
+                    let rollouts = || rollouts_of(state, service, release);
+                    // `ctl apply` stops asking when the watch ends, so the answer comes a report earlier.
+                    let is_over = |one: &Rollout| {
+                        one.ended_at.is_some_and(|at| now.since_ms(time_of(state, at)) + REPORT_MS >= UPDATE_WATCHED_MS)
+                    };
+                    match rollouts().next().and_then(|_| watch.present_failure(now)) {
+                        Some(figures) if rollouts().all(is_over) => found.failing.push((service.key.clone(), figures)),
+                        Some(_) => found.is_undecided |= is_watched,
+                        None => found.is_undecided |= is_watched && watch.is_undecided(state, service, release, now),
+                    }
+                }
             }
         }
         found
@@ -172,10 +189,54 @@ impl ErrorWatch {
 }
 
 impl ServiceWatch {
+    /// Notes under which update a report has come.
+    fn follow(&mut self, state: &State, service: &Service, update: Option<Update>, now: Time) {
+        let is_rolling_back = |one: &Service| one.rollout.as_ref().is_some_and(|r| r.back.is_some() && !r.is_done());
+        if self.last_update.is_some() && state.with_backends(service).any(is_rolling_back) {
+            self.rolling_back_at = now;
+        }
+        if std::mem::replace(&mut self.update, update) == update || update.is_none() {
+            return;
+        }
+        let last = std::mem::replace(&mut self.last_update, update);
+        let undone = last.and_then(|last| Some((last.release, rolled_back_at(state, service, last.release)?)));
+        for route in self.routes.values_mut() {
+            if let Some((release, at)) = undone {
+                let until = at.max(self.rolling_back_at).after_ms(2 * REPORT_MS);
+                route.windows_mut().for_each(|window| window.forget_update(until));
+                route.hangs.forget(release);
+            }
+            match last == update {
+                true => route.windows_mut().for_each(|window| window.resume_update(now)),
+                false => route.windows_mut().for_each(|window| window.begin_update(now)),
+            }
+        }
+    }
+
+    /// What fails now, whatever has caused it, and with less evidence than an incident needs.
+    fn present_failure(&self, now: Time) -> Option<FailedRequests> {
+        let of = |failure: &dyn Fn(&RouteWatch) -> Option<Tally>| {
+            figures(self.routes.iter().filter_map(|(name, route)| Some((name, failure(route)?))))
+        };
+        let is_present = |at: Option<Time>| is_recent(at, 2 * REPORT_MS, now);
+        let of_route = |route: &RouteWatch| {
+            route.windows().filter(|one| is_present(one.last_response())).find_map(RouteWindow::failure_since_update)
+        };
+        let broken = |route: &RouteWatch| {
+            let earlier = || route.paths.regression(self.regression.as_ref()?.0);
+            let found = route.paths.failure().map(|(_, tally)| tally).or_else(earlier);
+            found.filter(|_| is_present(route.paths.last_failure))
+        };
+        of(&of_route).or_else(|| of(&broken).or_else(|| of(&|route| route.hangs.suspicion(now))).map(of_paths))
+    }
+
     fn catch_up(&mut self, service: &Service, is_open: bool, now: Time) {
         let has_ended = self.open.is_some() && !is_open;
         self.open = is_open.then(|| self.open.unwrap_or((now, now)));
         self.routes.retain(|name, route| {
+            if !is_meant_to_serve(service) {
+                route.suspend();
+            }
             route.windows_mut().for_each(|window| window.expire(now));
             route.paths.expire(now);
             route.hangs.expire(now);
@@ -183,7 +244,7 @@ impl ServiceWatch {
                 route.windows_mut().for_each(RouteWindow::forget_failures);
             }
             let is_in_use = route.all.last_response().is_some() || !route.paths.is_empty() || !route.hangs.is_empty();
-            threshold(service, name).is_some() && (has_ended || is_in_use)
+            threshold_in_spec(service, name).is_some() && (has_ended || is_in_use)
         });
     }
 
@@ -289,7 +350,11 @@ impl ServiceWatch {
         let update = self.update?;
         // A new leader has no responses from before the update, but State knows which routes failed then.
         let earlier = state.alerts().open_incident(&service.key).filter(|open| open.release != Some(update.release));
-        let earlier = earlier.filter(|open| !open.latest.is_of_paths);
+        let is_of_pause = |open: &Incident| {
+            rollouts_of(state, service, update.release).any(|one| one.resumed_at.is_some() && one.began_at < open.began)
+        };
+        let is_undone = |open: &Incident| open.release.is_some_and(|of| rolled_back_at(state, service, of).is_some());
+        let earlier = earlier.filter(|open| !open.latest.is_of_paths && !is_of_pause(open) && !is_undone(open));
         let routes =
             self.routes.iter().filter(|(name, _)| earlier.is_none_or(|open| !open.latest.routes.contains(name)));
         let hanging = routes.clone().filter_map(|(name, route)| Some((name, route.hangs.regression(update.release)?)));
@@ -308,7 +373,10 @@ impl ServiceWatch {
             let serves =
                 if one.key == service.key { update.is_own } else { serving_release(state, one, now).is_some() };
             let rollout = state.guarded_rollout(one).filter(|rollout| serves && rollout.release == update.release)?;
-            Some((one.key.clone(), ErrorStep::RollBack { since: rollout.since, figures: figures.clone() }))
+            // The first reports after a resume still have the failures of the pause.
+            let is_new = |at: Time| self.last_failing_interval() > Some(at.after_ms(2 * REPORT_MS));
+            let step = || ErrorStep::RollBack { since: rollout.since, figures: figures.clone() };
+            rollout.resumed_at.is_none_or(is_new).then(|| (one.key.clone(), step()))
         };
         Some(state.with_backends(service).filter_map(roll_back).collect())
     }
@@ -336,6 +404,24 @@ impl ServiceWatch {
     }
 }
 
+/// The updates of the service and its backends in this release.
+fn rollouts_of<'a>(state: &'a State, service: &'a Service, release: u64) -> impl Iterator<Item = &'a Rollout> {
+    let all = state.with_backends(service).filter_map(|one| one.rollout.as_ref());
+    all.filter(move |rollout| rollout.release == release && rollout.back.is_none())
+}
+
+/// When the release was rolled back, unless tasks of it may still serve.
+fn rolled_back_at(state: &State, service: &Service, release: u64) -> Option<Time> {
+    let has_left_tasks = |one: &Service| {
+        let from = one.rollout.as_ref().and_then(|rollout| rollout.from.as_ref());
+        let is_known = |hash: &String| *hash == one.spec_hash || from.is_some_and(|from| from.spec_hash == *hash);
+        state.tasks_of(&one.key).any(|task| task.is_wanted() && task.status.is_ready() && !is_known(&task.spec_hash))
+    };
+    let mut releases = state.project(&service.key.project)?.releases.iter();
+    let back = releases.rfind(|one| matches!(one.origin, Origin::RolledBack { of, .. } if of == release))?;
+    (!state.with_backends(service).any(has_left_tasks)).then(|| time_of(state, back.at))
+}
+
 fn of_paths(figures: FailedRequests) -> FailedRequests {
     FailedRequests { is_of_paths: true, ..figures }
 }
@@ -351,8 +437,16 @@ fn is_recent(at: Option<Time>, within_ms: u64, now: Time) -> bool {
 
 /// In thousandths; `None` if the route's errors are not watched.
 fn threshold(service: &Service, route: &str) -> Option<u64> {
+    threshold_in_spec(service, route).filter(|_| is_meant_to_serve(service))
+}
+
+fn threshold_in_spec(service: &Service, route: &str) -> Option<u64> {
     let percent = service.spec.routes.iter().find(|known| known.name == route)?.error_threshold()?;
-    (service.is_active() && !service.is_asleep()).then_some(u64::from(percent) * 10)
+    Some(u64::from(percent) * 10)
+}
+
+fn is_meant_to_serve(service: &Service) -> bool {
+    service.is_active() && !service.is_asleep()
 }
 
 /// Whether the gateway had no task to send these requests to, or a proxy none of a backend that is being updated. That

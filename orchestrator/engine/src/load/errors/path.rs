@@ -53,6 +53,8 @@ pub(super) struct PathHistory {
     /// Of the last report with this path.
     last: Reading,
     run: Option<Box<FailureRun>>,
+    /// Its service has been stopped since `last`, so the time in between says nothing about its traffic.
+    was_suspended: bool,
 }
 
 /// The time since a failure, for as long as successes are missing.
@@ -127,7 +129,8 @@ impl FailureRun {
 impl PathHistory {
     pub(super) fn new(last: Reading) -> PathHistory {
         // Its first report covers some time too.
-        PathHistory { baseline: Period { ms: INTERVAL_MS, ..Period::default() }, last, run: None }
+        let baseline = Period { ms: INTERVAL_MS, ..Period::default() };
+        PathHistory { baseline, last, run: None, was_suspended: false }
     }
 
     /// For a path that an earlier leader has found broken.
@@ -142,7 +145,8 @@ impl PathHistory {
         self.expire(now.at);
         let last = std::mem::replace(&mut self.last, now);
         let others = (now.successes - last.successes).saturating_sub(own.succeeded);
-        let period = Period { ms: now.at.since_ms(last.at), own, others };
+        let ms = if std::mem::take(&mut self.was_suspended) { INTERVAL_MS } else { now.at.since_ms(last.at) };
+        let period = Period { ms, own, others };
         // A stray failure, or one that has been fixed, must not hide what a new release does.
         let is_past = |run: &FailureRun| run.spared() >= REPEATED || !run.is_broken && run.period.own.failed < REPEATED;
         if now.release.is_some() && now.release != last.release && self.run.as_deref().is_some_and(is_past) {
@@ -188,6 +192,10 @@ impl PathHistory {
         if let Some(run) = self.run.take().filter(|run| !run.is_broken) {
             self.baseline.add(run.period);
         }
+    }
+
+    pub(super) fn suspend(&mut self) {
+        (self.run, self.was_suspended) = (None, true);
     }
 
     /// Returns whether the path is still worth remembering.

@@ -69,6 +69,11 @@ impl PathWatch {
         self.paths.retain(|_, history| history.expire(now));
     }
 
+    pub(super) fn suspend(&mut self) {
+        self.paths.values_mut().for_each(PathHistory::suspend);
+        self.last_failure = None;
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.paths.is_empty()
     }

@@ -56,6 +56,13 @@ impl RouteWatch {
         self.pages.add(&Tally::of_pages(&report), now);
     }
 
+    /// While its service is stopped or asleep, a route forgets its failures, but not which pages have worked.
+    pub(super) fn suspend(&mut self) {
+        (self.all, self.pages) = (RouteWindow::default(), RouteWindow::of_pages());
+        self.paths.suspend();
+        self.hangs.suspend();
+    }
+
     pub(super) fn windows(&self) -> impl Iterator<Item = &RouteWindow> {
         [&self.all, &self.pages].into_iter()
     }

@@ -212,6 +212,21 @@ impl RouteWindow {
         self.update = (now, enough.unwrap_or_else(|| outcomes(&self.intervals)).share());
     }
 
+    /// Counts the same update again. Its own failures so far must not become the share before it.
+    pub(super) fn resume_update(&mut self, now: Time) {
+        self.update.0 = now;
+    }
+
+    /// Forgets the responses of the latest update, which had been rolled back by `until`.
+    pub(super) fn forget_update(&mut self, until: Time) {
+        self.intervals.retain(|interval| !(self.update.0..=until).contains(&interval.at));
+    }
+
+    /// The responses since the update began, if the route fails now, however it did before.
+    pub(super) fn failure_since_update(&self) -> Option<Tally> {
+        self.failing_since_update(self.threshold)
+    }
+
     fn since_update(&self) -> &[Interval] {
         &self.intervals[self.intervals.partition_point(|interval| interval.at < self.update.0)..]
     }
@@ -222,7 +237,11 @@ impl RouteWindow {
 
     /// The responses since the update began, if far more of them fail than before.
     pub(super) fn regression(&self) -> Option<Tally> {
-        self.tally_if_failing(self.since_update(), self.regression_threshold(), FOR_REGRESSION)
+        self.failing_since_update(self.regression_threshold())
+    }
+
+    fn failing_since_update(&self, threshold: u64) -> Option<Tally> {
+        self.tally_if_failing(self.since_update(), threshold, FOR_REGRESSION)
             .filter(|_| self.fails_now() && !self.known_paths_still_work())
     }
 
