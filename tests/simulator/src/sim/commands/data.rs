@@ -23,13 +23,17 @@ pub(super) fn volume(draw: &Draw<'_>) -> Command {
             if draw.flip() { Grantee::Project(draw.project()) } else { Grantee::Writer(draw.word(&["other", "*"])) };
         return Command::GrantVolume { project: key.project, name, grantee, granted: draw.chance(700) };
     }
-    let is_locked = draw.state.volumes().any(|volume| volume.locked_until.is_some());
-    let (choice, moves) = (draw.range(0, 8) as usize, is_locked && draw.chance(700));
+    // Only a locked volume can move, and locks are rare.
+    let to_move = draw.state.volumes().find(|volume| volume.locked_until.is_some()).filter(|_| draw.chance(800));
+    let (choice, is_unchanged) = (draw.range(0, 9) as usize, draw.flip());
     draw.plausible(&|| {
         let to = draw.node();
-        let relocate = if choice < 4 { MoveTo(to) } else { VolumeAction::MoveUnchangedTo(to) };
-        let actions = [relocate, Abandon, Remove, ForceRemove, Lock, Lock, Unlock, Use, UseEmpty];
-        Command::ChangeVolume { volume: volume_key(draw), action: actions[if moves { 0 } else { choice }] }
+        let relocate = if is_unchanged { VolumeAction::MoveUnchangedTo(to) } else { MoveTo(to) };
+        let actions = [relocate, Abandon, Remove, ForceRemove, Lock, Lock, Lock, Unlock, Use, UseEmpty];
+        match to_move {
+            Some(volume) => Command::ChangeVolume { volume: volume.key.clone(), action: relocate },
+            None => Command::ChangeVolume { volume: volume_key(draw), action: actions[choice] },
+        }
     })
 }
 
