@@ -303,8 +303,27 @@ fn a_total_hang_is_found_with_one_patient_caller() {
     let hang = "requests 8s shop/web /=wait+one\nrequests 1s shop/web /=stall+one\nrequests 45s shop/web /=wait+one";
     let told = after_a_good_minute(&format!("{busy}{hang}"));
     assert!(told.contains("errors-began") && told.contains("got no answer"), "{told}");
-    let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{hang}"));
+    let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{hang}\nrequests during shop 2"));
+    assert!(told.contains("\nshop/web: 100% of requests (1 of 1) got no answer"), "{told}");
+    let patient = UPDATE.replace("on-errors=rollback", "on-errors=rollback monitor=60s");
+    let told = after_a_good_minute(&format!("{busy}{patient}\n{hang}"));
     assert!(told.contains("rolling-back") && told.contains("got no answer"), "{told}");
+}
+
+#[test]
+fn one_slow_first_request_rolls_nothing_back() {
+    let busy = "requests 120s shop/web /=200+one /=200+one\n";
+    let slow = "requests 8s shop/web /=wait+one\nrequests 1s shop/web /=stall+one\nrequests 13s shop/web /=wait+one\n";
+    let told = after_a_good_minute(&format!("{busy}{UPDATE}\n{slow}{busy}"));
+    assert!(!told.contains("State is written"), "{told}");
+}
+
+#[test]
+fn an_apply_after_a_stop_waits_for_the_first_requests() {
+    let (stop, update) =
+        ("stop shop web\nrequests 20s shop/web /=503\n", "apply shop\n  web route=a.test image=app:2\n");
+    let told = after_a_good_minute(&format!("{stop}{update}requests 2s shop/web /=503\nrequests during shop 2"));
+    assert!(told.contains("\nundecided"), "{told}");
 }
 
 #[test]
@@ -341,8 +360,9 @@ fn a_page_that_worked_before_a_stop_is_missed_after_it() {
     let told = after_a_good_minute(&format!("{stopped}start shop web\n{}", visits(90, 500)));
     assert!(told.contains("errors-began") && told.contains("/checkout"), "{told}");
     let update = "apply shop\n  web route=a.test image=app:2 on-errors=rollback\n";
-    let told = after_a_good_minute(&format!("{stopped}{update}{}requests during shop 2", visits(90, 500)));
-    assert!(told.contains("rolling-back") || told.contains("errors-began"), "{told}");
+    let guarded = "anew\nnodes 2 n\napply shop\n  web route=a.test on-errors=rollback\n";
+    let told = after_a_good_minute(&format!("{guarded}{stopped}{update}{}", visits(25, 500)));
+    assert!(told.contains("rolling-back"), "{told}");
     let told = after_a_good_minute(&format!("{stopped}start shop web\n{}", visits(90, 200)));
     assert!(!told.contains("errors-began"), "{told}");
 }

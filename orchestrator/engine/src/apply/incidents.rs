@@ -49,13 +49,13 @@ pub(super) fn step(state: &mut State, key: &ServiceKey, step: &ErrorStep) {
 
 /// A rollback can bring a bug back. So if an outage may explain the errors, the update pauses and an operator decides.
 fn stop_update(state: &mut State, service: &Service, figures: &FailedRequests) {
-    let (key, found) = (&service.key, outages_in_update(state, service));
+    let (key, (needed, others)) = (&service.key, outages_in_update(state, service));
     let cause = format!("errors rose during the update: {figures}");
     // None of these can be refused: a guarded rollout has a release to go back to.
     let _ = rollout::fail_slot(state, key, Slot(1), None, &cause);
-    // Only these outages have been weighed, so no other may excuse the release.
-    let _ = rollout::edit(state, key, |rollout| rollout.outages.clone_from(&found));
-    let Some(outage) = found.first() else {
+    // An outage that was over before the new tasks served must not excuse the release.
+    let _ = rollout::edit(state, key, |rollout| rollout.outages = outages::merged(&needed, others));
+    let Some(outage) = needed.first() else {
         let _ = rollout::roll_back(state, key, &Reason::NewTaskFailed);
         return;
     };
@@ -65,11 +65,11 @@ fn stop_update(state: &mut State, service: &Service, figures: &FailedRequests) {
     let _ = rollout::edit(state, key, |rollout| rollout.state = RolloutState::Paused { cause });
 }
 
-/// The outages, since the new tasks began to serve or the update was resumed, of what the service or a proxy in front
-/// of it needs. A database counts even without `depends_on`.
-fn outages_in_update(state: &State, service: &Service) -> Vec<Outage> {
+/// The outages since the new tasks began to serve or the update was resumed: those of what the service or a proxy in
+/// front of it needs, and the others. A database counts as needed even without `depends_on`.
+fn outages_in_update(state: &State, service: &Service) -> (Vec<Outage>, Vec<Outage>) {
     if state.version < OUTAGES {
-        return Vec::new();
+        return Default::default();
     }
     let (key, now) = (&service.key, state.clock);
     let new = state.tasks_of(key).filter(|task| task.spec_hash == service.spec_hash);
@@ -89,7 +89,7 @@ fn outages_in_update(state: &State, service: &Service) -> Vec<Outage> {
             all = outages::merged(&all, vec![Outage { is_dependency, ..outage }]);
         }
     }
-    all
+    (all, outages::around(state, service, now, now).into_iter().filter(|outage| !is_needed(outage)).collect())
 }
 
 fn begin(state: &mut State, service: &Service, began: Wall, figures: &FailedRequests) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::model::{Canary, CanaryPhase, Earlier, Rollout, RolloutState, Service, Task};
 use crate::state::State;
-use proto_model::compat::versions::UNDO_TO_SERVED;
+use proto_model::compat::versions::{OUTAGES, UNDO_TO_SERVED};
 
 /// The service's rollout after an apply; `None` if a service being removed returns and has no outdated tasks.
 /// `replaces`: containers are replaced.
@@ -83,10 +83,12 @@ fn last_good(state: &State, present: &Service) -> Option<Arc<Earlier>> {
         let mut own = state.tasks_of(&present.key).filter(|t| t.spec_hash == present.spec_hash);
         own.any(|t| t.was_ready || t.is_complete())
     };
+    // A stopped service has no task that could prove it, and `on_errors` guards no update without a target.
+    let is_guarded = state.version >= OUTAGES && present.is_stopped() && present.spec.update.rollback_on_errors;
     match &present.rollout {
         Some(rollout) if rollout.is_done() => own(),
         Some(Rollout { from: Some(from), .. }) => Some(from.clone()),
-        _ if present.spec.job.is_some() || present.is_asleep() || is_proven() => own(),
+        _ if present.spec.job.is_some() || present.is_asleep() || is_guarded || is_proven() => own(),
         _ => None,
     }
 }

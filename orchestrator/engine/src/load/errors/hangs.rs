@@ -32,6 +32,8 @@ const CEASED: u64 = 4;
 const RECOVERED: (u64, u64) = (3, 10_000);
 /// A long poll is taken to be held for at least a minute and a report, and for at most the gateway's usual timeout.
 const POLL_MS: (u64, u64) = (65_000, 300_000);
+/// A single request that waits this long, while nobody is served, is more than a cold cache.
+const ONE_STALL_MS: u64 = 35_000;
 /// An answer after this time shows that a page holds its clients.
 const HELD_MS: u64 = 15_000;
 /// When a long poll goes quiet, all its clients stall at once, which is in fewer intervals than this.
@@ -155,8 +157,9 @@ impl Hang {
 
     fn has(&self, needed: Evidence, usual_successes: u64) -> bool {
         let are_missing = usual_successes >= needed.missing;
-        // One patient caller stalls only once, however many requests it would have made.
-        let is_total = are_missing && !self.has_served && self.own.succeeded == 0;
+        // One patient caller stalls only once, however many requests it would have made. So does one slow request.
+        let has_lasted = self.last_wait.0.since_ms(self.first_wait) >= ONE_STALL_MS;
+        let is_total = are_missing && has_lasted && !self.has_served && self.own.succeeded == 0;
         self.intervals.0 >= needed.intervals
             && self.own.failed >= if is_total { 1 } else { needed.stalled }
             && (self.has_several_clients() || are_missing)

@@ -199,6 +199,10 @@ impl ServiceWatch {
             return;
         }
         let last = std::mem::replace(&mut self.last_update, update);
+        if last == update {
+            // What rose before the pause is judged anew.
+            self.regression = None;
+        }
         let undone = last.and_then(|last| Some((last.release, rolled_back_at(state, service, last.release)?)));
         for route in self.routes.values_mut() {
             if let Some((release, at)) = undone {
@@ -394,6 +398,7 @@ impl ServiceWatch {
             .values()
             .any(|route| route.paths.may_show_regression(release) || route.hangs.may_show_regression(release));
         of_path
+            || is_young && self.routes.values().any(|route| route.awaits_visitors)
             || in_use.any(|window| match update {
                 Some(update) => {
                     window.may_show_regression()

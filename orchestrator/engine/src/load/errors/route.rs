@@ -17,6 +17,8 @@ pub(super) struct RouteWatch {
     pub(super) pages: RouteWindow,
     pub(super) paths: PathWatch,
     pub(super) hangs: HangWatch,
+    /// It had visitors before its service stopped, and nothing has been reported since.
+    pub(super) awaits_visitors: bool,
     ignores_paths: bool,
 }
 
@@ -27,6 +29,7 @@ impl RouteWatch {
             pages: RouteWindow::of_pages(),
             paths: PathWatch::default(),
             hangs: HangWatch::default(),
+            awaits_visitors: false,
             ignores_paths,
         }
     }
@@ -40,6 +43,7 @@ impl RouteWatch {
         version: u32,
         now: Time,
     ) {
+        self.awaits_visitors = false;
         if self.ignores_paths {
             report.paths.clear();
         }
@@ -58,6 +62,7 @@ impl RouteWatch {
 
     /// While its service is stopped or asleep, a route forgets its failures, but not which pages have worked.
     pub(super) fn suspend(&mut self) {
+        self.awaits_visitors |= self.all.last_response().is_some();
         (self.all, self.pages) = (RouteWindow::default(), RouteWindow::of_pages());
         self.paths.suspend();
         self.hangs.suspend();
