@@ -200,16 +200,18 @@ fn in_front(front: &Service, cause: &str) -> String {
     format!("at `{}`, which depends on this service: {cause}", front.key.service)
 }
 
-/// The cause and the next step, if the requests of a service in front of this one fail because of its update.
+/// The cause and the next step, if the requests of a service in front of this one fail because of its update, or with
+/// the status of a proxy whose backend does not answer.
 fn of_front(state: &State, service: &Service) -> Option<(String, String)> {
-    let release = service.rollout.as_ref().filter(|rollout| rollout.back.is_none())?.release;
+    let release = service.rollout.as_ref().filter(|rollout| rollout.back.is_none()).map(|rollout| rollout.release);
     let mut others = state.services_of(&service.key.project);
     others.find_map(|front| {
         let open =
             present_incident(state, front).filter(|_| front.spec.is_proxy_for(&service.key.service, &service.spec))?;
-        let is_blamed =
-            causes::blamed_release(&causes::of_incident(state, front, open, state.clock())) == Some(release);
-        is_blamed.then(|| (in_front(front, &cause(state, &front.key, open)), next(state, front, open)))
+        let blamed = causes::blamed_release(&causes::of_incident(state, front, open, state.clock()));
+        let is_bad_gateway = matches!(open.latest.statuses.first(), Some(502 | 504)) && !service.spec.is_database();
+        (release.is_some() && blamed == release || is_bad_gateway)
+            .then(|| (in_front(front, &cause(state, &front.key, open)), next(state, front, open)))
     })
 }
 
