@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use orchestrator_engine::claim::{HARDWARE_WAIT_MS, asking, place, place_of};
-use orchestrator_engine::model::Node;
+use orchestrator_engine::model::{Claimant, Node};
+use orchestrator_engine::state::State;
 use orchestrator_engine::words::span;
 
 /// What a refused machine is told.
@@ -34,8 +35,13 @@ pub fn wait(node: &Node, address: Option<IpAddr>) -> String {
 }
 
 /// The cause and the next step, while refused clones of the node keep asking.
-pub(crate) fn refused(node: &Node, wall: Wall) -> Option<(String, String)> {
-    let clones = Vec::from_iter(asking(node, wall).filter(|other| other.is_clone));
+pub(crate) fn refused(state: &State, node: &Node, wall: Wall) -> Option<(String, String)> {
+    // The remedy would remove a clone that has meanwhile joined as a node of its own.
+    let has_joined = |clone: &Claimant| {
+        let mut machines = state.nodes().filter(|one| one.info.id != node.info.id).flat_map(|one| &one.machine);
+        clone.machine.as_ref().is_some_and(|own| machines.any(|known| known.boot != 0 && known.boot == own.boot))
+    };
+    let clones = Vec::from_iter(asking(node, wall).filter(|other| other.is_clone && !has_joined(other)));
     let addresses = BTreeSet::from_iter(clones.iter().map(|clone| clone.address));
     let places = Vec::from_iter(addresses.into_iter().map(place)).join(" and at ");
     let effect = match clones.iter().any(|clone| clone.machine.is_none()) {

@@ -67,7 +67,9 @@ fn replicas(state: &State) -> Vec<Finding> {
 fn data(state: &State) -> Vec<Finding> {
     let mut only: BTreeMap<(NodeId, &str), BTreeSet<String>> = BTreeMap::new();
     let lasting = state.volumes().filter(|volume| state.policy(&volume.key.project).protects_data);
-    for volume in lasting.filter(|volume| is_needed(state, volume) && !has_copy(state, volume)) {
+    for volume in
+        lasting.filter(|volume| is_needed(state, volume) && !has_copy(state, volume) && !state.is_missing(volume))
+    {
         let remedy = if volume.key.slot().is_some() {
             "make each a named volume, with its present Docker name as `name`, and give it a standby copy. For a \
              cache, set `x-wherry: {on_lost: replace}` in the service, which discards the data when the host is lost"

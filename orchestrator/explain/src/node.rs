@@ -151,7 +151,7 @@ pub fn why_with_session(state: &State, id: NodeId, wall: Wall, has_session: bool
         Some(problem) if node.is_up() && next == Next::Nothing => super::ports::keeps_trying(problem.port.published),
         _ => next,
     };
-    let (cause, next) = match (super::clones::refused(node, wall), super::clones::awaited(node, wall)) {
+    let (cause, next) = match (super::clones::refused(state, node, wall), super::clones::awaited(node, wall)) {
         (Some((clone, remedy)), _) if next == Next::Nothing => {
             detail.insert(0, cause);
             (clone, remedy.into())

@@ -111,6 +111,12 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         let remedy = format!("`{}` shows how to choose its data", proto::command!("ctl why {}", volume.project));
         report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
     }
+    let is_missed = |volume: &&v1::Volume| volume.state() == Some(VolumeState::Missing) && volume.needed;
+    for volume in snapshot.volumes.iter().filter(is_missed) {
+        let text = format!("volume {} is missing from its node", proto::copies::title(volume));
+        let remedy = format!("`{}` shows how to go on", proto::command!("ctl why {}", volume.project));
+        report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
+    }
     // An older server has no exports.
     for export in client.exports("").await.map(|answer| answer.exports).unwrap_or_default() {
         let failing = |problem| {

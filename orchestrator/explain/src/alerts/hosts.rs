@@ -26,7 +26,7 @@ pub(super) fn find(state: &State, moment: &Moment, found: &mut Conditions) {
         found.extend(outage(state, node, moment).map(|condition| (key(host), condition)));
         // What a lost node said last still holds, as far as anybody knows: its loss must not be an all-clear.
         found.extend(disk(node).map(|condition| (disk_key(host), condition)));
-        found.extend(clone(node, moment).map(|condition| (format!("clone/{host}"), condition)));
+        found.extend(clone(state, node, moment).map(|condition| (format!("clone/{host}"), condition)));
         found.extend(certificate(node).map(|condition| (format!("certificate/{host}"), condition)));
     }
     for server in moment.silent_servers.iter().filter_map(|id| state.server(*id)) {
@@ -72,8 +72,8 @@ fn disk(node: &Node) -> Option<Condition> {
     Some(Condition::new(grade, host.clone(), None, words))
 }
 
-fn clone(node: &Node, moment: &Moment) -> Option<Condition> {
-    let (host, (cause, next)) = (&node.info.hostname, crate::clones::refused(node, moment.wall)?);
+fn clone(state: &State, node: &Node, moment: &Moment) -> Option<Condition> {
+    let (host, (cause, next)) = (&node.info.hostname, crate::clones::refused(state, node, moment.wall)?);
     let words = Words { summary: format!("a clone of host {host} is running"), cause, next, command: command(host) };
     Some(Condition::new((NodeCloned, Warning, AT_ONCE), host.clone(), None, words))
 }

@@ -40,6 +40,8 @@ fn a_deleted_volume_is_not_made_anew(host: &Host) {
     host.ok("ctl stop p/db");
     delete_volume(host, "p_data", "");
     until_says(host, "ctl events", "volume-missing");
+    let doctor = host.sh("ctl doctor").expect(1).out;
+    assert!(doctor.contains("volume p/data is missing") && !doctor.contains("only copy of p/data"), "{doctor}");
     host.ok("ctl start p/db --no-wait");
     until_says(host, "ctl why p/db", "no longer exists on its node");
     assert_eq!(host.ok("docker volume ls -q"), "");
