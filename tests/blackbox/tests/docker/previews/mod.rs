@@ -28,11 +28,13 @@ fn visit(cluster: &Cluster, at: usize, options_and_url: &str) -> String {
     if status == "200" { body } else { status }.trim().to_owned()
 }
 
-/// The containers, volumes, images, networks and files of a host, one to a line.
+/// The containers, volumes, images, networks and files of a host, one to a line. With the containerd store, a list of
+/// images fails if one is being removed.
 fn belongings(host: &Host) -> String {
     host.ok(&format!(
         "docker ps -a --no-trunc --format 'container {{{{.Names}}}} {{{{.ID}}}}'; docker volume ls --format 'volume {{{{.Name}}}}'
-         docker images --format 'image {{{{.Repository}}}}:{{{{.Tag}}}}'; docker network ls --format 'network {{{{.Name}}}}'
+         for try in 1 2 3; do docker images --format 'image {{{{.Repository}}}}:{{{{.Tag}}}}' && break; done
+         docker network ls --format 'network {{{{.Name}}}}'
          find {} data/wherry-* \\( -name '*shop-*' -o -name 'seed-*' \\) -prune -print 2>&- || true",
         host.path("")
     ))
