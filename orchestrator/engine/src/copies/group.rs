@@ -1,5 +1,6 @@
 //! Volumes that are copied together, because a database may keep its data and its log apart.
 
+use proto_model::command;
 use proto_model::digest::sha256_hex;
 use proto_model::id::{NodeId, ProjectName};
 use proto_model::inventory::DataCheck;
@@ -9,7 +10,6 @@ use proto_model::spec::MAX_PAUSE_DEFAULT_MS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::reverted_words::{cause as reverted_cause, choices as reverted_choices};
 use crate::model::copies::{CopyKind, VolumeSet};
 use crate::model::{Node, Service, Tie, Volume};
 use crate::placement::filter::usable;
@@ -175,9 +175,10 @@ impl Group {
                     "is a host path or an external volume, which Wherry does not copy"
                 }
                 () if state.is_missing(volume) => "is missing",
-                () if volume.is_reverted => {
-                    return Err(format!("{}; {}", reverted_cause(state, volume), reverted_choices(state, volume)));
-                }
+                () if volume.is_reverted => &format!(
+                    "has older data than it had before; `{}` shows how to choose its data",
+                    command!("ctl why {}", volume.key.project)
+                ),
                 () if volume.is_new => "has not been created yet",
                 () if volume.locked_until.is_some() => "is being copied already",
                 () => return Ok(()),
