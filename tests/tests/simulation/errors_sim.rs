@@ -107,7 +107,11 @@ fn an_outage_is_one_alert_that_comes_within_two_minutes_and_outlasts_its_leader(
             let told_s = site.until_alert_changes(share, 115).unwrap_or_else(|| panic!("{case}: no alert"));
             site.elect();
             assert_eq!(site.until_alert_changes(share, 600), None, "{case}: it ended early");
-            assert!(site.until_alert_changes(0, 180).is_some(), "{case}: it did not end");
+            // On a quiet site, one of the ordinary stray failures starts the count of successes again.
+            let failures = site.failures;
+            let has_ended = site.until_alert_changes(0, 180).is_some()
+                || visits < 100 && site.failures > failures && site.until_alert_changes(0, 60).is_some();
+            assert!(has_ended, "{case}: it did not end");
             assert_eq!(site.until_alert_changes(0, 600), None, "{case}: it came back");
             assert!(site.writes <= 12, "{case}: {} writes", site.writes);
             told_s
