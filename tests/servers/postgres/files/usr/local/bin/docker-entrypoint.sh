@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Starts PostgreSQL as its own user in place of this script, after making the database if the volume has none:
-# POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB, POSTGRES_INITDB_ARGS, each also as NAME_FILE, and /docker-entrypoint-initdb.d.
+# POSTGRES_PASSWORD, POSTGRES_USER, POSTGRES_DB, POSTGRES_INITDB_ARGS, each also as NAME_FILE, POSTGRES_HOST_AUTH_METHOD,
+# and /docker-entrypoint-initdb.d.
 set -euo pipefail
 
 die() {
@@ -25,9 +26,10 @@ setting POSTGRES_PASSWORD ''
 setting POSTGRES_USER postgres
 setting POSTGRES_DB "$POSTGRES_USER"
 setting POSTGRES_INITDB_ARGS ''
+mkdir -p "$PGDATA"
+chmod 0700 "$PGDATA" || true
 if [[ $EUID == 0 ]]; then
-  install -d -m 0700 "$PGDATA"
-  install -d -o postgres -g postgres /run/postgresql
+  install -d -o postgres -g postgres -m 3775 /run/postgresql
   find "$PGDATA" ! -user postgres -exec chown postgres:postgres {} +
   exec setpriv --reuid postgres --regid postgres --init-groups "$0" "$@"
 fi
@@ -35,14 +37,14 @@ export HOME=/var/lib/postgresql
 
 if [[ ! -s $PGDATA/PG_VERSION ]]; then
   read -ra options <<<"$POSTGRES_INITDB_ARGS"
-  [[ -n $POSTGRES_PASSWORD ]] || die "the database is new and has no password: set POSTGRES_PASSWORD"
-  chmod 0700 "$PGDATA"
+  method=${POSTGRES_HOST_AUTH_METHOD:-scram-sha-256}
+  [[ -n $POSTGRES_PASSWORD || $method == trust ]] || die "the database is new and has no password: set POSTGRES_PASSWORD"
   initdb --username="$POSTGRES_USER" --pwfile=<(printf '%s\n' "$POSTGRES_PASSWORD") "${options[@]}"
-  printf 'host all all all scram-sha-256\n' >>"$PGDATA/pg_hba.conf"
+  printf 'host all all all %s\n' "$method" >>"$PGDATA/pg_hba.conf"
   printf "listen_addresses = '*'\n" >>"$PGDATA/postgresql.conf"
 
-  # Nobody from outside sees the database before it is complete.
-  pg_ctl --wait --options="-c listen_addresses=''" start
+  # Nobody from outside sees the database before it is complete. This server gets the command's options too.
+  pg_ctl --wait --options="$(printf '%q ' "${@:2}" -c listen_addresses=)" start
   query=(psql --no-psqlrc --set ON_ERROR_STOP=1 --username "$POSTGRES_USER")
   [[ $POSTGRES_DB == postgres ]] || "${query[@]}" --dbname postgres --set name="$POSTGRES_DB" <<<'CREATE DATABASE :"name"'
   for file in /docker-entrypoint-initdb.d/*; do
@@ -55,4 +57,5 @@ if [[ ! -s $PGDATA/PG_VERSION ]]; then
   pg_ctl --wait --mode=fast stop
   printf 'PostgreSQL init process complete; ready for start up.\n'
 fi
+unset "${!POSTGRES_@}"
 exec "$@"
