@@ -9,7 +9,8 @@ use proto::id::NodeId;
 use proto::join_token::{JoinToken, TokenError, TokenKind};
 use proto::limits::JOIN_TOKEN_MAX_BYTES;
 use proto::peer::{
-    EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, now_ms, renew, sleep_until,
+    EnrolError, IdentityFileError, KeyError, PrivateKey, Remote, StoredIdentity, enrol, enrol_copy, now_ms, renew,
+    sleep_until,
 };
 use std::fs::File;
 use std::io;
@@ -201,7 +202,10 @@ async fn enrol_node(
             key
         }
     };
-    let stored = enrol(servers, token, &key, &node.to_string()).await?;
+    let stored = match proto::machine_file::is_in_doubt(ledger.dir()) {
+        true => enrol_copy(servers, token, &key, &node.to_string()).await?,
+        false => enrol(servers, token, &key, &node.to_string()).await?,
+    };
     ledger.keep_identity(&stored.write())?;
     tracing::info!(%node, "joined");
     Ok(stored)

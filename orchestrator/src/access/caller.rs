@@ -2,6 +2,7 @@
 
 use proto::id::{NodeId, ServerId};
 use proto::identity::{OperatorName, OperatorRole, Subject};
+use proto::peer::EXPIRY_REMEDY;
 use proto::peer::peer_cert::PeerCert;
 use proto::revision::Wall;
 use proto::roles::Roles;
@@ -87,9 +88,7 @@ impl Caller {
             )));
         }
         if now >= name.until {
-            return Err(Status::unauthenticated(format!(
-                "the certificate of {subject} has expired; join again with a new token"
-            )));
+            return Err(Status::unauthenticated(format!("the certificate of {subject} has expired; {EXPIRY_REMEDY}")));
         }
         if let Subject::Server(id) = subject {
             if name.epoch < state.epoch() {

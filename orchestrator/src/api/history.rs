@@ -119,9 +119,10 @@ impl History for Api {
             v1::HostCheck { node: node.info.id.to_string(), ..check }
         });
         let (hosts, of_zone) = tokio::join!(hosts.collect(), self.zone_findings());
-        let of_operators = Vec::from_iter(crate::explain::tokens::late_operators(&self.present()));
-        let findings =
-            self.host_loss().into_iter().chain(of_zone.iter().chain(&of_operators).map(Into::into)).collect();
+        let state = self.present();
+        let gap = crate::explain::clock_gap::finding(&state, state.clock(), proto::revision::Wall(now_ms()));
+        let of_state = Vec::from_iter(gap.into_iter().chain(crate::explain::tokens::late_operators(&state)));
+        let findings = self.host_loss().into_iter().chain(of_zone.iter().chain(&of_state).map(Into::into)).collect();
         Ok(Response::new(v1::CheckHostsResponse { hosts, findings }))
     }
 

@@ -166,6 +166,15 @@ impl Enrolment for EnrolmentService {
         let state = self.raft.state().borrow().clone();
         self.check(&state, &request, who, &hash)?;
         let key = request.public_key.clone();
+        // A clone needs its token to become a new node, and must not change its original's record. Only the leader
+        // knows that the node has not just been revoked.
+        if let Enrolling::Agent(node) = who
+            && request.may_be_clone
+            && state.identity(&Subject::Agent(node)).is_some_and(|known| known.key == key)
+            && self.raft.leadership().borrow().leading().is_some()
+        {
+            return self.certificate(&state, Subject::Agent(node), &key, None).map(Response::new);
+        }
         let command = Command::Enrol { token: request.token, hash, who, key };
         let asker = Asker { who: format!("token/{:016x}", request.token), from, project: None };
         let subject = match self.raft.propose_by(asker, None, command).await {

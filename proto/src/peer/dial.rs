@@ -28,6 +28,10 @@ const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 /// Time after which the next address is tried beside one that has not answered yet.
 const NEXT_AFTER: Duration = Duration::from_millis(300);
 
+/// A server whose clock is far ahead takes every certificate for expired, and a new token would only hide that.
+pub const EXPIRY_REMEDY: &str = "check the server's clock with `date -u` on its host, and correct it if it is wrong. \
+    If it is right, join again with a new token";
+
 /// How the client verifies the server's certificate.
 #[derive(Debug, Clone)]
 pub enum Trust {
@@ -358,7 +362,7 @@ fn in_words(error: &rustls::Error) -> String {
             "the server's certificate is not valid yet: compare the clocks of both hosts".to_owned()
         }
         rustls::Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            "the server reports that this client's certificate has expired: join again with a new token".to_owned()
+            format!("the server reports that this client's certificate has expired: {EXPIRY_REMEDY}")
         }
         rustls::Error::AlertReceived(
             AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::DecryptError,
@@ -378,7 +382,9 @@ mod tests {
     fn a_cause_is_found_however_deep_it_lies() {
         let tls = rustls::Error::AlertReceived(AlertDescription::CertificateExpired);
         let deep = io::Error::other(io::Error::other(tls));
-        assert!(explain(&deep).contains("join again with a new token"), "{}", explain(&deep));
+        for advice in ["check the server's clock", "join again with a new token"] {
+            assert!(explain(&deep).contains(advice), "{}", explain(&deep));
+        }
         assert_eq!(explain(&io::Error::other("plain")), "plain");
     }
 

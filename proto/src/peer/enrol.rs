@@ -66,7 +66,17 @@ pub async fn enrol(
     key: &PrivateKey,
     node: &str,
 ) -> Result<StoredIdentity, EnrolError> {
-    enrolled(servers, token, key, node).await.map(|(kept, _)| kept)
+    enrolled(servers, token, key, node, false).await.map(|(kept, _)| kept)
+}
+
+/// Enrols a node whose directory comes from another machine. The token stays unused if that node is still a member.
+pub async fn enrol_copy(
+    servers: Vec<String>,
+    token: &JoinToken,
+    key: &PrivateKey,
+    node: &str,
+) -> Result<StoredIdentity, EnrolError> {
+    enrolled(servers, token, key, node, true).await.map(|(kept, _)| kept)
 }
 
 /// Enrols a server with the given id. Also returns the cluster's sealing keys, the current one first.
@@ -76,7 +86,7 @@ pub async fn enrol_server(
     key: &PrivateKey,
     id: &str,
 ) -> Result<(StoredIdentity, Vec<Zeroizing<Vec<u8>>>), EnrolError> {
-    enrolled(servers, token, key, id).await
+    enrolled(servers, token, key, id, false).await
 }
 
 async fn enrolled(
@@ -84,6 +94,7 @@ async fn enrolled(
     token: &JoinToken,
     key: &PrivateKey,
     node: &str,
+    may_be_clone: bool,
 ) -> Result<(StoredIdentity, Vec<Zeroizing<Vec<u8>>>), EnrolError> {
     let remote = Arc::new(Remote::new(servers.clone(), token.cluster, Trust::Pin(token.pin), None));
     let kind = token.kind.as_str();
@@ -94,6 +105,7 @@ async fn enrolled(
         node: node.to_owned(),
         public_key: key.public(),
         proof: enrolment_proof(key, token.cluster, token.id, kind, node),
+        may_be_clone,
     };
     let began = now_ms();
     let call = |mut client: Client| {

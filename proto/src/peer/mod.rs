@@ -12,8 +12,8 @@ mod memory;
 pub mod peer_cert;
 
 pub use address::{usable_addresses, with_port};
-pub use dial::{Credentials, Remote, Trust, certificates_in, explain, explain_status};
-pub use enrol::{EnrolError, enrol, enrol_server, now_ms, renew, sleep_until};
+pub use dial::{Credentials, EXPIRY_REMEDY, Remote, Trust, certificates_in, explain, explain_status};
+pub use enrol::{EnrolError, enrol, enrol_copy, enrol_server, now_ms, renew, sleep_until};
 pub use identity_file::{IdentityFileError, Issued, StoredIdentity};
 pub use key::{KeyError, P256_PUBLIC_BYTES, PrivateKey, enrolment_proof, proves_enrolment};
 #[cfg(target_os = "linux")]

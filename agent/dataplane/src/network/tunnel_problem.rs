@@ -41,8 +41,9 @@ pub(super) fn describe(own: &OverlayNode, peer: &OverlayNode, seen: &Evidence) -
         (_, _, None) => format!("this host has no route to {host}"),
         _ if !seen.has_own_address => {
             format!(
-                "this node advertises {local}, which is not an address of this host. If the host is behind NAT, \
-                start its agent with --encrypt. Otherwise, correct the agent's --advertise-ip"
+                "this node advertises {local}, which is not an address of this host. If the host's address has just \
+                changed, wait a minute for the agent to follow. If the host is behind NAT, start its agent with \
+                --encrypt. If you have set --advertise-ip, correct it"
             )
         }
         (_, _, Some((source, _))) if source != local => {

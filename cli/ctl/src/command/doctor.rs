@@ -5,8 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use proto::finding::{Finding, Level};
-use proto::states::{AlertKind, NodeState, ServerState, VolumeState};
+use proto::finding::{Finding, Level, clock_offset_ms};
+use proto::peer::now_ms;
+use proto::states::{AlertKind, AlertState, NodeState, ServerState, VolumeState};
+use proto::wall_clock::{JUMP_MIN_MS, describe_difference};
 use proto::{command, v1};
 use serde::Serialize;
 
@@ -16,6 +18,19 @@ use crate::exit::{Exit, Failure};
 use crate::output::findings;
 use crate::output::json::{to_json, to_yaml};
 use crate::session::Session;
+
+/// The alerts that are findings too, each with its check, its level and its text. A clock that only differs is among
+/// the checks of its host.
+const ALERTS: &[(AlertKind, &str, Level, AlertText)] = &[
+    (AlertKind::NodeCloned, "clone", Level::Error, |alert| alert.cause.clone()),
+    (AlertKind::StateWentBack, "restore", Level::Error, |alert| format!("{}: {}", alert.summary, alert.cause)),
+    (AlertKind::ClockJumped, "clock", Level::Warning, |alert| alert.summary.clone()),
+    (AlertKind::RestoreIncomplete, "restore", Level::Warning, |alert| {
+        format!("since the cluster was restored, {}", alert.summary)
+    }),
+];
+
+type AlertText = fn(&v1::Alert) -> String;
 
 #[derive(Debug, Serialize)]
 struct Report {
@@ -107,7 +122,7 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
     let snapshot = client.snapshot("", 0).await?;
     report.cluster = of_cluster(&snapshot);
     for volume in snapshot.volumes.iter().filter(|volume| volume.state() == Some(VolumeState::Reverted)) {
-        let text = format!("volume {} has older data than it had before", proto::copies::title(volume));
+        let text = format!("volume {} may have older data than it had before", proto::copies::title(volume));
         let remedy = format!("`{}` shows how to choose its data", proto::command!("ctl why {}", volume.project));
         report.cluster.push(Finding::new("volumes", Level::Error, text).remedy(remedy));
     }
@@ -124,30 +139,15 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         };
         report.cluster.extend(export.problems.first().map(|problem| failing(problem).remedy("see `ctl export list`")));
     }
+    let before_ms = now_ms();
     let v1::CheckHostsResponse { hosts: checks, findings } =
         client.call_if_supported(v1::CheckHostsRequest {}).await?.unwrap_or_default();
+    report.cluster.extend(of_leaders_clock(&checks, before_ms, now_ms()));
     report.cluster.extend(findings.into_iter().filter_map(|finding| Finding::try_from(finding).ok()));
     // Only an admin gets this far, so no refusal is added to the audit log.
     report.cluster.extend(super::token::findings(&client).await);
     let alerts = client.call(v1::GetAlertsRequest::default()).await.map(|answer| answer.alerts).unwrap_or_default();
-    let is_present = |alert: &&v1::Alert| alert.state != proto::states::AlertState::Ending.as_str();
-    for alert in alerts.iter().filter(is_present).filter(|alert| alert.kind == AlertKind::NodeCloned.as_str()) {
-        report.cluster.push(Finding::new("clone", Level::Error, alert.cause.clone()).remedy(&alert.next));
-    }
-    for alert in alerts.iter().filter(|alert| alert.kind == AlertKind::StateWentBack.as_str()) {
-        let text = format!("{}: {}", alert.summary, alert.cause);
-        report.cluster.push(Finding::new("restore", Level::Error, text).remedy(alert.next.clone()));
-    }
-    // A clock that only differs is among the checks of its host.
-    for alert in
-        alerts.iter().filter(|alert| alert.kind == AlertKind::ClockJumped.as_str() && alert.state != "resolved")
-    {
-        report.cluster.push(Finding::new("clock", Level::Warning, alert.summary.clone()).remedy(&alert.next));
-    }
-    for alert in alerts.into_iter().filter(|alert| alert.kind == AlertKind::RestoreIncomplete.as_str()) {
-        let text = format!("since the cluster was restored, {}", alert.summary);
-        report.cluster.push(Finding::new("restore", Level::Warning, text).remedy(alert.next));
-    }
+    report.cluster.extend(of_alerts(&alerts));
     // An older server has no zone.
     if let Ok(gateway) = client.gateway("", "").await {
         report.cluster.extend(Box::pin(super::gateway::zone::probe(&gateway, &snapshot.nodes)).await);
@@ -160,6 +160,9 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         if node.state() == Some(NodeState::Down) && address_problem(&snapshot.servers).is_some() {
             "first correct the server's address, as described above".clone_into(&mut findings[0].remedy);
         }
+        if node.state() == Some(NodeState::Down) && report.cluster.iter().any(|finding| finding.check == "clock") {
+            findings[0].remedy.insert_str(0, "first check the leader's clock, as described above. Otherwise ");
+        }
         if node.state() != Some(NodeState::Down) {
             findings.extend(of_host(checks.remove(&info.id)));
         }
@@ -167,6 +170,25 @@ async fn ask(session: &Session, report: &mut Report) -> Result<(), Failure> {
         report.hosts.push(HostFindings { name, version, tunnel, tasks: node.tasks, findings });
     }
     Ok(())
+}
+
+/// Compares the leader's clock with that of ctl, which is the only other one that a single host meets.
+fn of_leaders_clock(checks: &[v1::HostCheck], before_ms: u64, after_ms: u64) -> Option<Finding> {
+    let check = checks.iter().find(|check| check.at_unix_ms != 0)?;
+    let leaders_ms = check.at_unix_ms.saturating_sub_signed(check.clock_offset_ms);
+    let ahead_ms = clock_offset_ms(leaders_ms, before_ms, after_ms);
+    let text = format!("the leader's clock is {} this machine's", describe_difference(ahead_ms));
+    let remedy = "run `date -u` here and on the leader's host, and synchronise the clock that is wrong, for example \
+        with `sudo timedatectl set-ntp true`";
+    (ahead_ms.unsigned_abs() >= JUMP_MIN_MS).then(|| Finding::new("clock", Level::Warning, text).remedy(remedy))
+}
+
+/// The condition of an alert that is ending no longer holds.
+fn of_alerts(alerts: &[v1::Alert]) -> impl Iterator<Item = Finding> {
+    ALERTS.iter().flat_map(move |(kind, check, level, text)| {
+        let is_present = |alert: &&v1::Alert| alert.kind == kind.as_str() && alert.state != AlertState::Ending.as_str();
+        alerts.iter().filter(is_present).map(|alert| Finding::new(check, *level, text(alert)).remedy(&alert.next))
+    })
 }
 
 fn of_cluster(snapshot: &v1::Snapshot) -> Vec<Finding> {

@@ -46,6 +46,7 @@ fn https_works_again_after_a_start_with_a_clock_that_is_a_year_ahead() {
     restart(&host, &clock, YEAR_S);
     says(&host, VISIT, "not yet valid");
     says(&host, "ctl get events -o json", "clock-gap");
+    says(&host, "ctl doctor 2>&1", "past the cluster's last change");
     restart(&host, &clock, 0);
     eventually("the certificate is valid again", || host.sh(VISIT).exit == 0);
     says(&host, "ctl get alerts", "the leader's clock has jumped back by 36");
@@ -108,4 +109,27 @@ fn a_node_whose_clock_differs_is_named_and_stays_connected() {
     clock.set_offset(0);
     says(leader, "ctl get events -o json", "clock-agrees");
     assert!(!leader.ok("ctl get events -o json").contains("clock-jumped"));
+}
+
+#[test]
+fn a_server_that_is_a_year_ahead_is_named_and_its_clients_return_without_a_token() {
+    let mut cluster = Cluster::wired(2, Engines::Mixed);
+    let clock = cluster.hosts[0].own_clock();
+    let cluster = cluster.started();
+    let (server, node) = (&cluster.hosts[0], &cluster.hosts[1]);
+    let remote = |line: &str| format!("unset WHERRY_SOCKET; export XDG_CONFIG_HOME=$HOME/laptop; {line} 2>&1");
+    node.write("operator", &server.ok("ctl token create operator --role admin --name ada"));
+    node.ok(&remote(&format!("ctl context add lab --server {} --token-file operator", Cluster::address(0))));
+
+    restart(server, &clock, 2 * DAY_S);
+    says(node, &remote("ctl doctor"), "ahead of this machine's");
+    restart(server, &clock, YEAR_S);
+    says(node, &remote("ctl get nodes"), "check the server's clock");
+    says(node, "cat w/agent/session", "check the server's clock");
+    says(server, "ctl doctor 2>&1", "past the cluster's last change");
+
+    clock.set_offset(0);
+    eventually("the operator is back", || node.sh(&remote("ctl get nodes")).exit == 0);
+    eventually("the node is back", || node.ok("cat w/agent/session") == "connected");
+    assert!(!server.sh("ctl doctor 2>&1").out.contains("past the cluster's last change"));
 }

@@ -63,7 +63,8 @@ fn a_clone_that_joins_is_refused_and_then_becomes_a_new_node() {
 
     let left = clone.sh("wherry cluster leave --force --yes --dir w").expect(0).err;
     assert!(!left.contains("remove"), "it advises to remove the original: {left}");
-    join_with_token(&cluster, 2).expect(0);
+    // The refused join has not used its token.
+    clone.cluster(&["join", "10.88.0.1", "--token-file", "fresh", "--name", "pi"]).expect(0);
     eventually("it is a third node", || server.get("nodes").len() == 3 && cluster.node_state(2) == "ready");
     assert!(!server.sh("ctl doctor").out.contains("leave --force"), "it advises to remove the new node");
     assert_eq!(clone.engine.docker(&["volume", "ls", "-q"]), original.engine.docker(&["volume", "ls", "-q"]));
