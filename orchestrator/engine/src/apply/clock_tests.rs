@@ -114,6 +114,17 @@ fn a_token_keeps_its_remaining_time_through_a_jump_back_and_the_return() {
 }
 
 #[test]
+fn a_pause_does_not_bring_back_a_moved_token_that_has_expired() {
+    let mut state = cluster(STATE_VERSION);
+    write(&mut state, 0, 3 * DAY_MS, token(1));
+    write(&mut state, 0, 0, note(&[]));
+    write(&mut state, 2 * DAY_MS, 0, note(&[]));
+    // The pause ends within the dates that the wrong clock gave it.
+    write(&mut state, 2 * DAY_MS, DAY_MS + DOUBTED_FOR_MS, note(&[]));
+    assert!(state.token(1).unwrap().check_usable(state.wall()).is_err());
+}
+
+#[test]
 fn a_run_that_came_weeks_early_does_not_cancel_the_real_one() {
     let (mut state, due) = (cluster(STATE_VERSION), Wall(BEGIN_MS + 27 * DAY_MS));
     let key = ServiceKey { project: "shop".parse().unwrap(), service: "report".parse().unwrap() };

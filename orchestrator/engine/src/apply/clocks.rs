@@ -30,7 +30,7 @@ pub(super) fn follow(state: &mut State, jump_ms: Option<i64>) {
     let sum = before.saturating_add(by_ms);
     state.clocks.doubt = (sum.unsigned_abs() >= JUMP_MIN_MS).then_some(ClockJump { by_ms: sum, at: state.clock });
     move_tokens(state, by_ms);
-    limit_previews(state, by_ms < 0);
+    limit_previews(state, by_ms < 0, by_ms.max(0).unsigned_abs());
     // Any other jump back may be the wrong one, so it has to last first.
     if by_ms < 0 && sum > -(JUMP_MIN_MS as i64) && sum <= before / 2 {
         correct_future_dates(state);
@@ -57,7 +57,7 @@ fn end_doubt_if_due(state: &mut State) {
         let message = "the leader's clock has run steadily since its jump, and is trusted again".to_owned();
         state.record(EventSubject::cluster("clock"), EventKind::ClockTrusted, message);
     }
-    limit_previews(state, doubt.is_some_and(|doubt| doubt.by_ms < 0));
+    limit_previews(state, doubt.is_some_and(|doubt| doubt.by_ms < 0), 0);
     correct_future_dates(state);
 }
 
@@ -107,12 +107,12 @@ fn is_future(date: Wall, now: Wall) -> bool {
 }
 
 /// A token that a jump back leaves in the future keeps its remaining time. It gets its dates back if the clock returns
-/// to them, since nothing tells which of the two times is the right one.
+/// to them before it has expired, since nothing tells which of the two times is the right one.
 fn move_tokens(state: &mut State, by_ms: i64) {
     let (now, mut earlier) = (state.wall, std::mem::take(&mut state.clocks.token_dates));
     let before = Wall(now.0.saturating_add_signed(by_ms.saturating_neg()));
     for (id, mut token) in state.tokens.clone() {
-        let kept = earlier.remove(&id).filter(|(made, _)| is_future(*made, before));
+        let kept = earlier.remove(&id).filter(|(made, _)| is_future(*made, before) && before < token.expires);
         let moved = |date: Wall| Wall(date.0.saturating_add_signed(by_ms));
         let (dates, kept) = match kept {
             _ if by_ms < 0 && is_future(token.made, now) => {
@@ -130,15 +130,16 @@ fn move_tokens(state: &mut State, by_ms: i64) {
     }
 }
 
-/// After a jump back, no preview has more than its whole lifetime left. What is cut off is given back as far as a later
-/// jump allows, so that a clock that is corrected deletes nothing.
-fn limit_previews(state: &mut State, went_back: bool) {
+/// After a jump back, no preview has more than its whole lifetime left. Of what is cut off, a later jump gives
+/// back at most its own size, so that a clock that is corrected deletes nothing, and a restart renews nothing.
+fn limit_previews(state: &mut State, went_back: bool, forward_ms: u64) {
     let (now, earlier) = (state.wall, std::mem::take(&mut state.clocks.preview_expiries));
     for (project, mut preview) in state.previews.clone() {
         let Some(policy) = state.policy_of_preview(&project) else { continue };
         let Some(kept) = earlier.get(&project).copied().or(went_back.then_some(preview.expires_at)) else { continue };
         let (limit, expiry) =
             (Wall(now.0.saturating_add(policy.settings.expire_after_ms)), kept.max(preview.expires_at));
+        let limit = limit.min(Wall(preview.expires_at.0.saturating_add(forward_ms)));
         if is_future(expiry, limit) {
             state.clocks.preview_expiries.insert(project.clone(), expiry);
         }

@@ -76,6 +76,8 @@ pub struct ClockWorld {
     offsets_ms: [i64; 3],
     /// Runs of the job and backups since the last trouble.
     started: [u64; 2],
+    /// The clock has been wrong for an hour.
+    is_believed: bool,
     /// Those that must stay.
     tokens: Vec<u64>,
     alarms: u64,
@@ -90,14 +92,25 @@ impl Simulated for ClockWorld {
     const OPTION: &'static str = "--clocks ";
     const BIG: usize = 30;
 
-    fn told(seed: u64) -> String {
-        format!("seed {seed}")
-    }
-
     fn of(seed: u64, trace: Trace) -> ClockWorld {
         let (watch, passed_ms, now, offsets_ms, started, tokens, alarms, entries, seen) = Default::default();
         let (rng, state) = (Rng::new(seed), State::empty());
-        ClockWorld { rng, state, watch, passed_ms, now, offsets_ms, started, tokens, alarms, entries, seen, trace }
+        let is_believed = false;
+        ClockWorld {
+            rng,
+            state,
+            watch,
+            passed_ms,
+            now,
+            offsets_ms,
+            started,
+            is_believed,
+            tokens,
+            alarms,
+            entries,
+            seen,
+            trace,
+        }
     }
 
     fn live(&mut self) -> Result<u64, String> {
@@ -218,8 +231,8 @@ impl ClockWorld {
         let token = Token { id, hash, grant, uses: 1, used: 0, made: Wall(0), expires: Wall(DAY_MS), history };
         self.commit(Command::PutToken { token })?;
         keeps(self.state.token(id).is_some_and(|it| it.expires.0 == self.wall().0 + DAY_MS), "promised_life")?;
-        // One from a clock that is behind ends early when the clock is corrected.
-        self.tokens.extend((self.offsets_ms[0] > -(JUMP_MIN_MS as i64)).then_some(id));
+        // One from a clock that is behind by more than its life has expired when the clock is corrected.
+        self.tokens.extend((self.offsets_ms[0] > -DAY_MS.cast_signed()).then_some(id));
         self.commit(Command::ChangeAlerts { change: AlertChange::Silence { subject: "shop".into(), for_ms: DAY_MS } })?;
         self.change_previews(PreviewChange::Open(name("shop-demo")))
     }
@@ -265,10 +278,10 @@ impl ClockWorld {
         let (now, wall) = (self.now, self.wall());
         for work in copies::due(&self.state, now, wall) {
             let Work::SaveState(target) = work else { continue };
-            let is_usual = self.days_kept() == Some(DAYS_KEPT);
-            // A clock that is wrong for more than an hour is believed.
-            let may_count = self.offsets_ms[0].unsigned_abs() < DAY_MS || self.offsets_ms[0] == DEAD_BATTERY_MS;
-            keeps(!is_usual || may_count, "nothing_deleted: old snapshots")?;
+            // A wrong date may take the one spare place, and none while an alert says that the clock is wrong.
+            let is_safe = self.days_kept().is_none_or(|days| days > DAYS_KEPT && !self.has_alert());
+            let is_wrong = self.offsets_ms[0].unsigned_abs() >= DAY_MS;
+            keeps(is_safe || !is_wrong || self.is_believed, "nothing_deleted: old snapshots")?;
             let copy = GoodCopy {
                 place: CopyPlace::Target(target.clone()),
                 taken: now,
@@ -296,6 +309,8 @@ impl ClockWorld {
         let trouble = *self.rng.pick(&Vec::from_iter(Trouble::all())).expect("there are troubles");
         let far_ms = *self.rng.pick(&[30 * MINUTE_MS, 2 * DAY_MS, 100 * DAY_MS, YEAR_MS]).expect("not empty") as i64;
         let (pause_ms, alarms) = (self.rng.range(JUMP_MIN_MS, 2 * JUMP_MIN_MS), self.alarms);
+        self.pass(2 * MINUTE_MS)?;
+        let expiry = self.preview_expiry();
         self.seen.count(trouble);
         self.trace.say(self.passed_ms, format_args!("{trouble:?}, {far_ms} ms"));
         match trouble {
@@ -308,6 +323,7 @@ impl ClockWorld {
         }
         if matches!(trouble, Trouble::SmallStep | Trouble::Suspend | Trouble::Off) {
             self.pass(MINUTE_MS)?;
+            keeps(self.preview_expiry() <= expiry + pause_ms, "promised_life: a pause has renewed the preview")?;
             self.work()?;
             return keeps(self.alarms == alarms, "no_false_alarm: no clock has jumped");
         }
@@ -331,6 +347,10 @@ impl ClockWorld {
             self.stay_off(TICK_MS);
         }
         Ok(())
+    }
+
+    fn preview_expiry(&self) -> u64 {
+        self.state.previews().map(|(_, preview)| preview.expires_at.0).max().unwrap_or(0)
     }
 
     fn has_alert(&self) -> bool {
@@ -372,11 +392,13 @@ impl ClockWorld {
     /// As on a host whose battery is dead, until somebody sets its clock.
     fn check_hours_behind(&mut self) -> Result<(), String> {
         self.offsets_ms = [DEAD_BATTERY_MS; 3];
-        self.pass(DOUBTED_FOR_MS + MINUTE_MS)?;
-        self.offsets_ms = [0; 3];
+        self.pass(DOUBTED_FOR_MS)?;
+        self.is_believed = true;
+        self.pass(2 * EVERY_MS)?;
+        (self.offsets_ms, self.is_believed) = ([0; 3], false);
         self.pass(DOUBTED_FOR_MS + MINUTE_MS)?;
         let is_valid = |id: &u64| self.state.token(*id).is_some_and(|token| self.wall() < token.expires);
-        keeps(self.tokens.last().is_some_and(is_valid), "nothing_deleted: a token has expired")
+        keeps(self.tokens.iter().all(is_valid), "nothing_deleted: a token has expired")
     }
 
     fn check_a_year_off(&mut self) -> Result<(), String> {
@@ -389,6 +411,7 @@ impl ClockWorld {
         (0..DOUBTED_FOR_MS / TICK_MS).try_for_each(|_| self.tick())?;
         keeps(self.alarms == alarms && !self.has_alert(), "no_false_alarm: the cluster was off")?;
         keeps(self.state.previews().all(|(_, preview)| preview.is_removing()), "goes_on: the preview stays")?;
+        keeps(self.state.tokens().all(|token| token.expires <= self.wall()), "goes_on: an old token works")?;
         keeps(!self.has_certificate_from_acme(), "goes_on: an expired certificate stays")?;
         keeps(self.days_kept() == Some(DAYS_KEPT), "goes_on: no retention")
     }

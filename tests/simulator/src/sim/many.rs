@@ -21,7 +21,9 @@ pub trait Simulated: Sized {
     const BIG: usize;
 
     /// What a seed's world is like, in words.
-    fn told(seed: u64) -> String;
+    fn told(seed: u64) -> String {
+        format!("seed {seed}")
+    }
     /// The world of a seed.
     fn of(seed: u64, trace: Trace) -> Self;
     /// Lives until everything is at rest, or a promise is broken; how long that took after the troubles, in milliseconds.

@@ -57,10 +57,6 @@ impl Simulated for PriorityWorld {
     const OPTION: &'static str = "--priorities ";
     const BIG: usize = 40;
 
-    fn told(seed: u64) -> String {
-        format!("seed {seed}")
-    }
-
     fn of(seed: u64, trace: Trace) -> PriorityWorld {
         PriorityWorld {
             rng: Rng::new(seed),

@@ -77,10 +77,6 @@ impl Simulated for RewindWorld {
     const OPTION: &'static str = "--rewinds ";
     const BIG: usize = 60;
 
-    fn told(seed: u64) -> String {
-        format!("seed {seed}")
-    }
-
     fn of(seed: u64, trace: Trace) -> RewindWorld {
         RewindWorld {
             rng: Rng::new(seed),
