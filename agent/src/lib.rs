@@ -2,6 +2,7 @@
 //!
 //! `engine` decides, `worker` acts through `runtime`, `session` talks to a server, `ledger` persists, `node` wires.
 
+pub mod admission;
 pub mod args;
 pub mod artifacts;
 mod builds;
@@ -24,15 +25,18 @@ mod host_checks;
 mod host_path;
 pub mod identity;
 pub mod images;
+mod later_fields;
 pub mod ledger;
 pub mod link;
 mod listening;
 mod load;
 pub mod log_streams;
 pub mod node;
+mod postgres;
 pub mod prober;
 mod processes;
 pub mod program;
+mod replication;
 pub mod reporter;
 pub mod runtime;
 mod secret_memory;

@@ -3,7 +3,7 @@
 //! Never fakes a member: each joins by a token over TLS, as a host would. They end in order or stand still; those that
 //! are killed are processes of their own (`lab`).
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -60,7 +60,17 @@ impl Council {
     }
 
     pub async fn try_start(&mut self, at: usize) -> Result<(), ServerError> {
-        let local = "127.0.0.1".parse().expect("an address");
+        self.start_on(at, Ipv4Addr::LOCALHOST).await
+    }
+
+    /// Starts a copy that claims the address of `original`, and does not answer there.
+    pub async fn start_behind_nat(&mut self, at: usize, original: usize) -> Result<(), ServerError> {
+        self.ports[at] = self.ports[original];
+        self.start_on(at, Ipv4Addr::new(127, 0, 0, 2)).await
+    }
+
+    async fn start_on(&mut self, at: usize, listen: Ipv4Addr) -> Result<(), ServerError> {
+        let (listen, advertise) = (listen.into(), Ipv4Addr::LOCALHOST.into());
         let [operators, agents] = self.ports[at];
         let join = match (at, self.home(at).join("server/server-id").exists()) {
             (0, _) | (_, true) => None,
@@ -77,7 +87,7 @@ impl Council {
             range: None,
             used: Vec::new(),
             snapshots: Default::default(),
-            tcp: Some(Tcp { listen: local, advertise: local, operators, agents, life: LONG, tls_names: Vec::new() }),
+            tcp: Some(Tcp { listen, advertise, operators, agents, life: LONG, tls_names: Vec::new() }),
         };
         let running = start(config).await?;
         self.ports[at] = running.ports().expect("it listens").map(|address| address.port());

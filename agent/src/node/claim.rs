@@ -3,9 +3,6 @@
 //! # Guarantees
 //! Meanwhile no container is started, no tunnel is opened and nothing is reported. A refused machine stops the node's
 //! containers, and removes none.
-//!
-//! # Caveats
-//! A machine that was never refused, and reaches no server for `SERVER_AWAITED`, starts: its hardware may have changed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,9 +16,11 @@ use proto::machine_file::{MachineFile, this_machine};
 use proto::peer::explain_status;
 use proto::v1;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
+use crate::admission::{Admission, Answer, Next};
+use crate::clock::Clock;
 use crate::config::Config;
 use crate::fingerprint::address_towards;
 use crate::halt::stop_all;
@@ -30,8 +29,6 @@ use crate::ledger::Ledger;
 use crate::link::Link;
 use crate::runtime::ContainerRuntime;
 
-/// Long enough for the network to come up, and for an election.
-const SERVER_AWAITED: Duration = Duration::from_secs(30);
 const ASK_EVERY: Duration = Duration::from_secs(2);
 const FEED_WATCHDOG_EVERY: Duration = Duration::from_secs(5);
 
@@ -44,24 +41,13 @@ pub(super) struct Claimant<'a> {
     pub(super) status: &'a watch::Sender<String>,
 }
 
-#[derive(Debug, PartialEq)]
-enum Answer {
-    Admitted,
-    Clone(String),
-    /// The cluster does not let this machine in yet.
-    Wait(String),
-    /// A server of version 0.4.0.
-    NotUnderstood,
-    Unreachable(String),
-}
-
 impl Claimant<'_> {
     /// Returns when the node may start. `was_refused`: a session has just been refused, whatever the disk says.
     pub(super) async fn until_admitted(&self, was_refused: bool) {
-        let (file, machine) = (MachineFile::read(self.ledger.dir()), this_machine());
-        if !was_refused && file.as_ref().is_none_or(|file| file.admits(&machine)) {
+        let (file, clock) = (MachineFile::read(self.ledger.dir()), Clock::real());
+        let Some(admission) = Admission::begin(file.as_ref(), &this_machine(), was_refused, clock.now()) else {
             return self.ledger.keep_machine(None);
-        }
+        };
         let feed_watchdog = async {
             loop {
                 self.config.watchdog.beat();
@@ -69,36 +55,28 @@ impl Claimant<'_> {
             }
         };
         tokio::select! {
-            () = self.keep_asking(was_refused || file.is_some_and(|file| file.refusal.is_some())) => {}
+            () = self.keep_asking(admission, clock) => {}
             () = feed_watchdog => {}
         }
     }
 
-    async fn keep_asking(&self, mut was_refused: bool) {
-        let (mut answered, mut has_stopped) = (Instant::now(), false);
+    async fn keep_asking(&self, mut admission: Admission, clock: Clock) {
+        let mut has_stopped = false;
         loop {
-            if was_refused && !has_stopped {
+            if admission.was_refused() && !has_stopped {
                 has_stopped = self.stop_node().await;
             }
-            let answer = self.ask(was_refused).await;
-            let is_clone = matches!(answer, Answer::Clone(_));
-            let why = match answer {
-                Answer::Admitted => return self.ledger.keep_machine(None),
-                Answer::Clone(why) => {
-                    was_refused = true;
-                    self.ledger.keep_machine(Some(&why));
-                    why
-                }
-                Answer::Wait(why) => {
-                    answered = Instant::now();
-                    why
-                }
-                Answer::NotUnderstood if !was_refused => return,
-                Answer::NotUnderstood => "this host was refused as a clone, and the server is too old to judge".into(),
-                Answer::Unreachable(_) if !was_refused && answered.elapsed() >= SERVER_AWAITED => {
+            let answer = self.ask(admission.was_refused()).await;
+            let (why, is_clone) = match admission.next(answer, clock.now()) {
+                Next::Start => return self.ledger.keep_machine(None),
+                Next::StartInDoubt => {
                     return tracing::warn!("no server says whether this host is a clone; starting its containers");
                 }
-                Answer::Unreachable(why) => format!("this host may be a clone, and no server can be asked: {why}"),
+                Next::Refused(why) => {
+                    self.ledger.keep_machine(Some(&why));
+                    (why, true)
+                }
+                Next::Wait(why) => (why, false),
             };
             if *self.status.borrow() != why {
                 let remedy = is_clone.then(|| clone_remedy(&self.node.to_string(), &CommandLine::default()));

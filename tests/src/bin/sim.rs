@@ -19,10 +19,13 @@ use tests::sim::features::FeatureWorld;
 use tests::sim::many::{Simulated, many, reproduce, run};
 use tests::sim::priorities::PriorityWorld;
 use tests::sim::rewinds::RewindWorld;
+use tests::sim::server_clones::ServerCloneWorld;
+use tests::sim::sync::SyncWorld;
 use tests::sim::trace::Trace;
 
 const USAGE: &str = "sim [--council | --data | --copies | --features | --commits | --priorities | --clocks | --causes \
-    | --clones | --rewinds | --commands] ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
+    | --clones | --server-clones | --rewinds | --sync | --commands] \
+    ([--seeds COUNT] [--from SEED] [--threads N] [--keep-going] | --seed SEED [--trace])";
 /// Of so many seeds one is run through the simulators of several servers, of data, of copies, of commits and of
 /// priorities, too.
 const SHARE: u64 = 5;
@@ -47,6 +50,8 @@ struct Args {
     clocks: bool,
     causes: bool,
     clones: bool,
+    server_clones: bool,
+    sync: bool,
     commands: bool,
 }
 
@@ -62,8 +67,10 @@ fn main() -> ExitCode {
             Some(seed) if args.clocks => one::<ClockWorld>(seed, args.trace),
             Some(seed) if args.priorities => one::<PriorityWorld>(seed, args.trace),
             Some(seed) if args.clones => one::<CloneWorld>(seed, args.trace),
+            Some(seed) if args.server_clones => one::<ServerCloneWorld>(seed, args.trace),
             Some(seed) if args.rewinds => one::<RewindWorld>(seed, args.trace),
             Some(seed) if args.causes => one::<CauseWorld>(seed, args.trace),
+            Some(seed) if args.sync => one::<SyncWorld>(seed, args.trace),
             Some(seed) => one::<World>(seed, args.trace),
             None if args.council => all::<Council>(&args, args.seeds),
             None if args.data => all::<DataWorld>(&args, args.seeds),
@@ -74,8 +81,10 @@ fn main() -> ExitCode {
             None if args.clocks => all::<ClockWorld>(&args, args.seeds),
             None if args.priorities => all::<PriorityWorld>(&args, args.seeds),
             None if args.clones => all::<CloneWorld>(&args, args.seeds),
+            None if args.server_clones => all::<ServerCloneWorld>(&args, args.seeds),
             None if args.rewinds => all::<RewindWorld>(&args, args.seeds),
             None if args.causes => all::<CauseWorld>(&args, args.seeds),
+            None if args.sync => all::<SyncWorld>(&args, args.seeds),
             None => each_simulator(&args),
         },
         Err(problem) => {
@@ -105,8 +114,10 @@ fn parse(mut words: impl Iterator<Item = String>) -> Result<Args, String> {
             "--clocks" => args.clocks = true,
             "--priorities" => args.priorities = true,
             "--clones" => args.clones = true,
+            "--server-clones" => args.server_clones = true,
             "--rewinds" => args.rewinds = true,
             "--causes" => args.causes = true,
+            "--sync" => args.sync = true,
             "--commands" => args.commands = true,
             other => return Err(format!("`{other}` is not an option")),
         }
@@ -136,10 +147,12 @@ fn each_simulator(args: &Args) -> ExitCode {
     let is_kept = all::<Council>(args, share) == ExitCode::SUCCESS
         && all::<DataWorld>(args, share) == ExitCode::SUCCESS
         && all::<CopyWorld>(args, share) == ExitCode::SUCCESS
+        && all::<SyncWorld>(args, share) == ExitCode::SUCCESS
         && all::<CommitWorld>(args, share) == ExitCode::SUCCESS
         && all::<PriorityWorld>(args, share) == ExitCode::SUCCESS
         && all::<ClockWorld>(args, share) == ExitCode::SUCCESS
         && all::<CloneWorld>(args, share) == ExitCode::SUCCESS
+        && all::<ServerCloneWorld>(args, share) == ExitCode::SUCCESS
         && all::<RewindWorld>(args, share) == ExitCode::SUCCESS
         && all::<World>(args, args.seeds) == ExitCode::SUCCESS
         && all::<FeatureWorld>(args, args.seeds) == ExitCode::SUCCESS

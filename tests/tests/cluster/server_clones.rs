@@ -32,7 +32,7 @@ async fn problems(council: &Council, at: usize) -> String {
     let mut request = tonic::Request::new(v1::GetSnapshotRequest::default());
     request.metadata_mut().insert(proto::STALE, "1".parse().expect("a value"));
     let servers = council.control(at).get_snapshot(request).await.expect("it answers").into_inner().servers;
-    servers.into_iter().flat_map(|server| server.problems).map(|problem| problem.message).collect()
+    servers.into_iter().flat_map(|server| server.problems).map(|it| format!("{}: {}", it.message, it.remedy)).collect()
 }
 
 async fn until_clone_event(council: &Council, at: usize) {
@@ -115,6 +115,51 @@ async fn a_clone_completes_no_majority() {
     council.start(1).await;
     let lost = tokio::time::timeout(Duration::from_secs(30), council.running_server(clone).lost()).await;
     assert!(lost.expect("it stops").to_string().contains("is a clone"));
+    council.start(2).await;
+    until_recorded(&council, [0, 1, 2]).await;
+    council.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_behind_nat_completes_no_majority() {
+    let mut council = three_voters().await;
+    // The last leader has the longest log, so its clone would win an election.
+    let original = council.leader().await;
+    let [witness, third] = [1, 2].map(|step| (original + step) % 3);
+    for at in [witness, third, original] {
+        council.stop(at).await;
+    }
+    let clone = council.copy(original);
+    council.start(witness).await;
+    council.start_behind_nat(clone, original).await.expect("its original does not answer");
+    // Each read waits for a leader, and together they outlast an election.
+    let begun = tokio::time::Instant::now();
+    while begun.elapsed() < Duration::from_secs(8) {
+        assert!(council.snapshot(clone).await.is_err() && council.snapshot(witness).await.is_err());
+    }
+    council.start(original).await;
+    let lost = tokio::time::timeout(Duration::from_secs(30), council.running_server(clone).lost()).await;
+    assert!(lost.expect("it stops").to_string().contains("is a clone"));
+    council.start(third).await;
+    until_recorded(&council, [0, 1, 2]).await;
+    council.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_server_that_moves_while_another_is_down_waits_for_it_and_says_so() {
+    let mut council = three_voters().await;
+    for at in [2, 1] {
+        council.stop(at).await;
+    }
+    council.start_moved(1, None).await.expect("it starts");
+    until("a server names the cause and the remedy", async || {
+        let said = problems(&council, 1).await;
+        ["have new addresses", "there is no answer from", ": start "]
+            .iter()
+            .all(|words| said.contains(words))
+            .then_some(())
+    })
+    .await;
     council.start(2).await;
     until_recorded(&council, [0, 1, 2]).await;
     council.shutdown().await;

@@ -13,6 +13,7 @@ use proto::revision::{Time, Wall};
 use tests::sim::clones::CloneWorld;
 use tests::sim::commands::capable_node;
 use tests::sim::many::{Simulated, all_keep, same_twice};
+use tests::sim::server_clones::ServerCloneWorld;
 
 const NODE: NodeId = NodeId(1);
 
@@ -22,6 +23,14 @@ fn no_container_is_doubled_or_removed_and_every_trouble_happens() {
     println!("{summary}");
     assert_eq!(summary.problem(), "");
     same_twice::<CloneWorld>(3, 10);
+}
+
+#[test]
+fn no_server_votes_twice_and_servers_that_move_find_each_other() {
+    let summary = all_keep::<ServerCloneWorld>(&Vec::from_iter(1..=ServerCloneWorld::BIG as u64));
+    println!("{summary}");
+    assert_eq!(summary.problem(), "");
+    same_twice::<ServerCloneWorld>(3, 10);
 }
 
 fn commit(state: &mut State, command: Command) {

@@ -1,7 +1,7 @@
 //! Finds the other servers when their addresses change, and tells a server that has moved from a clone.
 //!
 //! # Flow
-//! Each server greets the others every second, and `rules` decides from the answers where Raft messages go. A server
+//! Each server greets the others every second, and `known` and `rules` decide from the answers where Raft messages go. A server
 //! sends none to a peer until that peer has recognized it. One that is told that it is a clone fences itself.
 //!
 //! # Guarantees
@@ -10,15 +10,16 @@
 
 mod clones;
 mod greeting;
+pub mod known;
 mod problems;
-mod rules;
+pub mod rules;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use proto::id::ServerId;
 use proto::sync::Mutex;
 use proto::v1;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -29,10 +30,11 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
 use crate::engine::Command;
-use crate::raft::{Peers, RaftHandle, Routing};
+use crate::raft::{Peers, RaftHandle};
 use clones::{CLONES_KEPT, Clones, Sighting};
 use greeting::{Greeted, greet};
-use rules::{Answer, Answers, Member, Place, Process, Verdict, is_address};
+use known::Known;
+use rules::{Answer, Member, Place, Process, Verdict, is_address};
 
 pub use greeting::{recorded_addresses, refuse_clone};
 pub use problems::is_own;
@@ -47,8 +49,7 @@ const FORMER_FOR: Duration = Duration::from_secs(86_400);
 
 /// Sends no Raft message to any member until it has recognized this process. Call it before `Peers` has credentials.
 pub fn hold_messages(raft: &RaftHandle, peers: &Peers) {
-    let held = members(raft).into_iter().filter(|member| is_address(&member.recorded)).map(|member| member.id);
-    peers.set_routing(Routing { held: held.collect(), ..Routing::default() });
+    peers.set_routing(known::first_routing(&members(raft)));
 }
 
 fn members(raft: &RaftHandle) -> Vec<Member> {
@@ -71,21 +72,10 @@ struct Inner {
     own: Process,
     listen: Option<IpAddr>,
     known: Mutex<Known>,
+    clones: Mutex<Clones>,
     news: Notify,
     doubts: Notify,
     stop: CancellationToken,
-}
-
-#[derive(Debug, Default)]
-struct Known {
-    /// From `--join`.
-    given: Vec<String>,
-    /// The process that last greeted as each member.
-    callers: BTreeMap<ServerId, Process>,
-    /// The instance that was last recognized as each member.
-    recognized: BTreeMap<ServerId, u64>,
-    answers: Answers,
-    clones: Clones,
 }
 
 // === What other modules ask ===
@@ -101,8 +91,8 @@ impl Whereabouts {
         // Without randomness, a clone is still told apart by its address.
         let instance = getrandom::u64().unwrap_or_else(|_| crc32fast::hash(address.as_bytes()).into());
         let own = Process { id: raft.id(), instance, address };
-        let (known, news, doubts) = Default::default();
-        Whereabouts(Arc::new(Inner { raft, peers, own, listen, known, news, doubts, stop }))
+        let (known, clones, news, doubts) = Default::default();
+        Whereabouts(Arc::new(Inner { raft, peers, own, listen, known, clones, news, doubts, stop }))
     }
 
     /// Also looks for the other servers at these addresses, whenever one is not at its recorded address.
@@ -134,8 +124,7 @@ impl Whereabouts {
             return false;
         }
         let there = self.process_at(recorded).await;
-        there.is_some_and(|there| there.id == id && there.address != announced)
-            || rules::is_reached_by_others(recorded, &self.0.known.lock().answers)
+        self.0.known.lock().is_still_at(id, recorded, announced, there.as_ref())
     }
 
     pub fn problems(&self) -> Vec<v1::ServerProblem> {
@@ -143,8 +132,8 @@ impl Whereabouts {
         let (state, members, is_recorded) = (raft.state().borrow().clone(), members(raft), self.is_recorded());
         let name = |id| state.server(id).map_or_else(|| id.to_string(), |server| state.server_name(server).to_owned());
         let leads = raft.leadership().borrow().leading().is_some();
+        let mut all = self.0.clones.lock().problems(&state);
         let known = self.0.known.lock();
-        let mut all = known.clones.problems(&state);
         let place = |member: &Member| rules::place(member, &known.answers);
         let missing = members.iter().filter(|member| member.votes && place(member) == Place::Missing);
         let mut missing = Vec::from_iter(missing.map(|member| name(member.id)));
@@ -158,6 +147,11 @@ impl Whereabouts {
         all
     }
 
+    /// Identifies this process.
+    pub(super) fn instance(&self) -> u64 {
+        self.0.own.instance
+    }
+
     /// Whether this server's own membership has its present address, or none.
     fn is_recorded(&self) -> bool {
         let Inner { raft, own, .. } = &*self.0;
@@ -165,9 +159,9 @@ impl Whereabouts {
         !members.any(|peer| peer.id == own.id && is_address(&peer.address) && peer.address != own.address)
     }
 
-    /// Who answers at an address now. One that was silent a moment ago is not waited for again.
+    /// Who answers at an address now.
     async fn process_at(&self, address: &str) -> Option<Process> {
-        if !is_address(address) || self.0.known.lock().answers.get(address) == Some(&Answer::Silent) {
+        if !self.0.known.lock().is_worth_asking(address) {
             return None;
         }
         match greet(&self.0.peers, address, v1::GreetRequest::default()).await.0 {
@@ -218,7 +212,7 @@ impl Whereabouts {
                 self.note_clone(ServerId(clone.server), &clone.address, Sighting::Reported);
             }
         }
-        response.found = self.found();
+        response.found = self.0.known.lock().found(&members(raft));
         let expected = self.0.peers.routing().address(id, &member.recorded).to_owned();
         match self.judge(&caller, request.recorded_at > raft.membership_index(), &expected).await {
             Verdict::Recognized => {}
@@ -227,43 +221,25 @@ impl Whereabouts {
                 response.clone_at = seen_at(&expected);
                 response.expected_at = expected;
                 self.note_clone(id, &response.clone_at, Sighting::Refused);
-                return Ok(response);
             }
-        }
-        if self.0.known.lock().callers.insert(id, caller.clone()) != Some(caller) {
-            self.0.news.notify_one();
         }
         Ok(response)
     }
 
     async fn judge(&self, caller: &Process, has_newer_record: bool, expected: &str) -> Verdict {
-        let last = self.0.known.lock().answers.get(expected).cloned();
-        // The last answer may be from before a restart, so only a new one makes the caller a clone.
-        let there = match last {
-            Some(Answer::Server { process, .. }) if process == *caller => Some(process),
-            _ => self.process_at(expected).await,
-        };
-        let recognized = &mut self.0.known.lock().recognized;
-        let earlier = recognized.get(&caller.id).copied();
-        let verdict = rules::verdict(caller, has_newer_record, expected, there.as_ref(), earlier);
-        if verdict == Verdict::Recognized {
-            recognized.insert(caller.id, caller.instance);
+        let mut there = self.0.known.lock().last_at(expected, caller);
+        if there.is_none() {
+            there = self.process_at(expected).await;
+        }
+        let (verdict, is_news) = self.0.known.lock().judge(caller, has_newer_record, expected, there.as_ref());
+        if is_news {
+            self.0.news.notify_one();
         }
         verdict
     }
 
-    /// The addresses at which other members answer.
-    fn found(&self) -> Vec<String> {
-        let (members, known) = (members(&self.0.raft), self.0.known.lock());
-        let is_member = |id| members.iter().any(|member| member.id == id);
-        let found = known.answers.iter().filter(|(address, answer)| {
-            matches!(answer, Answer::Server { process, .. } if is_member(process.id) && process.address == **address)
-        });
-        found.map(|(address, _)| address.clone()).collect()
-    }
-
     fn note_clone(&self, id: ServerId, address: &str, how: Sighting) {
-        self.0.known.lock().clones.note(id, address, how);
+        self.0.clones.lock().note(id, address, how);
         // Reports arrive with each greeting, so answering them with greetings would never end.
         if how != Sighting::Reported {
             self.0.news.notify_one();
@@ -293,13 +269,13 @@ impl Whereabouts {
     }
 
     async fn until_refused(&self) -> String {
-        let Inner { raft, peers, own, known, news, .. } = &*self.0;
+        let Inner { raft, peers, own, known, clones, news, .. } = &*self.0;
         let (mut calls, mut called) = (FuturesUnordered::new(), BTreeSet::new());
         let (mut due, mut states) = (Instant::now(), raft.state());
         loop {
             let is_alone = states.borrow_and_update().servers().all(|server| server.info.id == own.id)
                 && members(raft).is_empty()
-                && known.lock().clones.unrecorded().is_none();
+                && clones.lock().unrecorded().is_none();
             tokio::select! {
                 Some(greeted) = calls.next() => {
                     let (address, (answer, clone_at)): (String, Greeted) = greeted;
@@ -314,7 +290,9 @@ impl Whereabouts {
                 () = sleep_until(due), if !is_alone => {}
                 Ok(()) = states.changed(), if is_alone => continue,
             }
-            for address in self.wanted().into_iter().filter(|address| called.insert(address.clone())) {
+            let (members, routing) = (members(raft), peers.routing());
+            let wanted = known.lock().wanted(own, &members, &routing);
+            for address in wanted.into_iter().filter(|address| called.insert(address.clone())) {
                 calls.push(async move {
                     let outcome = self.greet_peer(&address).await;
                     (address, outcome)
@@ -326,9 +304,9 @@ impl Whereabouts {
     }
 
     fn request(&self) -> v1::GreetRequest {
-        let Inner { raft, own, known, .. } = &*self.0;
+        let Inner { raft, own, clones, .. } = &*self.0;
         let recorded_at = if self.is_recorded() { raft.membership_index() } else { 0 };
-        let clones = known.lock().clones.to_pass_on();
+        let clones = clones.lock().to_pass_on();
         v1::GreetRequest {
             instance: own.instance,
             address: own.address.clone(),
@@ -348,64 +326,26 @@ impl Whereabouts {
         }
     }
 
-    /// The addresses to greet. Forgets what is known about all others.
-    fn wanted(&self) -> BTreeSet<String> {
-        let (members, routing) = (members(&self.0.raft), self.0.peers.routing());
-        let mut known = self.0.known.lock();
-        known.callers.retain(|id, _| members.iter().any(|member| member.id == *id));
-        known.recognized.retain(|id, _| members.iter().any(|member| member.id == *id));
-        let mut wanted = BTreeSet::from_iter(members.iter().map(|member| member.recorded.clone()));
-        wanted.retain(|address| is_address(address));
-        if members.iter().any(|member| rules::place(member, &known.answers) != Place::Recorded) {
-            wanted.extend(known.given.iter().cloned());
-            wanted.extend(known.callers.values().map(|caller| caller.address.clone()));
-            wanted.extend(routing.moved.into_values().map(|(_, to)| to));
-            for answer in known.answers.values() {
-                if let Answer::Server { process, found, .. } = answer {
-                    wanted.extend(found.iter().chain([&process.address]).filter(|at| is_address(at)).cloned());
-                }
-            }
-        }
-        known.answers.retain(|address, _| wanted.contains(address));
-        // After a swap, this server itself has another one's recorded address.
-        if wanted.remove(&self.0.own.address) {
-            let own = Answer::Server { process: self.0.own.clone(), found: Vec::new(), recognizes_us: true };
-            known.answers.insert(self.0.own.address.clone(), own);
-        }
-        wanted
-    }
-
     fn learn(&self, address: String, answer: Answer) {
-        let (members, mut routing) = (members(&self.0.raft), self.0.peers.routing());
-        match &answer {
-            Answer::Server { process, recognizes_us: true, .. } => _ = routing.held.remove(&process.id),
-            Answer::Server { process, .. } => _ = routing.held.insert(process.id),
-            // It checks nobody, so a server that has moved waits until the leader has recorded that.
-            Answer::Older if self.is_recorded() => {
-                routing.held.retain(|id| !members.iter().any(|m| m.id == *id && m.recorded == address));
-            }
-            Answer::Older | Answer::Silent => {}
-        }
-        routing.held.retain(|id| members.iter().any(|member| member.id == *id));
-        let mut known = self.0.known.lock();
-        if matches!(answer, Answer::Server { recognizes_us: false, .. }) {
-            self.0.doubts.notify_one();
-        }
-        known.answers.insert(address, answer);
-        let moved = rules::moved(&members, &known.answers, &routing.moved);
-        for (id, (from, to)) in moved.iter().filter(|(id, route)| routing.moved.get(id) != Some(route)) {
+        let (members, is_recorded, earlier) = (members(&self.0.raft), self.is_recorded(), self.0.peers.routing());
+        let is_doubted = matches!(answer, Answer::Server { recognizes_us: false, .. });
+        let routing = self.0.known.lock().learn((address, answer), &members, is_recorded, &earlier);
+        for (id, (from, to)) in routing.moved.iter().filter(|(id, route)| earlier.moved.get(id) != Some(route)) {
             tracing::info!(server = %id, from, to, "found a server at a new address");
         }
-        self.0.peers.set_routing(Routing { moved, ..routing });
+        self.0.peers.set_routing(routing);
+        if is_doubted {
+            self.0.doubts.notify_one();
+        }
     }
 
     /// On the leader, writes one clone's event. If that fails, the clone is still in the log file and in `ctl doctor`.
     fn record_clone(&self) {
         let raft = self.0.raft.clone();
-        let mut known = self.0.known.lock();
-        let Some((id, address)) = known.clones.unrecorded() else { return };
+        let mut clones = self.0.clones.lock();
+        let Some((id, address)) = clones.unrecorded() else { return };
         if raft.leadership().borrow().leading().is_some() {
-            known.clones.mark_recorded(id, &address);
+            clones.mark_recorded(id, &address);
             tokio::spawn(async move { raft.propose(None, Command::NoteServerClone { id, address }).await.is_ok() });
         }
     }

@@ -22,12 +22,13 @@ pub(super) fn address_gone(name: &str, listen: IpAddr, is_alone: bool) -> v1::Se
 pub(super) fn waiting(own: &str, missing: &[String]) -> v1::ServerProblem {
     let missing = missing.join(", ");
     let message = format!(
-        "servers have new addresses, so they elect a leader only when all have found each other, and there is no \
-         answer from {missing}"
+        "one or more servers have new addresses, so a leader is elected only when all have found each other, and \
+         there is no answer from {missing}"
     );
     let remedy = format!(
-        "on {missing}, run `{}` with that host's own address as IP, and with --dir if it was set up with one. Only \
-         if such a host is permanently lost, run `wherry server recover` on one of the remaining servers",
+        "start {missing}. If such a host has a new address too, then on {missing}, run `{}` with that host's own \
+         address as IP, and with --dir if it was set up with one. Only if such a host is permanently lost, run `wherry \
+         server recover` on one of the remaining servers",
         command!("wherry cluster join {} --listen IP --keep-flags", own)
     );
     problem(message, remedy)

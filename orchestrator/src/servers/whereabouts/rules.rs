@@ -6,7 +6,8 @@
 //! voter has been found. So a clone never completes a majority on one side of a partition.
 //!
 //! # Caveats
-//! A clone whose original no voter can reach is taken for that server at a new address.
+//! A clone is taken for its server at a new address if none of the voters that it reaches can reach the original. A copy
+//! of a running process, as from a snapshot with memory, has its original's instance and is not told apart.
 
 use proto::id::ServerId;
 use std::collections::BTreeMap;

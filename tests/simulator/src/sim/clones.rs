@@ -1,13 +1,13 @@
 //! Hosts that are cloned, rebooted and given other hardware, under leaders that change.
 //!
-//! The verdicts, their record, placement and the alerts are production's, and so is the test of whether a directory
-//! belongs to its machine. What an agent does with a verdict is restated. A host is never away for as long as
-//! `HARDWARE_WAIT_MS`, because nothing can tell its clone from new hardware then.
+//! The verdicts, their record, placement and the alerts are production's, and so is when an agent starts (`admission`).
+//! A host is never away for as long as `HARDWARE_WAIT_MS`, because nothing can tell its clone from new hardware then.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use agent::admission::{Admission, Answer, Next, SERVER_AWAITED_MS};
 use orchestrator::engine::claim::{Claim, HARDWARE_WAIT_MS, Holder, decide, note};
 use orchestrator::engine::model::ClaimVerdict;
 use orchestrator::engine::{Command, Leases, STATE_VERSION, Stamped, State, apply, reconcile};
@@ -39,6 +39,9 @@ pub enum Trouble {
     /// A clone asks while its original is away.
     CloneWaits,
     RefusedCloneAsksAlone,
+    /// A clone that was never refused reaches no server, and starts.
+    CloneStartsInDoubt,
+    RefusedCloneIsCutOff,
     Rebooted,
     LeaderChange,
     HardwareChanged,
@@ -47,8 +50,20 @@ pub enum Trouble {
 impl Kind for Trouble {
     fn all() -> impl Iterator<Item = Self> {
         use Trouble::*;
-        [Cloned, CloneWaits, RefusedCloneAsksAlone, Rebooted, LeaderChange, HardwareChanged].into_iter()
+        [Cloned, CloneWaits, RefusedCloneAsksAlone, CloneStartsInDoubt, RefusedCloneIsCutOff].into_iter().chain([
+            Rebooted,
+            LeaderChange,
+            HardwareChanged,
+        ])
     }
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+enum Agent {
+    #[default]
+    Off,
+    Asks(Admission),
+    Runs,
 }
 
 #[derive(Debug, Clone)]
@@ -60,6 +75,9 @@ struct Host {
     saved: BTreeSet<TaskId>,
     running: BTreeSet<TaskId>,
     boots_at: u64,
+    /// Until when it reaches no server.
+    cut_until: u64,
+    agent: Agent,
     /// Since when it has had a session.
     session: Option<u64>,
 }
@@ -86,10 +104,6 @@ impl Simulated for CloneWorld {
     const SEEDS: &'static str = "clusters with cloned hosts";
     const OPTION: &'static str = "--clones ";
     const BIG: usize = 30;
-
-    fn told(seed: u64) -> String {
-        format!("seed {seed}")
-    }
 
     fn of(seed: u64, trace: Trace) -> CloneWorld {
         let (now, leases, hosts, unnamed_since, in_failover, entries, seen) = Default::default();
@@ -127,8 +141,8 @@ impl CloneWorld {
         for node in (1..=NODES as u64).map(NodeId) {
             let (info, machine) = (capable_node(node), self.new_machine());
             let (address, file) = (info.addresses[0], MachineFile { machine: machine.clone(), refusal: None });
-            let (saved, running, boots_at, session) = Default::default();
-            self.hosts.push(Host { node, address, machine, file, saved, running, boots_at, session });
+            let (saved, running, boots_at, cut_until, agent, session) = Default::default();
+            self.hosts.push(Host { node, address, machine, file, saved, running, boots_at, cut_until, agent, session });
             self.commit(Command::RegisterNode { info });
         }
         let container = Arc::new(ContainerSpec { image: "web:1".to_owned(), ..Default::default() });
@@ -185,8 +199,10 @@ impl CloneWorld {
 
     fn reboot(&mut self, at: usize) {
         let (boot, away_ms) = (self.draw_id(), self.rng.range(TICK_MS, AWAY_MAX_MS));
+        let cut_ms = if at >= NODES && self.rng.chance(400) { self.rng.range(0, 3 * SERVER_AWAITED_MS) } else { 0 };
         let host = &mut self.hosts[at];
         (host.machine.boot, host.boots_at, host.session) = (boot, self.now + away_ms, None);
+        (host.cut_until, host.agent) = (host.boots_at + cut_ms, Agent::Off);
         host.running.clear();
     }
 
@@ -206,12 +222,16 @@ impl CloneWorld {
     }
 
     fn run_agent(&mut self, at: usize) -> Result<(), String> {
-        let host = &mut self.hosts[at];
-        if host.file.admits(&host.machine) {
-            host.running.clone_from(&host.saved);
+        if matches!(self.hosts[at].agent, Agent::Off) {
+            self.begin(at, false);
         }
-        if host.session.is_none() {
-            self.ask(at)?;
+        if let Agent::Asks(admission) = self.hosts[at].agent {
+            self.await_admission(at, admission)?;
+        }
+        let host = &mut self.hosts[at];
+        if matches!(host.agent, Agent::Runs) && host.session.is_none() {
+            host.running.clone_from(&host.saved);
+            self.connect(at)?;
         }
         let (node, Some(since)) = (self.hosts[at].node, self.hosts[at].session) else { return Ok(()) };
         self.leases.renew(node, Time(self.now));
@@ -235,9 +255,52 @@ impl CloneWorld {
         Ok(())
     }
 
-    fn ask(&mut self, at: usize) -> Result<(), String> {
-        let Host { node, address, machine, file, .. } = self.hosts[at].clone();
-        let was_refused = file.refusal.is_some();
+    fn begin(&mut self, at: usize, was_refused: bool) {
+        let host = &mut self.hosts[at];
+        let admission = Admission::begin(Some(&host.file), &host.machine, was_refused, Time(self.now));
+        host.agent = admission.map_or(Agent::Runs, Agent::Asks);
+    }
+
+    fn await_admission(&mut self, at: usize, mut admission: Admission) -> Result<(), String> {
+        if admission.was_refused() {
+            self.hosts[at].running.clear();
+        }
+        let answer = self.ask(at, admission.was_refused())?;
+        if admission.was_refused() && matches!(answer, Answer::Unreachable(_)) {
+            self.seen.count(Trouble::RefusedCloneIsCutOff);
+        }
+        let (next, host) = (admission.next(answer, Time(self.now)), &mut self.hosts[at]);
+        host.agent =
+            if matches!(next, Next::Start | Next::StartInDoubt) { Agent::Runs } else { Agent::Asks(admission) };
+        match next {
+            Next::Start => host.file = MachineFile { machine: host.machine.clone(), refusal: None },
+            Next::Refused(why) => host.file = MachineFile { machine: host.machine.clone(), refusal: Some(why) },
+            Next::StartInDoubt => self.seen.count(Trouble::CloneStartsInDoubt),
+            Next::Wait(_) => {}
+        }
+        Ok(())
+    }
+
+    fn connect(&mut self, at: usize) -> Result<(), String> {
+        match self.ask(at, false)? {
+            Answer::Admitted => {
+                let Host { node, address, .. } = self.hosts[at];
+                self.commit(Command::RegisterNode {
+                    info: NodeInfo { addresses: vec![address], ..capable_node(node) },
+                });
+                self.hosts[at].session = Some(self.now);
+            }
+            Answer::Clone(_) => self.begin(at, true),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn ask(&mut self, at: usize, was_refused: bool) -> Result<Answer, String> {
+        let Host { node, address, machine, file, cut_until, .. } = self.hosts[at].clone();
+        if self.now < cut_until {
+            return Ok(Answer::Unreachable(String::new()));
+        }
         let said = Some(MachineClaim { machine: machine.clone(), was_refused });
         let claim = Claim { node, said, address: Some(address) };
         let is_held = self.hosts.iter().any(|other| other.node == node && other.session.is_some());
@@ -249,24 +312,21 @@ impl CloneWorld {
         }
         match verdict {
             ClaimVerdict::Admit if at >= NODES => return Err(format!("clone_admitted: host {at} acts as {node}")),
-            ClaimVerdict::Admit => {
-                self.commit(Command::RegisterNode {
-                    info: NodeInfo { addresses: vec![address], ..capable_node(node) },
-                });
-                (self.hosts[at].file, self.hosts[at].session) =
-                    (MachineFile { machine, refusal: None }, Some(self.now));
-            }
+            ClaimVerdict::Admit => {}
             ClaimVerdict::Wait if at >= NODES => self.seen.count(Trouble::CloneWaits),
             ClaimVerdict::Wait if !file.admits(&machine) => {}
             ClaimVerdict::Refuse if at >= NODES => {
                 if !is_held {
                     self.seen.count(Trouble::RefusedCloneAsksAlone);
                 }
-                self.hosts[at].file = MachineFile { machine, refusal: Some("it is a clone".to_owned()) };
             }
             _ => return Err(format!("original_disturbed: host {at} got the verdict {verdict:?}")),
         }
-        Ok(())
+        Ok(match verdict {
+            ClaimVerdict::Admit => Answer::Admitted,
+            ClaimVerdict::Wait => Answer::Wait(String::new()),
+            ClaimVerdict::Refuse => Answer::Clone("it is a clone".to_owned()),
+        })
     }
 
     fn check_clones(&mut self) -> Result<(), String> {
@@ -275,12 +335,15 @@ impl CloneWorld {
         let causes = alerts.values().filter(|found| found.alert.kind == AlertKind::NodeCloned);
         let causes = Vec::from_iter(causes.map(|found| &found.alert.cause));
         for (at, clone) in self.hosts.iter().enumerate().skip(NODES) {
-            if !clone.running.is_empty() {
+            // Only a clone that has waited in vain for a server may run, until the first refusal.
+            let was_alone = clone.cut_until.min(self.now) >= clone.boots_at + SERVER_AWAITED_MS;
+            let may_run = was_alone && clone.file.refusal.is_none();
+            if !clone.running.is_empty() && !may_run {
                 return Err(format!("doubled: clone {at} runs {:?}", clone.running));
             }
             let original = &self.hosts[clone.node.0 as usize - 1];
             let names = |cause: &&String| [clone, original].iter().all(|h| cause.contains(&h.address.to_string()));
-            if clone.boots_at > self.now || original.session.is_none() || causes.iter().any(names) {
+            if clone.cut_until > self.now || original.session.is_none() || causes.iter().any(names) {
                 self.unnamed_since.remove(&at);
             } else if self.now - *self.unnamed_since.entry(at).or_insert(self.now) > NAMED_WITHIN_MS {
                 return Err(format!("unnamed: no alert names clone {at}: {causes:?}"));
